@@ -17,12 +17,12 @@ struct Payment {
 }
 
 #[derive(Clone, Default)]
-struct SmallThenLarge {
+struct FraudDetector {
     /// The time until which the last small payment counts.
     until: ValueState<i64>,
 }
 
-impl KeyedProcessFunction<u64, Payment> for SmallThenLarge {
+impl KeyedProcessFunction<u64, Payment> for FraudDetector {
     type Out = Payment;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -58,7 +58,7 @@ impl KeyedProcessFunction<u64, Payment> for SmallThenLarge {
 }
 
 fn alerts(payments: DataStream<impl Pipe<Out = Payment>>) -> DataStream<impl Pipe<Out = Payment>> {
-    payments.key_by(|payment| payment.card).sort_by_time().process(SmallThenLarge::default()).uid("rule")
+    payments.key_by(|payment| payment.card).sort_by_time().process(FraudDetector::default()).uid("rule")
 }
 
 fn main() -> Result<(), Error> {

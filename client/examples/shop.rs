@@ -72,9 +72,9 @@ fn totals(env: &Environment, output: &str) {
 
 /// Aggregates order count, distinct customers and revenue.
 #[derive(Clone)]
-struct Summary;
+struct OrderSummaryAggregate;
 
-impl Aggregate<Order> for Summary {
+impl Aggregate<Order> for OrderSummaryAggregate {
     type Accumulator = (u64, BTreeSet<u64>, u64);
     type Out = (u64, usize, u64);
 
@@ -103,7 +103,7 @@ impl Aggregate<Order> for Summary {
 fn minutes(env: &Environment, output: &str) {
     let windows = orders(env).key_by(|order| order.shop.clone()).window(Windows::tumbling(MINUTE));
     windows
-        .aggregate_with(Summary, |shop, window, summary| (shop.clone(), window.start, summary))
+        .aggregate_with(OrderSummaryAggregate, |shop, window, summary| (shop.clone(), window.start, summary))
         .uid("minutes")
         .write_as_json(output)
         .uid("output");

@@ -35,7 +35,7 @@ struct State {
     awaited: AwaitedResults,
 }
 
-struct Inner {
+struct EnvironmentInner {
     /// The defaults of the cluster that the settings include.
     defaults: Vec<String>,
     arguments: Vec<String>,
@@ -74,7 +74,7 @@ struct Inner {
 /// ```
 #[derive(Clone)]
 pub struct Environment {
-    inner: Arc<Inner>,
+    inner: Arc<EnvironmentInner>,
 }
 
 impl Environment {
@@ -188,7 +188,7 @@ impl Environment {
             awaited: AwaitedResults::default(),
         };
         Ok(Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(EnvironmentInner {
                 defaults,
                 arguments: arguments.rest,
                 parallelism,
@@ -516,7 +516,7 @@ fn cores() -> u32 {
     std::thread::available_parallelism().ok().and_then(|cores| u32::try_from(cores.get()).ok()).unwrap_or(1)
 }
 
-impl Drop for Inner {
+impl Drop for EnvironmentInner {
     /// Reports a missing `execute` call: to the task manager in an executor, otherwise to the user.
     fn drop(&mut self) {
         let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);

@@ -13,7 +13,7 @@ use tidemill_model::id::JobId;
 use tidemill_model::job::{JobResult, JobSpec, JobStatus, StopMode};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::embedded::{self, HandleLink};
+use crate::embedded::{self, JobHandleChannels};
 use crate::job_client::{JobClient, SavepointError};
 use crate::notice::losses;
 use crate::result::Outcome;
@@ -79,7 +79,7 @@ struct EmbeddedJob {
 impl EmbeddedJob {
     fn start(spec: JobSpec, flow: Arc<Flow>) -> Result<Self, submission::Error> {
         let ((started, log), (stops, requests)) = (oneshot::channel(), mpsc::channel(2));
-        let run = move || embedded::run(spec, flow, Some(HandleLink { started, stops: requests }));
+        let run = move || embedded::run(spec, flow, Some(JobHandleChannels { started, stops: requests }));
         let thread =
             std::thread::Builder::new().name(THREAD.to_owned()).spawn(run).map_err(submission::Error::Runtime)?;
         match on_runtime(THREAD, |runtime| Ok(runtime.block_on(log)))? {

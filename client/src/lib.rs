@@ -122,7 +122,7 @@ pub use tidemill_model::key::{Key, KeyBytes};
 /// Doc tests for the README.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
-struct ReadMe;
+struct ReadmeDocTests;
 
 /// Doc tests for the programming guide.
 #[cfg(doctest)]
@@ -132,14 +132,14 @@ struct Programs;
 /// Doc tests for the guide to watching jobs.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/watching.md")]
-struct WatchingPage;
+struct MonitoringDocTests;
 
 /// Doc tests for the guide to files.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/files.md")]
-struct FilePage;
+struct FilesDocTests;
 
 /// Doc tests for the guide to event time.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/event-time.md")]
-struct EventTime;
+struct EventTimeDocTests;

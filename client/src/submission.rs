@@ -340,9 +340,9 @@ mod tests {
     use tidemill_proto::{convert, pb};
 
     use super::*;
-    use crate::job_client::tests::standin::{Leadership, Standins};
+    use crate::job_client::tests::standin::{FakeCluster, Leadership};
 
-    fn submission(standins: &Standins, detached: bool) -> Submission {
+    fn submission(standins: &FakeCluster, detached: bool) -> Submission {
         let mut builder = FlowBuilder::new(Counters::default());
         let vertex = builder.add_vertex(1);
         builder.add_operator(vertex, "Numbers", Vec::new());
@@ -364,7 +364,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_job_is_submitted_with_this_program_and_followed_to_its_result() {
-        let standins = Standins::start(2, Leadership::Leader(1)).await;
+        let standins = FakeCluster::start(2, Leadership::Leader(1)).await;
         let records = BlobId(Sha256::digest("r").into());
         standins.world.blobs.lock().unwrap().insert(convert::blob_bytes(records), Bytes::from_static(b"r"));
         let collected = pb::CollectedPart { collect_index: 0, subtask: 3, blob: convert::blob_bytes(records) };
@@ -393,7 +393,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn failed_job_returns_its_failure_unless_detached() {
-        let standins = Standins::start(1, Leadership::Leader(0)).await;
+        let standins = FakeCluster::start(1, Leadership::Leader(0)).await;
         *standins.world.fate.lock().unwrap() = Status::Failed(pb::Failure {
             kind: pb::FailureKind::Panic.into(),
             vertex: None,

@@ -2,9 +2,9 @@
 
 use tidemill_model::execution::Failure;
 
-use crate::pipe::{Pipe, Placement};
-use crate::push::{Push, Stopped};
-use crate::record::{Batch, Control, Data, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe};
+use crate::push::{Push, TaskStopped};
+use crate::record::{Batch, ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// Any pipe of `T`.
@@ -45,7 +45,7 @@ impl<T: Data> Pipe for BoxedPipe<T> {
     }
 
     /// Each placement changes a pipe's type, so no box can offer it.
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement
             .refuse("a boxed stream's last operator cannot be placed; set its parallelism and chaining before boxed()");
         self
@@ -55,22 +55,22 @@ impl<T: Data> Pipe for BoxedPipe<T> {
 struct BoxedPush<T>(Box<dyn Push<T>>);
 
 impl<T> Push<T> for BoxedPush<T> {
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.0.push(record, time)
     }
 
-    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped>
+    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), TaskStopped>
     where
         T: Clone,
     {
         self.0.push_batch(batch)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.0.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.0.flush()
     }
 }

@@ -1,7 +1,7 @@
 //! A chain end with two alternatives.
 
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Timestamp};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Timestamp};
 
 /// One of two chain ends, chosen when a subtask opens. With one type for both, the preceding chain is compiled only
 /// once.
@@ -12,21 +12,21 @@ pub(crate) enum ChainEnd<A, B> {
 
 impl<T, A: Push<T>, B: Push<T>> Push<T> for ChainEnd<A, B> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         match self {
             Self::Usual(end) => end.push(record, time),
             Self::Other(end) => end.push(record, time),
         }
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         match self {
             Self::Usual(end) => end.control(control),
             Self::Other(end) => end.control(control),
         }
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         match self {
             Self::Usual(end) => end.flush(),
             Self::Other(end) => end.flush(),

@@ -21,10 +21,10 @@ use tidemill_model::savepoint::SavepointRestore;
 use tidemill_storage::LocalCopy;
 
 use self::subtask::run_subtask;
-use crate::checkpoint::{self, Checkpointing, Notices, SavepointSource, SnapshotWriter};
+use crate::checkpoint::{self, CheckpointConfig, CheckpointNotifications, SavepointSource, SnapshotWriter};
 use crate::flow::Flow;
 use crate::network::Network;
-use crate::network::wiring::Wiring;
+use crate::network::wiring::ChannelRegistry;
 use crate::support::async_pool::AsyncPool;
 use crate::support::clock::ProcessingClock;
 use crate::support::counter::on_behalf_of;
@@ -38,13 +38,13 @@ use crate::task::{TaskEnvironment, TaskResources};
 const MAILBOX_CAPACITY: usize = 4;
 
 /// Reports an attempt's state changes and remembers the latest.
-struct Reporter {
+struct AttemptStateReporter {
     attempt: ExecutionAttemptId,
     last: Mutex<Option<ExecutorEvent>>,
     events: Sender<ExecutorEvent>,
 }
 
-impl Reporter {
+impl AttemptStateReporter {
     fn report(&self, state: ExecutionState, collected: Vec<CollectedRecords>) {
         let event = ExecutorEvent::Attempt { report: AttemptReport { attempt: self.attempt, state }, collected };
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(event.clone());
@@ -67,8 +67,8 @@ impl Reporter {
 struct RunningTask {
     mailbox: Arc<Sender<Mail>>,
     waker: TaskWaker,
-    notices: Arc<Notices>,
-    reporter: Arc<Reporter>,
+    notices: Arc<CheckpointNotifications>,
+    reporter: Arc<AttemptStateReporter>,
 }
 
 /// A subtask before it is started.
@@ -92,12 +92,12 @@ pub struct Executor {
     progress: ProgressWatch,
     clock: ProcessingClock,
     async_pool: Arc<AsyncPool>,
-    wirings: BTreeMap<AttemptNumber, Arc<Wiring>>,
+    wirings: BTreeMap<AttemptNumber, Arc<ChannelRegistry>>,
     /// Watermark alignment groups, by attempt number and name.
     groups: BTreeMap<(AttemptNumber, String), SharedGroup>,
     tasks: BTreeMap<ExecutionAttemptId, RunningTask>,
     /// `Ok(None)` if checkpointing is disabled; `Err` if the storage cannot be opened.
-    checkpointing: Result<Option<Checkpointing>, Failure>,
+    checkpointing: Result<Option<CheckpointConfig>, Failure>,
     writers: BTreeMap<AttemptNumber, SnapshotWriter>,
     /// The savepoint to restore until the job has a checkpoint.
     savepoint: Option<SavepointRestore>,
@@ -151,7 +151,7 @@ impl Executor {
     /// checkpoint storage.
     #[must_use]
     pub fn with_checkpoints(self, settings: Option<&CheckpointSettings>) -> Self {
-        let open = |settings| Checkpointing::open(settings, self.job);
+        let open = |settings| CheckpointConfig::open(settings, self.job);
         let checkpointing = settings.map(open).transpose().map_err(|error| checkpoint_failure(&error));
         Self { checkpointing, ..self }
     }
@@ -220,8 +220,8 @@ impl Executor {
 
     fn start(&mut self, task: PreparedTask, deployment: &JobDeployment) {
         let PreparedTask { attempt, mailbox, mails, waker, aligned } = task;
-        let reporter = Arc::new(Reporter { attempt, last: Mutex::default(), events: self.events.clone() });
-        let notices = Arc::new(Notices::default());
+        let reporter = Arc::new(AttemptStateReporter { attempt, last: Mutex::default(), events: self.events.clone() });
+        let notices = Arc::new(CheckpointNotifications::default());
         let running = RunningTask {
             mailbox,
             waker: waker.clone(),
@@ -248,7 +248,7 @@ impl Executor {
         };
         let wiring = self.wirings.entry(attempt.attempt).or_insert_with(|| {
             let schedule = deployment.schedule.clone();
-            Arc::new(Wiring::new(self.task_manager, schedule, Arc::clone(&self.network)))
+            Arc::new(ChannelRegistry::new(self.task_manager, schedule, Arc::clone(&self.network)))
         });
         let resources = TaskResources {
             wiring: Arc::clone(wiring),

@@ -7,16 +7,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Clones share the mark.
 #[derive(Clone)]
-pub(crate) struct OperatorName(Arc<MarkedName>);
+pub(crate) struct OperatorName(Arc<NameWithRunningFlag>);
 
-struct MarkedName {
+struct NameWithRunningFlag {
     is_running: AtomicBool,
     name: Box<str>,
 }
 
 impl OperatorName {
     pub(crate) fn new(name: &str) -> Self {
-        Self(Arc::new(MarkedName { is_running: AtomicBool::new(false), name: name.into() }))
+        Self(Arc::new(NameWithRunningFlag { is_running: AtomicBool::new(false), name: name.into() }))
     }
 
     /// Sets the mark during `code`. This costs two stores; another thread samples the mark.

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::Failure;
 
-use crate::exchange::gate::{ChainIntake, InputGate, InputTask};
+use crate::exchange::gate::{ChainConsumer, InputGate, InputTask};
 use crate::flow::{FlowBuilder, UnkeyedPartitioning, VertexIndex, exchanging};
 use crate::push::Push;
 use crate::record::Data;
@@ -25,11 +25,11 @@ pub trait Pipe: Send + Sync + Sized + 'static {
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure>;
 
     /// Sets the last operator's parallelism, which may move the operator to a new vertex.
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed;
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed;
 }
 
 /// The placement of a stream's last operator.
-pub struct Placement<'a> {
+pub struct OperatorPlacement<'a> {
     builder: &'a mut FlowBuilder,
     vertex: VertexIndex,
     parallelism: u32,
@@ -45,7 +45,7 @@ pub enum Chaining {
     Broken,
 }
 
-impl<'a> Placement<'a> {
+impl<'a> OperatorPlacement<'a> {
     /// Creates a placement for a stream that currently ends in `vertex`.
     pub fn new(builder: &'a mut FlowBuilder, vertex: VertexIndex, parallelism: u32, chaining: Chaining) -> Self {
         Self { builder, vertex, parallelism, chaining }
@@ -111,7 +111,7 @@ impl<P: Pipe> Pipe for Upstream<P> {
         }
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
@@ -142,14 +142,14 @@ impl<T: Data> Pipe for Input<T> {
 
     fn fuse<N: Push<T> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let gate = InputGate::open(std::any::type_name::<T>(), setup)?;
-        Ok(Box::new(InputTask::new(gate, Box::new(ChainIntake::<T, N>::new(next)))))
+        Ok(Box::new(InputTask::new(gate, Box::new(ChainConsumer::<T, N>::new(next)))))
     }
 
     fn check_state(&self, _setup: &TaskSetup) -> Result<(), Failure> {
         Ok(())
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }

@@ -5,30 +5,30 @@ use std::cell::RefCell;
 use serde::Serialize;
 
 use crate::operator_name::OperatorName;
-use crate::record::{Batch, Control, NO_TIME, Timestamp};
+use crate::record::{Batch, ControlElement, NO_TIME, Timestamp};
 use crate::record_text::record_text;
 
 /// The task was stopped, by a cancellation or a failure; its [`TaskContext`](crate::task::TaskContext)
 /// keeps the reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stopped;
+pub struct TaskStopped;
 
 /// Consumes records with their event times, interleaved with control events.
 ///
 /// # To ensure correctness
 ///
 /// - A control event is forwarded after all output of the preceding records.
-/// - Nothing is pushed after `Control::EndOfInput`.
+/// - Nothing is pushed after `ControlElement::EndOfInput`.
 pub trait Push<T> {
     /// Processes one record. `time` is [`NO_TIME`] if the record has no event time.
     ///
     /// # Errors
     /// The task was stopped. The caller must return immediately.
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped>;
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped>;
 
     /// Processes a batch. The caller discards what remains in it.
     #[inline]
-    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped>
+    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), TaskStopped>
     where
         T: Clone,
     {
@@ -40,10 +40,10 @@ pub trait Push<T> {
     }
 
     /// Handles a control event.
-    fn control(&mut self, control: Control) -> Result<(), Stopped>;
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped>;
 
     /// Sends partially filled batches. Called when the task temporarily runs out of input.
-    fn flush(&mut self) -> Result<(), Stopped>;
+    fn flush(&mut self) -> Result<(), TaskStopped>;
 }
 
 /// The operator and record that caused a panic in user code.
@@ -96,9 +96,9 @@ pub(crate) fn blame<R>(operator: &OperatorName, user_code: impl FnOnce() -> R) -
 }
 
 /// A guard that records the operator and the record during unwinding. Forgotten on normal return.
-struct BlameOn<'a, T: Serialize>(&'a OperatorName, &'a T);
+struct RecordPanicGuard<'a, T: Serialize>(&'a OperatorName, &'a T);
 
-impl<T: Serialize> Drop for BlameOn<'_, T> {
+impl<T: Serialize> Drop for RecordPanicGuard<'_, T> {
     #[cold]
     fn drop(&mut self) {
         set_blamed(self.0, || Some(record_text(self.1)));
@@ -116,7 +116,7 @@ pub(crate) fn blame_on<T: Serialize, R>(operator: &OperatorName, record: &T, use
 /// Calls a key selector. Unlike [`blame_on`], it attributes no time: most selectors take less than the mark would.
 #[inline(always)]
 pub(crate) fn blame_key<T: Serialize, R>(operator: &OperatorName, record: &T, user_code: impl FnOnce() -> R) -> R {
-    let guard = BlameOn(operator, record);
+    let guard = RecordPanicGuard(operator, record);
     let result = user_code();
     std::mem::forget(guard);
     result

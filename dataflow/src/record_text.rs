@@ -53,10 +53,10 @@ impl<'a> Renderer<'a> {
     }
 
     /// Opens a compound value and stores its closing delimiter.
-    fn open(mut self, name: &str, open: &str, close: &'static str) -> Result<Compound<'a>, StopReason> {
+    fn open(mut self, name: &str, open: &str, close: &'static str) -> Result<CompoundRenderer<'a>, StopReason> {
         self.put(name)?;
         self.put(open)?;
-        Ok(Compound { renderer: self, close, first: true })
+        Ok(CompoundRenderer { renderer: self, close, first: true })
     }
 }
 
@@ -77,13 +77,13 @@ impl Write for BoundedWriter<'_> {
 }
 
 /// A partially rendered compound value.
-struct Compound<'a> {
+struct CompoundRenderer<'a> {
     renderer: Renderer<'a>,
     close: &'static str,
     first: bool,
 }
 
-impl Compound<'_> {
+impl CompoundRenderer<'_> {
     fn part<T: Serialize + ?Sized>(&mut self, label: Option<&str>, value: &T) -> Result<(), StopReason> {
         if !std::mem::take(&mut self.first) {
             self.renderer.put(", ")?;
@@ -111,13 +111,13 @@ macro_rules! plain {
 impl<'a> ser::Serializer for Renderer<'a> {
     type Ok = ();
     type Error = StopReason;
-    type SerializeSeq = Compound<'a>;
-    type SerializeTuple = Compound<'a>;
-    type SerializeTupleStruct = Compound<'a>;
-    type SerializeTupleVariant = Compound<'a>;
-    type SerializeMap = Compound<'a>;
-    type SerializeStruct = Compound<'a>;
-    type SerializeStructVariant = Compound<'a>;
+    type SerializeSeq = CompoundRenderer<'a>;
+    type SerializeTuple = CompoundRenderer<'a>;
+    type SerializeTupleStruct = CompoundRenderer<'a>;
+    type SerializeTupleVariant = CompoundRenderer<'a>;
+    type SerializeMap = CompoundRenderer<'a>;
+    type SerializeStruct = CompoundRenderer<'a>;
+    type SerializeStructVariant = CompoundRenderer<'a>;
 
     plain! {
         serialize_bool: bool, serialize_char: char, serialize_str: &str, serialize_bytes: &[u8],
@@ -162,15 +162,15 @@ impl<'a> ser::Serializer for Renderer<'a> {
         self.serialize_newtype_struct(variant, value)
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Compound<'a>, StopReason> {
+    fn serialize_seq(self, _: Option<usize>) -> Result<CompoundRenderer<'a>, StopReason> {
         self.open("", "[", "]")
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Compound<'a>, StopReason> {
+    fn serialize_tuple(self, _: usize) -> Result<CompoundRenderer<'a>, StopReason> {
         self.open("", "(", ")")
     }
 
-    fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<Compound<'a>, StopReason> {
+    fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<CompoundRenderer<'a>, StopReason> {
         self.open(name, "(", ")")
     }
 
@@ -180,15 +180,15 @@ impl<'a> ser::Serializer for Renderer<'a> {
         _: u32,
         variant: &'static str,
         _: usize,
-    ) -> Result<Compound<'a>, StopReason> {
+    ) -> Result<CompoundRenderer<'a>, StopReason> {
         self.open(variant, "(", ")")
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Compound<'a>, StopReason> {
+    fn serialize_map(self, _: Option<usize>) -> Result<CompoundRenderer<'a>, StopReason> {
         self.open("", "{", "}")
     }
 
-    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Compound<'a>, StopReason> {
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<CompoundRenderer<'a>, StopReason> {
         self.open(name, " { ", " }")
     }
 
@@ -198,14 +198,14 @@ impl<'a> ser::Serializer for Renderer<'a> {
         _: u32,
         variant: &'static str,
         _: usize,
-    ) -> Result<Compound<'a>, StopReason> {
+    ) -> Result<CompoundRenderer<'a>, StopReason> {
         self.open(variant, " { ", " }")
     }
 }
 
 macro_rules! unlabelled {
     ($($trait:ident: $method:ident),* $(,)?) => {
-        $(impl ser::$trait for Compound<'_> {
+        $(impl ser::$trait for CompoundRenderer<'_> {
             type Ok = ();
             type Error = StopReason;
 
@@ -229,7 +229,7 @@ unlabelled! {
 
 macro_rules! labelled {
     ($($trait:ident),*) => {
-        $(impl ser::$trait for Compound<'_> {
+        $(impl ser::$trait for CompoundRenderer<'_> {
             type Ok = ();
             type Error = StopReason;
 
@@ -246,7 +246,7 @@ macro_rules! labelled {
 
 labelled!(SerializeStruct, SerializeStructVariant);
 
-impl ser::SerializeMap for Compound<'_> {
+impl ser::SerializeMap for CompoundRenderer<'_> {
     type Ok = ();
     type Error = StopReason;
 
@@ -314,9 +314,9 @@ mod tests {
     }
 
     /// Shows a record while the thread unwinds.
-    struct OnDrop<'a>(&'a mut String, FailingRecord);
+    struct RenderOnDrop<'a>(&'a mut String, FailingRecord);
 
-    impl Drop for OnDrop<'_> {
+    impl Drop for RenderOnDrop<'_> {
         fn drop(&mut self) {
             *self.0 = record_text(&self.1);
         }
@@ -327,7 +327,7 @@ mod tests {
         for fails in [true, false] {
             let mut text = String::new();
             let outer = catch_unwind(AssertUnwindSafe(|| {
-                let _shown = OnDrop(&mut text, FailingRecord(fails));
+                let _shown = RenderOnDrop(&mut text, FailingRecord(fails));
                 std::panic::resume_unwind(Box::new("outer"));
             }));
             assert!(outer.is_err());

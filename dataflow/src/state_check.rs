@@ -15,10 +15,10 @@ use crate::checkpoint::{Origin, SavepointSource};
 use crate::executor::checkpoint_failure;
 use crate::flow::Flow;
 use crate::network::NoNetwork;
-use crate::network::wiring::Wiring;
+use crate::network::wiring::ChannelRegistry;
 use crate::support::clock::ProcessingClock;
 use crate::support::mailbox::TaskWaker;
-use crate::task::{RestoreSource, StatePlace, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
+use crate::task::{KeyedStateLocation, RestoreSource, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 
 /// Checks that every operator can read its state in a savepoint. Decodes a sample: one key group of each keyed state,
 /// and some non-keyed values.
@@ -36,10 +36,14 @@ pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(
             continue;
         }
         let resources = TaskResources {
-            wiring: Arc::new(Wiring::new(TaskManagerId(Uuid::nil()), Schedule::default(), Arc::new(NoNetwork))),
+            wiring: Arc::new(ChannelRegistry::new(
+                TaskManagerId(Uuid::nil()),
+                Schedule::default(),
+                Arc::new(NoNetwork),
+            )),
             side_outputs: flow.side_outputs(),
             output_bytes: None,
-            state: StatePlace::Heap,
+            state: KeyedStateLocation::Heap,
             local_folder: std::env::temp_dir(),
             restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Sample }),
         };

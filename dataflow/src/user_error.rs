@@ -7,11 +7,11 @@ pub type UserError = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Permanent(#[source] UserError);
+struct PermanentError(#[source] UserError);
 
 /// Declares that an error of a source or sink would recur after a restart. The job then fails without restarting.
 pub fn permanent(error: impl Into<UserError>) -> UserError {
-    Box::new(Permanent(error.into()))
+    Box::new(PermanentError(error.into()))
 }
 
 /// Returns whether an error, or one of its causes, is [`permanent`].
@@ -22,7 +22,7 @@ pub fn is_permanent(error: &UserError) -> bool {
 
 /// Classifies an error of user code. It is retried unless it, or one of its causes, is [`permanent`].
 pub(crate) fn failure_kind(error: &(dyn std::error::Error + 'static)) -> FailureKind {
-    if error.is::<Permanent>() {
+    if error.is::<PermanentError>() {
         FailureKind::InvalidInput
     } else {
         error.source().map_or(FailureKind::Io, failure_kind)

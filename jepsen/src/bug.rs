@@ -8,7 +8,7 @@ use tidemill_model::mutant::Mutant;
 use crate::caps;
 use crate::cluster::Cluster;
 use crate::host::Role;
-use crate::shim::{Control, Slot};
+use crate::shim::{ControlFileField, ShimControlFile};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
@@ -58,26 +58,30 @@ impl DiskBug {
     pub fn before_boot(self, cluster: &Cluster) -> anyhow::Result<()> {
         self.on_each(cluster, |control| {
             control.only(self.files())?;
-            control.set(Slot::SkipSync, u64::from(self.is_there_from_the_start()))
+            control.set(ControlFileField::SkipSync, u64::from(self.is_there_from_the_start()))
         })
     }
 
     /// Enables the bug at the start of a power-loss phase.
     pub fn before_power_loss(self, cluster: &Cluster) -> anyhow::Result<()> {
-        self.on_each(cluster, |control| control.set(Slot::SkipSync, 1))
+        self.on_each(cluster, |control| control.set(ControlFileField::SkipSync, 1))
     }
 
     /// Disables the bug after a power-loss phase. Returns the number of syncs skipped so far.
     pub fn after_power_loss(self, cluster: &Cluster) -> anyhow::Result<u64> {
         let mut skipped = 0;
         self.on_each(cluster, |control| {
-            skipped += control.get(Slot::Skipped)?;
-            control.set(Slot::SkipSync, 0)
+            skipped += control.get(ControlFileField::Skipped)?;
+            control.set(ControlFileField::SkipSync, 0)
         })?;
         Ok(skipped)
     }
 
-    fn on_each(self, cluster: &Cluster, mut what: impl FnMut(&Control) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    fn on_each(
+        self,
+        cluster: &Cluster,
+        mut what: impl FnMut(&ShimControlFile) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         cluster.hosts(Role::Coordinator).into_iter().try_for_each(|host| what(cluster.control(host)?))
     }
 }

@@ -18,12 +18,12 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Shared collector of the history.
 #[derive(Debug, Clone, Default)]
-pub struct Recorder {
+pub struct HistoryRecorder {
     ops: Arc<Mutex<Vec<Op>>>,
     clients: Arc<AtomicU64>,
 }
 
-impl Recorder {
+impl HistoryRecorder {
     pub fn push(&self, op: Op) {
         self.ops.lock().unwrap_or_else(PoisonError::into_inner).push(op);
     }
@@ -63,7 +63,7 @@ pub enum Request {
 /// A worker's client, with at most one call in flight.
 pub struct Client {
     number: u64,
-    recorder: Recorder,
+    recorder: HistoryRecorder,
     coordinators: Vec<(Host, OnceClient)>,
     preference: CoordinatorChoice,
     current: usize,
@@ -72,7 +72,7 @@ pub struct Client {
 impl Client {
     /// Creates a client of a cluster's coordinators.
     #[must_use]
-    pub fn new(recorder: Recorder, cluster: &Cluster, preference: CoordinatorChoice) -> Self {
+    pub fn new(recorder: HistoryRecorder, cluster: &Cluster, preference: CoordinatorChoice) -> Self {
         let once = |address| cluster.token.iter().fold(OnceClient::new(address, CALL_TIMEOUT), OnceClient::with_token);
         let coordinators: Vec<(Host, OnceClient)> =
             cluster.addresses().into_iter().map(|(host, address)| (host, once(address))).collect();

@@ -58,7 +58,7 @@ impl Folders {
 }
 
 /// What a cluster is made of.
-pub struct Plan {
+pub struct ClusterSpec {
     /// The run's name.
     pub run: String,
     pub net: Box<dyn Net>,
@@ -66,7 +66,7 @@ pub struct Plan {
     /// The coordinator's host that is no member at first; `None` if all are.
     pub spare: Option<Host>,
     pub access: Access,
-    pub containment: Containment,
+    pub containment: ProcessTracking,
     /// Whether hosts get disks of their own and the preloaded library, where the machine allows.
     pub disk_faults: bool,
     pub binaries: Binaries,
@@ -105,7 +105,7 @@ pub struct Cluster {
 
 /// Mechanism that tracks a host's processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Containment {
+pub enum ProcessTracking {
     /// A cgroup for each host.
     Cgroups,
     /// Process ids only.
@@ -114,11 +114,11 @@ pub enum Containment {
 
 impl Cluster {
     /// Prepares the hosts without starting any server.
-    pub fn new(plan: Plan, folders: Folders) -> anyhow::Result<Self> {
-        let Plan { run, net, hosts, spare, access, containment, disk_faults, binaries } = plan;
+    pub fn new(plan: ClusterSpec, folders: Folders) -> anyhow::Result<Self> {
+        let ClusterSpec { run, net, hosts, spare, access, containment, disk_faults, binaries } = plan;
         let clients = Clients::start(&net.entrance(Host::client()))?;
         let mut cgroups = BTreeMap::new();
-        if containment == Containment::Cgroups {
+        if containment == ProcessTracking::Cgroups {
             for host in &hosts {
                 cgroups.insert(*host, Cgroup::create(&run, &host.to_string())?);
             }

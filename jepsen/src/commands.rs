@@ -10,7 +10,7 @@ use crate::binaries::Binaries;
 use crate::bug::Bug;
 use crate::check::verdict::{Totals, Verdict};
 use crate::clean;
-use crate::cluster::{Access, Containment, Plan};
+use crate::cluster::{Access, ClusterSpec, ProcessTracking};
 use crate::lock::Lock;
 use crate::mutants;
 use crate::process::cgroup;
@@ -49,7 +49,7 @@ enum Command {
         #[arg(long)]
         mutant: Option<Bug>,
         #[command(flatten)]
-        placement: Placement,
+        placement: RunLocationArguments,
     },
     /// Finds few faults of a failed run that still cause its first violation.
     Shrink {
@@ -62,7 +62,7 @@ enum Command {
         #[arg(long)]
         mutant: Option<Bug>,
         #[command(flatten)]
-        placement: Placement,
+        placement: RunLocationArguments,
     },
     Chaos(program::Arguments),
     /// Checks a stored run again.
@@ -90,7 +90,7 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         seed: u64,
         #[command(flatten)]
-        placement: Placement,
+        placement: RunLocationArguments,
     },
     /// Removes the leftovers of dead runs: processes, namespaces, cgroups, disks and lock files.
     Clean,
@@ -114,12 +114,12 @@ struct RunArguments {
     #[arg(long)]
     mutant: Option<Bug>,
     #[command(flatten)]
-    placement: Placement,
+    placement: RunLocationArguments,
 }
 
 /// Network and output folder of a run.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct Placement {
+pub(crate) struct RunLocationArguments {
     /// The network between hosts.
     #[arg(long, value_enum, default_value_t = NetKind::Auto)]
     net: NetKind,
@@ -128,7 +128,7 @@ pub(crate) struct Placement {
     out: Option<PathBuf>,
 }
 
-impl Placement {
+impl RunLocationArguments {
     /// Returns a copy that writes to the named subfolder.
     pub(crate) fn below(&self, name: &str) -> Self {
         Self { net: self.net, out: self.out.as_ref().map(|out| out.join(name)) }
@@ -221,7 +221,11 @@ fn doctor() -> u8 {
 }
 
 /// Runs a schedule, then stores and checks the recorded data, even if the run aborted.
-pub(crate) fn run_schedule(schedule: &Schedule, placement: &Placement, bug: Option<Bug>) -> anyhow::Result<Verdicts> {
+pub(crate) fn run_schedule(
+    schedule: &Schedule,
+    placement: &RunLocationArguments,
+    bug: Option<Bug>,
+) -> anyhow::Result<Verdicts> {
     let (mutant, bug) = match bug {
         None => (None, None),
         Some(Bug::Server(mutant)) => (Some(mutant), None),
@@ -231,7 +235,7 @@ pub(crate) fn run_schedule(schedule: &Schedule, placement: &Placement, bug: Opti
     let lock = Lock::fresh()?;
     let path = lock.new_folder(placement.out.as_deref(), &schedule.suite)?;
     let folder = RunDir::new(&path);
-    let containment = if caps::has("cgroup") { Containment::Cgroups } else { Containment::ProcessIds };
+    let containment = if caps::has("cgroup") { ProcessTracking::Cgroups } else { ProcessTracking::ProcessIds };
     let net = network(placement.net, &lock, schedule)?;
     folder.begin(schedule, &environment(schedule, &path, net.name(), containment))?;
     println!("suite {} seed {} in {}", schedule.suite, schedule.seed, path.display());
@@ -241,7 +245,7 @@ pub(crate) fn run_schedule(schedule: &Schedule, placement: &Placement, bug: Opti
         (false, _) => Access::Open,
     };
     let (run, hosts, spare) = (lock.run().to_owned(), run::hosts(schedule), schedule.spare());
-    let plan = Plan { run, net, hosts, spare, access, containment, disk_faults: true, binaries };
+    let plan = ClusterSpec { run, net, hosts, spare, access, containment, disk_faults: true, binaries };
     let setup = Setup { plan, bug, folder: path.clone() };
     let mut recorded = Run::default();
     let carried = run::carry_out(setup, schedule, &mut recorded);
@@ -272,7 +276,7 @@ fn network(kind: NetKind, lock: &Lock, schedule: &Schedule) -> anyhow::Result<Bo
     }
 }
 
-fn environment(schedule: &Schedule, path: &Path, net: &str, containment: Containment) -> Environment {
+fn environment(schedule: &Schedule, path: &Path, net: &str, containment: ProcessTracking) -> Environment {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
     let commit = crate::topo::command::run("git", &["rev-parse", "HEAD"], "").unwrap_or_default();
     let missing = caps::all().iter().filter_map(|capability| caps::lacks(capability.name));

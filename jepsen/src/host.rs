@@ -82,13 +82,13 @@ impl<'de> Deserialize<'de> for Host {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot parse host {0:?}: expected a name such as c1, t1 or k1")]
-pub struct NoHost(String);
+pub struct ParseHostError(String);
 
 impl std::str::FromStr for Host {
-    type Err = NoHost;
+    type Err = ParseHostError;
 
-    fn from_str(text: &str) -> Result<Self, NoHost> {
-        let error = || NoHost(text.to_owned());
+    fn from_str(text: &str) -> Result<Self, ParseHostError> {
+        let error = || ParseHostError(text.to_owned());
         let mut letters = text.chars();
         let role = match letters.next() {
             Some('c') => Role::Coordinator,

@@ -5,7 +5,7 @@ use tidemill_model::mutant::Mutant;
 
 use crate::bug::{Bug, DiskBug};
 use crate::check::verdict::{Finding, Totals, Verdict};
-use crate::commands::{Placement, run_schedule};
+use crate::commands::{RunLocationArguments, run_schedule};
 use crate::schedule::{self, Schedule, sequence};
 
 /// Runs per bug before it counts as undetected, since detection depends on timing.
@@ -41,7 +41,7 @@ const MATRIX: [Row; 9] = [
 ];
 
 /// Injects the bugs one at a time. Returns exit code 0 if each is detected and its schedule passes without it.
-pub(crate) fn hunt(only: &[String], seed: u64, placement: &Placement) -> anyhow::Result<u8> {
+pub(crate) fn hunt(only: &[String], seed: u64, placement: &RunLocationArguments) -> anyhow::Result<u8> {
     let known = |name: &&String| MATRIX.iter().any(|row| row.bug.to_string() == **name);
     if let Some(unknown) = only.iter().find(|name| !known(name)) {
         let names: Vec<String> = MATRIX.iter().map(|row| row.bug.to_string()).collect();
@@ -73,7 +73,11 @@ pub(crate) fn hunt(only: &[String], seed: u64, placement: &Placement) -> anyhow:
 }
 
 /// Runs the negative control, adds its result to a suite's totals, and returns the combined exit code.
-pub(crate) fn with_negative_control(mut totals: Totals, seed: u64, placement: &Placement) -> anyhow::Result<u8> {
+pub(crate) fn with_negative_control(
+    mut totals: Totals,
+    seed: u64,
+    placement: &RunLocationArguments,
+) -> anyhow::Result<u8> {
     let row = &UNSYNCED_LOG;
     println!("negative control: {} is put back, {} has to find it", row.bug, row.checker);
     let line = match row.bug.missing() {
@@ -104,7 +108,7 @@ pub(crate) fn with_negative_control(mut totals: Totals, seed: u64, placement: &P
 }
 
 /// Runs the schedule without the bug. Returns the first violation, or `None` if there is none.
-fn control(row: &Row, seed: u64, placement: &Placement) -> anyhow::Result<Option<String>> {
+fn control(row: &Row, seed: u64, placement: &RunLocationArguments) -> anyhow::Result<Option<String>> {
     let name = format!("{}-control", row.bug);
     let verdicts = run_schedule(&(row.schedule)(seed), &placement.below(&name), None)?;
     let invalid = verdicts.findings.into_iter().find(|finding| matches!(finding.verdict, Verdict::Invalid { .. }));
@@ -112,7 +116,7 @@ fn control(row: &Row, seed: u64, placement: &Placement) -> anyhow::Result<Option
 }
 
 /// Runs the schedule with the bug. Returns the expected checker's finding, or `None` if the bug goes undetected.
-fn kill(row: &Row, seed: u64, placement: &Placement) -> anyhow::Result<Option<String>> {
+fn kill(row: &Row, seed: u64, placement: &RunLocationArguments) -> anyhow::Result<Option<String>> {
     for attempt in 0..TRIES {
         let seed = seed.wrapping_add(attempt);
         let folder = placement.below(&format!("{}-{seed}", row.bug));

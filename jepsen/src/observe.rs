@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::host::{Host, Role};
 use crate::process::procfs;
 use crate::record::{ExecutorsSample, JobSample, LoadSample, Run, StatusSample};
-use crate::workload::Stage;
+use crate::workload::WorkloadControl;
 
 /// Sampling interval for each coordinator.
 const STATUS_PACE: Duration = Duration::from_millis(150);
@@ -54,7 +54,7 @@ impl SampleCollector {
 }
 
 /// Spawns tasks that sample the coordinators and the job until the stage is over.
-pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &Stage, seen: &SampleCollector) {
+pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &WorkloadControl, seen: &SampleCollector) {
     for (host, address) in cluster.addresses() {
         let stage = stage.clone();
         let seen = seen.clone();

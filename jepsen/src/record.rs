@@ -95,7 +95,7 @@ pub struct LoadSample {
 
 /// Record counts of the streaming job's sinks, for each non-empty 100 ms bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Output {
+pub struct SinkRecordCounts {
     /// Counts by writer (subtask and process), then by bucket.
     pub buckets: BTreeMap<String, BTreeMap<u64, u64>>,
 }
@@ -103,7 +103,7 @@ pub struct Output {
 /// Bucket length in nanoseconds.
 pub const BUCKET: u64 = 100_000_000;
 
-impl Output {
+impl SinkRecordCounts {
     /// Parses one writer's `BUCKET COUNT` lines. Ignores a truncated last line.
     pub fn read(&mut self, writer: &str, text: &str) {
         let buckets = self.buckets.entry(writer.to_owned()).or_default();
@@ -135,7 +135,7 @@ pub struct Run {
     /// Event logs of coordinators and task managers.
     pub events: Vec<tidemill_model::event::EventRecord>,
     /// Output of the streaming job.
-    pub output: Output,
+    pub output: SinkRecordCounts,
     /// Jobs whose output is checked record by record.
     pub sequences: Vec<SequenceRecord>,
     /// Log lines that indicate a defect, unexpected exits, and coordinators that did not catch up.

@@ -8,9 +8,9 @@ use anyhow::Context;
 use tidemill_model::id::JobId;
 
 use crate::bug::DiskBug;
-use crate::client::{Client, CoordinatorChoice, Recorder, Request};
+use crate::client::{Client, CoordinatorChoice, HistoryRecorder, Request};
 use crate::clock;
-use crate::cluster::{Cluster, Folders, Plan, SLOTS};
+use crate::cluster::{Cluster, ClusterSpec, Folders, SLOTS};
 use crate::history::CallKind;
 use crate::host::{Host, Role};
 use crate::nemesis;
@@ -20,7 +20,7 @@ use crate::record::{PhaseTimes, Run};
 use crate::schedule::{ExpectedEnd, Fault, Phase, PhaseJob, Schedule};
 use crate::seed::Stream;
 use crate::sequence::conduct::SequenceDriver;
-use crate::workload::{Stage, metadata, registers};
+use crate::workload::{WorkloadControl, metadata, registers};
 
 /// Rate of the streaming job in records per second.
 const STREAM_RATE: u64 = 50_000;
@@ -38,7 +38,7 @@ const QUIET: Duration = Duration::from_secs(2);
 const END_LIMIT: Duration = Duration::from_secs(20);
 
 pub struct Setup {
-    pub plan: Plan,
+    pub plan: ClusterSpec,
     /// Bug that the preloaded library injects; `None`: no bug.
     pub bug: Option<DiskBug>,
     /// The run's folder.
@@ -67,7 +67,7 @@ pub fn carry_out(setup: Setup, schedule: &Schedule, run: &mut Run) -> anyhow::Re
         let output = read_output(&folders.output)?;
         Ok((output.buckets.values().filter(|buckets| buckets.len() > 2).count() >= slots).then_some(()))
     })?;
-    let stepper = Stepper::new(&cluster, job, setup.bug, (folder, schedule.seed));
+    let stepper = PhaseRunner::new(&cluster, job, setup.bug, (folder, schedule.seed));
     let stepped = stepper.carry_out(&mut cluster, schedule, run);
     run.leftovers.extend(cluster.stop()?);
     run.output = read_output(&folders.output)?;
@@ -78,24 +78,24 @@ pub fn carry_out(setup: Setup, schedule: &Schedule, run: &mut Run) -> anyhow::Re
 }
 
 /// State shared by the phases of a run.
-struct Stepper {
+struct PhaseRunner {
     bug: Option<DiskBug>,
     /// The run's folder.
     folder: PathBuf,
     /// The streaming job; `None` after its cancellation.
     stream: Option<JobId>,
-    stage: Stage,
-    recorder: Recorder,
+    stage: WorkloadControl,
+    recorder: HistoryRecorder,
     seen: SampleCollector,
     workers: Vec<tokio::task::JoinHandle<()>>,
     watch: ProcessWatch,
     chance: Stream,
 }
 
-impl Stepper {
+impl PhaseRunner {
     fn new(cluster: &Cluster, job: JobId, bug: Option<DiskBug>, (folder, seed): (PathBuf, u64)) -> Self {
-        let stage = Stage::new();
-        let recorder = Recorder::default();
+        let stage = WorkloadControl::new();
+        let recorder = HistoryRecorder::default();
         let seen = SampleCollector::default();
         observe::watch_cluster(cluster, job, &stage, &seen);
         let watch = ProcessWatch::start(cluster, &seen);
@@ -286,8 +286,8 @@ fn end_stream(cluster: &mut Cluster, job: JobId, run: &mut Run) -> anyhow::Resul
     }
 }
 
-fn read_output(folder: &Path) -> anyhow::Result<crate::record::Output> {
-    let mut output = crate::record::Output::default();
+fn read_output(folder: &Path) -> anyhow::Result<crate::record::SinkRecordCounts> {
+    let mut output = crate::record::SinkRecordCounts::default();
     for entry in fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))? {
         let path = entry?.path();
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();

@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 #[path = "../shim/src/layout.rs"]
 pub mod layout;
 
-pub use layout::Slot;
+pub use layout::ControlFileField;
 use layout::{BYTES, PART, PREFIX, VARIABLE};
 
 /// File name of the library, located next to the binaries.
@@ -18,12 +18,12 @@ pub const LIBRARY: &str = "libtidemill_chaos.so";
 
 /// One host's control file.
 #[derive(Debug)]
-pub struct Control {
+pub struct ShimControlFile {
     path: PathBuf,
     file: File,
 }
 
-impl Control {
+impl ShimControlFile {
     /// Creates a control file for the files under `prefix`, with no fault enabled.
     pub fn make(path: &Path, prefix: &Path) -> anyhow::Result<Self> {
         let file = OpenOptions::new().create(true).truncate(true).read(true).write(true).open(path);
@@ -48,13 +48,13 @@ impl Control {
     }
 
     /// Sets a slot for every process that has mapped the file.
-    pub fn set(&self, slot: Slot, value: u64) -> anyhow::Result<()> {
+    pub fn set(&self, slot: ControlFileField, value: u64) -> anyhow::Result<()> {
         let written = self.file.write_all_at(&value.to_ne_bytes(), slot.offset() as u64);
         written.with_context(|| format!("write to {}", self.path.display()))
     }
 
     /// Reads a slot.
-    pub fn get(&self, slot: Slot) -> anyhow::Result<u64> {
+    pub fn get(&self, slot: ControlFileField) -> anyhow::Result<u64> {
         let mut bytes = [0; 8];
         let read = self.file.read_exact_at(&mut bytes, slot.offset() as u64);
         read.with_context(|| format!("read {}", self.path.display()))?;
@@ -74,11 +74,11 @@ pub fn trial(program: &Path, library: &Path) -> anyhow::Result<()> {
         format!("find {}: build it by `cargo build -p tidemill-chaos`, beside the servers", library.display())
     })?;
     let path = std::env::temp_dir().join(format!("tmjt-{}.control", std::process::id()));
-    let control = Control::make(&path, Path::new("/"))?;
+    let control = ShimControlFile::make(&path, Path::new("/"))?;
     let ran = Command::new(program).arg("--version").envs(control.environment(library)).output();
     drop(fs::remove_file(&path));
     ran.with_context(|| format!("start {}", program.display()))?;
-    let loaded = control.get(Slot::Loaded)?;
+    let loaded = control.get(ControlFileField::Loaded)?;
     ensure!(loaded > 0, "{} does not load it: is it linked statically?", program.display());
     Ok(())
 }

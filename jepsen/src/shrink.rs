@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use crate::bug::Bug;
 use crate::check::plane::BASELINE;
 use crate::check::verdict::Verdict;
-use crate::commands::{Placement, run_schedule};
+use crate::commands::{RunLocationArguments, run_schedule};
 use crate::rundir::{RunDir, Verdicts};
 use crate::schedule::{Entry, MinimumCounts, Phase, Schedule};
 
@@ -15,7 +15,7 @@ use crate::schedule::{Entry, MinimumCounts, Phase, Schedule};
 const GAP_MS: u64 = 4_000;
 
 /// Runs ever smaller parts of a stored run's schedule, and stores the smallest that fails as `shrunk.json`.
-pub(crate) fn shrink(run: &Path, tries: u32, bug: Option<Bug>, placement: &Placement) -> anyhow::Result<u8> {
+pub(crate) fn shrink(run: &Path, tries: u32, bug: Option<Bug>, placement: &RunLocationArguments) -> anyhow::Result<u8> {
     let folder = RunDir::new(run);
     let schedule: Schedule = folder.read("schedule.json")?;
     let checker = violated(&folder.read("result.json")?).next().map(str::to_owned);

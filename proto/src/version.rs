@@ -56,9 +56,9 @@ pub fn check_version(theirs: u32, peer: impl FnOnce() -> String) -> Result<(), E
 
 /// Client interceptor that adds the protocol version to each call.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct NameVersion;
+pub struct AddVersionInterceptor;
 
-impl Interceptor for NameVersion {
+impl Interceptor for AddVersionInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         request.metadata_mut().insert(PROTOCOL_METADATA, MetadataValue::<Ascii>::from(PROTOCOL_VERSION));
         Ok(request)
@@ -67,9 +67,9 @@ impl Interceptor for NameVersion {
 
 /// Server interceptor that refuses clients with a newer version. Calls without a version are accepted.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct CheckVersion;
+pub struct CheckVersionInterceptor;
 
-impl Interceptor for CheckVersion {
+impl Interceptor for CheckVersionInterceptor {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(named) = request.metadata().get(PROTOCOL_METADATA) {
             let version = named.to_str().ok().and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -88,7 +88,7 @@ mod tests {
         if let Some(version) = version {
             request.metadata_mut().insert(PROTOCOL_METADATA, MetadataValue::from_static(version));
         }
-        CheckVersion.call(request).map(drop).map_err(|status| status.message().to_owned())
+        CheckVersionInterceptor.call(request).map(drop).map_err(|status| status.message().to_owned())
     }
 
     #[test]
@@ -102,8 +102,8 @@ mod tests {
 
     #[test]
     fn the_interceptor_adds_a_version_that_servers_accept() {
-        let request = NameVersion.call(Request::new(())).expect("it only adds");
+        let request = AddVersionInterceptor.call(Request::new(())).expect("it only adds");
         assert_eq!(request.metadata().get("tidemill-protocol").expect("the header"), "1");
-        CheckVersion.call(request).expect("of this version");
+        CheckVersionInterceptor.call(request).expect("of this version");
     }
 }

@@ -105,11 +105,11 @@ impl TestCluster {
         SubmittedProgram::start(command).await
     }
 
-    /// Submits the `sequence` job of `tidemill-test-job`. The second half of its input waits for [`HeldJob::go_on`],
-    /// and the last few records for [`HeldJob::release`].
+    /// Submits the `sequence` job of `tidemill-test-job`. The second half of its input waits for [`GatedJob::go_on`],
+    /// and the last few records for [`GatedJob::release`].
     ///
     /// The job therefore cannot finish before the test has observed it, even on a slow machine.
-    pub async fn submit_held(&self, program: &Path, output: &str, numbers: Numbers) -> Result<HeldJob> {
+    pub async fn submit_held(&self, program: &Path, output: &str, numbers: Numbers) -> Result<GatedJob> {
         let gate = self.path(&format!("{output}.gate"));
         let output = self.path(output);
         let Numbers { count, rate, parallelism } = numbers;
@@ -117,7 +117,7 @@ impl TestCluster {
         let texts = (output.to_str().context("a UTF-8 path")?, gate.to_str().context("a UTF-8 path")?);
         let arguments = ["sequence", &count, &rate, texts.0, texts.1, "-p", &parallelism];
         let submitted = self.submit(program, &arguments).await?;
-        Ok(HeldJob { job: submitted.job, output, gate, submitted })
+        Ok(GatedJob { job: submitted.job, output, gate, submitted })
     }
 
     /// Sets the action of a server's fail point.
@@ -191,14 +191,14 @@ pub struct Numbers {
 }
 
 /// A job that does not end before it is released.
-pub struct HeldJob {
+pub struct GatedJob {
     pub job: JobId,
     pub output: PathBuf,
     gate: PathBuf,
     submitted: SubmittedProgram,
 }
 
-impl HeldJob {
+impl GatedJob {
     /// Returns the client's process id.
     pub fn process_id(&self) -> u32 {
         self.submitted.process_id()

@@ -18,12 +18,12 @@ const PAUSE: Duration = Duration::from_millis(5);
 const TOO_MANY: u32 = 200;
 
 /// Submits jobs, one after the other, until it is stopped.
-pub struct Load {
+pub struct JobLoadGenerator {
     stop: Arc<AtomicBool>,
     submitting: JoinHandle<Result<Vec<JobId>>>,
 }
 
-impl Load {
+impl JobLoadGenerator {
     #[expect(clippy::disallowed_methods, reason = "a test's own task, which is waited for")]
     pub fn start(client: JobClient) -> Self {
         let stop = Arc::new(AtomicBool::new(false));

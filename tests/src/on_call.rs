@@ -42,7 +42,7 @@ pub fn run(env: &Environment, case: &str, name: &str) -> Result<()> {
             both.key_by(|n| n % 10).window(second()).reduce(|sum, n| *sum += n).uid("sums").discard();
         }
         "silent-split" => {
-            let records = env.from_source(splits::Partitions).with_watermarks(times()).uid("partitions");
+            let records = env.from_source(splits::BackloggedSource).with_watermarks(times()).uid("partitions");
             records.key_by(|n| n % 10).window(second()).reduce(|sum, n| *sum += n).uid("sums").discard();
         }
         "wide" => {
@@ -64,14 +64,14 @@ mod splits {
 
     /// Two endless splits with a backlog of 21 each. Split 1 falls silent after four records.
     #[derive(Clone)]
-    pub(super) struct Partitions;
+    pub(super) struct BackloggedSource;
 
     pub(super) struct Once(bool);
 
     /// A split's number and position.
     pub(super) struct Reader(u8, u64);
 
-    impl Source for Partitions {
+    impl Source for BackloggedSource {
         type Out = u64;
         type Split = (u8, u64);
         type Enumerator = Once;

@@ -148,12 +148,12 @@ impl Count for Unrelated {
 
 /// Counts the records of each key.
 #[derive(Clone)]
-struct Counts<C> {
+struct CountPerKey<C> {
     time_to_live: Option<TimeToLive>,
     seen: ValueState<C>,
 }
 
-impl<C: Count> KeyedProcessFunction<u64, Order> for Counts<C> {
+impl<C: Count> KeyedProcessFunction<u64, Order> for CountPerKey<C> {
     type Out = String;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -204,7 +204,7 @@ impl Aggregate<Order> for Sum {
 
 /// Delays that throttle subtasks until the job is released.
 #[derive(Debug, Clone, Copy)]
-pub struct Pace {
+pub struct ThrottleDelays {
     /// Delay per line before `FIRST_MS`. A single subtask reads these lines.
     pub first: Duration,
     /// Delay per later line.
@@ -213,7 +213,7 @@ pub struct Pace {
     pub results: Duration,
 }
 
-impl FromStr for Pace {
+impl FromStr for ThrottleDelays {
     type Err = anyhow::Error;
 
     /// Parses `FIRST,OTHERS,RESULTS` in microseconds. `OTHERS` defaults to `FIRST`, and `RESULTS` to zero.
@@ -226,11 +226,17 @@ impl FromStr for Pace {
     }
 }
 
-/// Event time up to which `Pace::first` applies. Covers less than one file.
+/// Event time up to which `ThrottleDelays::first` applies. Covers less than one file.
 const FIRST_MS: i64 = 15_000;
 
 /// Runs the job, throttled by `pace` until the release file exists.
-pub fn run(env: &Environment, version: Version, input: &Path, pace: Pace, places: (PathBuf, PathBuf)) -> Result<()> {
+pub fn run(
+    env: &Environment,
+    version: Version,
+    input: &Path,
+    pace: ThrottleDelays,
+    places: (PathBuf, PathBuf),
+) -> Result<()> {
     match version {
         Version::First => run_counting::<Seen>(env, input, pace, places, version),
         Version::Grown | Version::Wide => run_counting::<SeenOrders>(env, input, pace, places, version),
@@ -241,7 +247,7 @@ pub fn run(env: &Environment, version: Version, input: &Path, pace: Pace, places
 fn run_counting<C: Count>(
     env: &Environment,
     input: &Path,
-    pace: Pace,
+    pace: ThrottleDelays,
     (output, release): (PathBuf, PathBuf),
     version: Version,
 ) -> Result<()> {
@@ -276,7 +282,7 @@ fn run_counting<C: Count>(
         .assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(|order: &Order| order.0))
         .uid("times")
         .share();
-    let counts = Counts::<C> { time_to_live, seen: ValueState::default() };
+    let counts = CountPerKey::<C> { time_to_live, seen: ValueState::default() };
     let counts = orders.stream().key_by(|order| order.1).process(counts).uid("counts");
     let windows = orders
         .stream()

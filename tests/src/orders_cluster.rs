@@ -53,7 +53,7 @@ impl OrdersCluster {
         Ok(orders)
     }
 
-    /// Sets the [`Pace`](orders::Pace).
+    /// Sets the [`ThrottleDelays`](orders::Pace).
     #[must_use]
     pub fn at(self, pace: &'static str) -> Self {
         Self { pace, ..self }

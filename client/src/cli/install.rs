@@ -9,7 +9,7 @@ const UNKNOWN: &str = "make install    (in a checkout of Tidemill)";
 
 /// A program that the command line starts.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Server {
+pub(super) struct ServerBinary {
     /// Name of both the binary and its crate.
     pub(super) name: &'static str,
     /// The crate's folder in a checkout.
@@ -18,24 +18,25 @@ pub(super) struct Server {
     features: &'static str,
 }
 
-pub(super) const COORDINATOR: Server =
-    Server { name: "tidemill-coordinator", folder: "coordinator", features: " --features raft" };
-pub(super) const TASK_MANAGER: Server = Server { name: "tidemill-taskmanager", folder: "taskmanager", features: "" };
-pub(super) const HARNESS: Server =
-    Server { name: "tidemill-jepsen", folder: "jepsen", features: " --bin tidemill-jepsen" };
+pub(super) const COORDINATOR: ServerBinary =
+    ServerBinary { name: "tidemill-coordinator", folder: "coordinator", features: " --features raft" };
+pub(super) const TASK_MANAGER: ServerBinary =
+    ServerBinary { name: "tidemill-taskmanager", folder: "taskmanager", features: "" };
+pub(super) const HARNESS: ServerBinary =
+    ServerBinary { name: "tidemill-jepsen", folder: "jepsen", features: " --bin tidemill-jepsen" };
 
 /// Returns the commands that install `servers` into `folder`, one per line.
-pub(super) fn commands(servers: &[Server], folder: &Path) -> String {
+pub(super) fn commands(servers: &[ServerBinary], folder: &Path) -> String {
     let source = Source::of_this_program();
     let usual = usual_root();
-    let command = |server: &Server| command(source.as_ref()?, *server, folder, usual.as_deref());
+    let command = |server: &ServerBinary| command(source.as_ref()?, *server, folder, usual.as_deref());
     let commands: Option<Vec<String>> = servers.iter().map(command).collect();
     commands.map_or_else(|| UNKNOWN.to_owned(), |commands| commands.join("\n  "))
 }
 
 /// Returns the command for one server, or `None` if the source lacks that server.
-fn command(source: &Source, server: Server, into: &Path, usual_root: Option<&Path>) -> Option<String> {
-    let Server { name, folder, features } = server;
+fn command(source: &Source, server: ServerBinary, into: &Path, usual_root: Option<&Path>) -> Option<String> {
+    let ServerBinary { name, folder, features } = server;
     let option = |name: &str, value: Option<&str>| {
         value.map(|value| format!(" --{name} {}", shell_word(value))).unwrap_or_default()
     };

@@ -20,7 +20,7 @@ use super::cluster::{ask, verdict};
 use super::error::Error;
 use super::shared_arguments::choose_coordinators;
 use super::{json, program, text};
-use crate::job_client::tests::standin::{Leadership, Standins};
+use crate::job_client::tests::standin::{FakeCluster, Leadership};
 use crate::job_client::{
     self, AttemptDetails, ClusterStatus, Consistency, Freshness, JobDetails, JobSummary, MemberStatus, NodeStatus,
     Read, Takeover, TaskManagerStatus,
@@ -224,7 +224,7 @@ fn exit_codes_separate_failure_usage_and_unreachability() {
 
 #[tokio::test]
 async fn cluster_status_finds_a_leader_outside_the_address_list() {
-    let standins = Standins::start(3, Leadership::Leader(2)).await;
+    let standins = FakeCluster::start(3, Leadership::Leader(2)).await;
     let addresses = standins.addresses();
     let answers = ask(&crate::job_client::JobClient::new(addresses[..2].to_vec())).await;
     assert_eq!(answers.iter().map(|(address, _)| address).collect::<Vec<_>>(), addresses.iter().collect::<Vec<_>>());
@@ -238,7 +238,7 @@ async fn cluster_status_finds_a_leader_outside_the_address_list() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn run_without_a_leader_exits_before_starting_the_program() {
-    let standins = Standins::start(1, Leadership::NoLeader).await;
+    let standins = FakeCluster::start(1, Leadership::NoLeader).await;
     let line = format!("tidemill run --coordinators {} -D client.timeout=1ms /bin/true", standins.addresses()[0]);
     let Command::Run(run) = parse(&line).unwrap().command else { panic!("another command") };
     // The command starts its own runtime, so it needs a separate thread.

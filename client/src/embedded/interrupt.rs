@@ -70,9 +70,9 @@ fn unhandled() -> Vec<SignalKind> {
 }
 
 /// Guard that delays an interrupted program's exit while a job runs.
-pub(super) struct RunningJob(watch::Receiver<Option<i32>>);
+pub(super) struct ExitDelayGuard(watch::Receiver<Option<i32>>);
 
-impl RunningJob {
+impl ExitDelayGuard {
     pub(super) fn begin() -> Self {
         *WATCH.running.lock().unwrap_or_else(PoisonError::into_inner) += 1;
         Self(WATCH.signal.subscribe())
@@ -92,7 +92,7 @@ impl RunningJob {
     }
 }
 
-impl Drop for RunningJob {
+impl Drop for ExitDelayGuard {
     /// After an interrupt, the last job exits the process; other jobs block until then.
     fn drop(&mut self) {
         let mut running = WATCH.running.lock().unwrap_or_else(PoisonError::into_inner);

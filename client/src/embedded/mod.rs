@@ -23,7 +23,7 @@ use tidemill_model::job::{JobResult, JobSpec, JobStatus, StopMode};
 use tidemill_model::time::Timestamp;
 use tokio::sync::{mpsc, oneshot};
 
-use self::interrupt::RunningJob;
+use self::interrupt::ExitDelayGuard;
 use self::task_manager::{EmbeddedTaskManager, MemoryBlobStore};
 use crate::job_client::JobSavepoint;
 use crate::notice::{restarted, tell};
@@ -43,7 +43,7 @@ const EXIT_OUTPUT_CLOSED: i32 = 141;
 const TELLING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A job's connection to its [`JobHandle`](crate::JobHandle).
-pub(crate) struct HandleLink {
+pub(crate) struct JobHandleChannels {
     /// Takes the cluster's log once the job is accepted.
     pub(crate) started: oneshot::Sender<Arc<MemoryLog>>,
     /// How to end the job. `None` cancels it.
@@ -51,7 +51,7 @@ pub(crate) struct HandleLink {
 }
 
 /// Runs a job to completion in this process. May be called inside a Tokio runtime.
-pub(crate) fn run(spec: JobSpec, flow: Arc<Flow>, remote: Option<HandleLink>) -> Result<JobOutcome, Error> {
+pub(crate) fn run(spec: JobSpec, flow: Arc<Flow>, remote: Option<JobHandleChannels>) -> Result<JobOutcome, Error> {
     on_runtime("tidemill-embedded", |runtime| {
         savepoint::check(runtime, &spec.settings, &flow)?;
         runtime.block_on(run_cluster(spec, flow, remote))
@@ -59,8 +59,8 @@ pub(crate) fn run(spec: JobSpec, flow: Arc<Flow>, remote: Option<HandleLink>) ->
 }
 
 /// Passes a handle's requests to the leader. Never returns.
-async fn obey(remote: Option<HandleLink>, log: Arc<MemoryLog>, leader: &LeaderHandle, job: JobId) {
-    if let Some(HandleLink { started, mut stops }) = remote {
+async fn obey(remote: Option<JobHandleChannels>, log: Arc<MemoryLog>, leader: &LeaderHandle, job: JobId) {
+    if let Some(JobHandleChannels { started, mut stops }) = remote {
         drop(started.send(log));
         while let Some(stop) = stops.recv().await {
             let asked = match stop {
@@ -74,10 +74,10 @@ async fn obey(remote: Option<HandleLink>, log: Arc<MemoryLog>, leader: &LeaderHa
     std::future::pending::<()>().await;
 }
 
-async fn run_cluster(spec: JobSpec, flow: Arc<Flow>, remote: Option<HandleLink>) -> Result<JobOutcome, Error> {
+async fn run_cluster(spec: JobSpec, flow: Arc<Flow>, remote: Option<JobHandleChannels>) -> Result<JobOutcome, Error> {
     let job = spec.id;
     // Declared first to be dropped last: dropping the guard exits an interrupted program.
-    let mut running = RunningJob::begin();
+    let mut running = ExitDelayGuard::begin();
     // Claim no output with checkpointing: another process may need the output that a checkpoint references.
     let claims = if spec.settings.checkpointing.is_none() { flow.claim_outputs(job) } else { Vec::new() };
     let log = Arc::new(MemoryLog::default());
@@ -170,7 +170,7 @@ async fn tell_what_keeps(leader: &LeaderHandle, job: JobId) {
 
 /// Cancels the job on an interrupt, which removes its staged output. Exits after `INTERRUPTED_MAX` even if user code
 /// hangs. Never returns.
-async fn end_when_interrupted(running: &mut RunningJob, leader: &LeaderHandle, job: JobId) {
+async fn end_when_interrupted(running: &mut ExitDelayGuard, leader: &LeaderHandle, job: JobId) {
     running.interrupted().await;
     if let Err(error) = leader.cancel(job).await {
         // The job is already terminating.

@@ -50,14 +50,14 @@ impl MemoryBlobStore {
     }
 }
 
-enum Input {
+enum AgentMessage {
     Command(AddressedCommand),
     Event(ExecutorEvent),
     Stop,
 }
 
 pub(super) struct EmbeddedTaskManager {
-    inputs: Sender<Input>,
+    inputs: Sender<AgentMessage>,
     thread: std::thread::JoinHandle<()>,
     /// The sender is dropped when the session ends.
     session: oneshot::Receiver<()>,
@@ -94,7 +94,7 @@ impl EmbeddedTaskManager {
         spawn_thread("tidemill-embedded-commands", move || {
             let _open: oneshot::Sender<()> = open;
             while let Some(command) = commands.blocking_recv() {
-                if forward.send(Input::Command(command)).is_err() {
+                if forward.send(AgentMessage::Command(command)).is_err() {
                     return;
                 }
             }
@@ -102,7 +102,7 @@ impl EmbeddedTaskManager {
         let forward = inputs.clone();
         spawn_thread("tidemill-embedded-events", move || {
             for event in executor_events {
-                if forward.send(Input::Event(event)).is_err() {
+                if forward.send(AgentMessage::Event(event)).is_err() {
                     return;
                 }
             }
@@ -113,7 +113,7 @@ impl EmbeddedTaskManager {
         let generations = BTreeMap::new();
         let tasks = WaitGroup::new();
         let threads = tasks.clone();
-        let agent = Agent { id, job, flow, settings, memory, inbox, runtime, events, generations, threads };
+        let agent = EmbeddedAgent { id, job, flow, settings, memory, inbox, runtime, events, generations, threads };
         let thread = spawn_thread("tidemill-embedded-agent", move || agent.run(&received))?;
         Ok(Self { inputs, thread, session, tasks })
     }
@@ -127,7 +127,7 @@ impl EmbeddedTaskManager {
     /// Stops the agent thread and cancels the remaining tasks. Returns a wait group for the task threads.
     pub(super) fn stop(self) -> WaitGroup {
         // Fails if the thread already exited with the leadership.
-        let _ = self.inputs.send(Input::Stop);
+        let _ = self.inputs.send(AgentMessage::Stop);
         if self.thread.join().is_err() {
             tracing::error!("the embedded task manager panicked");
         }
@@ -139,7 +139,7 @@ fn spawn_thread(name: &str, run: impl FnOnce() + Send + 'static) -> Result<std::
     std::thread::Builder::new().name(name.to_owned()).spawn(run).map_err(Error::Runtime)
 }
 
-struct Agent {
+struct EmbeddedAgent {
     id: TaskManagerId,
     job: JobId,
     flow: Arc<Flow>,
@@ -149,28 +149,28 @@ struct Agent {
     runtime: Handle,
     events: Sender<ExecutorEvent>,
     /// Several generations can coexist, because a failover replaces only one region's attempts.
-    generations: BTreeMap<AttemptNumber, Generation>,
+    generations: BTreeMap<AttemptNumber, AttemptGroup>,
     threads: WaitGroup,
 }
 
 /// Attempts with the same attempt number.
-struct Generation {
+struct AttemptGroup {
     executor: Executor,
     /// Last reported states, retained until the terminal state is acknowledged.
     known: BTreeMap<ExecutionAttemptId, ExecutionState>,
 }
 
-impl Agent {
-    fn run(mut self, inputs: &Receiver<Input>) {
+impl EmbeddedAgent {
+    fn run(mut self, inputs: &Receiver<AgentMessage>) {
         // Send heartbeats even under load: the leader considers a job without progress reports stuck.
         let beats = tick(HEARTBEAT_INTERVAL);
         let mut sequence = 0;
         loop {
             let message = select! {
                 recv(inputs) -> input => match input {
-                    Ok(Input::Command(command)) => self.obey(command.command),
-                    Ok(Input::Event(event)) => self.report(event),
-                    Ok(Input::Stop) | Err(RecvError) => return,
+                    Ok(AgentMessage::Command(command)) => self.obey(command.command),
+                    Ok(AgentMessage::Event(event)) => self.report(event),
+                    Ok(AgentMessage::Stop) | Err(RecvError) => return,
                 },
                 recv(beats) -> _ => {
                     sequence += 1;
@@ -233,7 +233,7 @@ impl Agent {
     }
 
     /// Gets or creates a generation.
-    fn generation(&mut self, attempt: AttemptNumber) -> &mut Generation {
+    fn generation(&mut self, attempt: AttemptNumber) -> &mut AttemptGroup {
         let job = self.job;
         let id = self.id;
         let flow = &self.flow;
@@ -246,7 +246,7 @@ impl Agent {
                 .with_savepoint(settings.savepoint.as_ref())
                 .with_state(settings.state_backend, &std::env::temp_dir(), 0)
                 .with_threads(threads.clone());
-            Generation { executor, known: BTreeMap::new() }
+            AttemptGroup { executor, known: BTreeMap::new() }
         })
     }
 

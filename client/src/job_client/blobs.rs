@@ -11,7 +11,7 @@ use tidemill_model::id::BlobId;
 use tidemill_proto::{convert, pb};
 
 use super::connections::Stub;
-use super::known_hashes::{FileIdentity, KnownHashes};
+use super::known_hashes::{FileHashCache, FileIdentity};
 use super::leader_search::EligibleCoordinators;
 use super::{ANSWER_TIMEOUT, Error, JobClient};
 
@@ -50,7 +50,7 @@ impl JobClient {
     /// [`Error::File`] when the file cannot be read.
     pub async fn put_blob_file(&self, path: &Path) -> Result<BlobId, Error> {
         let failed = |error| unreadable(path, &error);
-        let known = KnownHashes::of_user();
+        let known = FileHashCache::of_user();
         let file = FileIdentity::of(path).map_err(failed)?;
         // Trust a cached hash only if the cluster has the blob. Always hash a file before uploading it.
         if let Some(id) = known.find(&file)

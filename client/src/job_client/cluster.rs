@@ -5,7 +5,7 @@ use tidemill_model::id::ClusterId;
 use tidemill_proto::{convert, pb};
 
 use super::connections::{CallFailureKind, Stub};
-use super::leader_search::{EligibleCoordinators, LeaderSearch, Refusal};
+use super::leader_search::{EligibleCoordinators, LeaderSearch, RetryableFailure};
 use super::{ANSWER_TIMEOUT, ATTACH_PAUSE_MAX, ClusterStatus, Error, JobClient, pause};
 use crate::clock;
 
@@ -62,15 +62,15 @@ impl JobClient {
                             asked.push(leader.clone());
                             answers.push(ask(leader.clone()));
                         }
-                        search.refused(&address, Refusal::NotLeader { leader })?;
+                        search.refused(&address, RetryableFailure::NotLeader { leader })?;
                     }
-                    Err(Error::NotInitialized) => search.refused(&address, Refusal::NotInitialized)?,
-                    Err(Error::Refused(message)) => search.refused(&address, Refusal::Denied(message))?,
+                    Err(Error::NotInitialized) => search.refused(&address, RetryableFailure::NotInitialized)?,
+                    Err(Error::Refused(message)) => search.refused(&address, RetryableFailure::Denied(message))?,
                     Err(Error::AllUnreachable { last, .. }) => {
                         let reason = last.strip_prefix(&format!("{address}: ")).unwrap_or(&last);
-                        search.refused(&address, Refusal::Unreachable(reason.to_owned()))?;
+                        search.refused(&address, RetryableFailure::Unreachable(reason.to_owned()))?;
                     }
-                    Err(error) => search.refused(&address, Refusal::Unreachable(error.to_string()))?,
+                    Err(error) => search.refused(&address, RetryableFailure::Unreachable(error.to_string()))?,
                 }
             }
             if search.forwarded

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tidemill_proto::calls::{FORWARD_HEADER, UPLOAD_KEEP_ALIVE_TIMEOUT};
 use tidemill_proto::pb::client_client::ClientClient;
-use tidemill_proto::version::NameVersion;
+use tidemill_proto::version::AddVersionInterceptor;
 use tidemill_proto::{convert, pb};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
@@ -15,7 +15,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use super::error::Error;
-use super::leader_search::{EligibleCoordinators, Refusal};
+use super::leader_search::{EligibleCoordinators, RetryableFailure};
 
 /// Long enough for a live host, but short enough that a dead host does not stall the leader search.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ const CHANNELS_MAX: usize = 64;
 /// Fits the largest response: the details of a job with thousands of subtasks.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-pub(crate) type Transport = InterceptedService<Channel, Metadata>;
+pub(crate) type Transport = InterceptedService<Channel, MetadataInterceptor>;
 
 /// A client of one coordinator. It dereferences to the `Client` service.
 pub(crate) struct Stub {
@@ -52,13 +52,13 @@ impl DerefMut for Stub {
 
 /// Adds the protocol version and the token to each call.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Metadata {
+pub(crate) struct MetadataInterceptor {
     /// `None` without a token.
     bearer: Option<AsciiMetadataValue>,
     forwarded: bool,
 }
 
-impl Interceptor for Metadata {
+impl Interceptor for MetadataInterceptor {
     fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
         if let Some(bearer) = &self.bearer {
             request.metadata_mut().insert("authorization", bearer.clone());
@@ -66,13 +66,13 @@ impl Interceptor for Metadata {
         if self.forwarded {
             request.metadata_mut().insert(FORWARD_HEADER, 1.into());
         }
-        NameVersion.call(request)
+        AddVersionInterceptor.call(request)
     }
 }
 
 /// How a call travels.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Route {
+pub(crate) struct CallOptions {
     /// Whether a follower passes the call on to the leader.
     pub(crate) forwarded: bool,
     /// Whether the call gets a connection of its own, which tolerates a slow link.
@@ -83,7 +83,7 @@ pub(crate) struct Route {
 #[derive(Debug)]
 pub(crate) enum CallFailureKind {
     /// Try another coordinator.
-    Next(Refusal),
+    Next(RetryableFailure),
     /// Trying another coordinator would not help.
     Final(Error),
 }
@@ -92,10 +92,10 @@ pub(crate) enum CallFailureKind {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     channels: Mutex<BTreeMap<String, Channel>>,
-    metadata: Metadata,
+    metadata: MetadataInterceptor,
     /// `None` dials without TLS.
     #[cfg(feature = "tls")]
-    guard: Option<tidemill_security::Guard>,
+    guard: Option<tidemill_security::SecurityContext>,
 }
 
 impl Connections {
@@ -103,22 +103,24 @@ impl Connections {
     pub(crate) fn with_token(token: &tidemill_security::Token) -> Self {
         let mut bearer = AsciiMetadataValue::try_from(token.bearer().as_bytes()).expect("a token is printable ASCII");
         bearer.set_sensitive(true);
-        let guard = tidemill_security::Guard::client(tidemill_security::Tls::without_certificate(token.trust.clone()));
+        let guard = tidemill_security::SecurityContext::client(tidemill_security::Tls::without_certificate(
+            token.trust.clone(),
+        ));
         Self {
             channels: Mutex::default(),
-            metadata: Metadata { bearer: Some(bearer), forwarded: false },
+            metadata: MetadataInterceptor { bearer: Some(bearer), forwarded: false },
             guard: Some(guard),
         }
     }
 
     /// Returns a stub for `address`, which connects on the first call.
-    pub(crate) fn stub(&self, address: &str, route: Route) -> Result<Stub, Refusal> {
+    pub(crate) fn stub(&self, address: &str, route: CallOptions) -> Result<Stub, RetryableFailure> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = channels.get(address).filter(|_| !route.upload) {
             return Ok(self.stub_over(channel.clone(), route));
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|_| Refusal::Unreachable("the address is not host:port".to_owned()))?;
+            .map_err(|_| RetryableFailure::Unreachable("the address is not host:port".to_owned()))?;
         let endpoint = endpoint
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(if route.upload { UPLOAD_KEEP_ALIVE_TIMEOUT } else { KEEP_ALIVE })
@@ -138,9 +140,11 @@ impl Connections {
         endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true).connect_lazy()
     }
 
-    fn stub_over(&self, channel: Channel, route: Route) -> Stub {
-        let transport =
-            InterceptedService::new(channel, Metadata { forwarded: route.forwarded, ..self.metadata.clone() });
+    fn stub_over(&self, channel: Channel, route: CallOptions) -> Stub {
+        let transport = InterceptedService::new(
+            channel,
+            MetadataInterceptor { forwarded: route.forwarded, ..self.metadata.clone() },
+        );
         Stub {
             #[cfg(feature = "cli")]
             transport: transport.clone(),
@@ -159,22 +163,24 @@ pub(crate) fn judge(audience: EligibleCoordinators, coordinator: &str, status: &
     };
     match detail.kind() {
         pb::ErrorKind::User => CallFailureKind::Final(Error::Refused(message)),
-        pb::ErrorKind::NotLeader => CallFailureKind::Next(Refusal::NotLeader { leader: detail.leader }),
+        pb::ErrorKind::NotLeader => CallFailureKind::Next(RetryableFailure::NotLeader { leader: detail.leader }),
         // Calls are idempotent, so retrying after an unknown outcome is safe.
-        pb::ErrorKind::NoLeader | pb::ErrorKind::UnknownOutcome => CallFailureKind::Next(Refusal::NoLeader(message)),
-        pb::ErrorKind::NotInitialized => CallFailureKind::Next(Refusal::NotInitialized),
+        pb::ErrorKind::NoLeader | pb::ErrorKind::UnknownOutcome => {
+            CallFailureKind::Next(RetryableFailure::NoLeader(message))
+        }
+        pb::ErrorKind::NotInitialized => CallFailureKind::Next(RetryableFailure::NotInitialized),
         pb::ErrorKind::NotFound => match audience {
             EligibleCoordinators::Leader | EligibleCoordinators::Upload | EligibleCoordinators::Reader => {
                 CallFailureKind::Final(Error::NotFound(message))
             }
-            EligibleCoordinators::Anyone => CallFailureKind::Next(Refusal::NotFound(message)),
+            EligibleCoordinators::Anyone => CallFailureKind::Next(RetryableFailure::NotFound(message)),
         },
         pb::ErrorKind::Internal | pb::ErrorKind::Unspecified => match audience {
             EligibleCoordinators::Leader | EligibleCoordinators::Upload => {
                 CallFailureKind::Final(Error::Internal { coordinator: coordinator.to_owned(), message })
             }
             EligibleCoordinators::Reader | EligibleCoordinators::Anyone => {
-                CallFailureKind::Next(Refusal::Unreachable(message))
+                CallFailureKind::Next(RetryableFailure::Unreachable(message))
             }
         },
     }
@@ -193,9 +199,9 @@ fn judge_transport(coordinator: &str, status: &tonic::Status) -> CallFailureKind
                  port"
                     .to_owned(),
         }),
-        tonic::Code::Unauthenticated => {
-            CallFailureKind::Next(Refusal::Denied(format!("request to coordinator {coordinator} failed: {message}")))
-        }
+        tonic::Code::Unauthenticated => CallFailureKind::Next(RetryableFailure::Denied(format!(
+            "request to coordinator {coordinator} failed: {message}"
+        ))),
         tonic::Code::Ok
         | tonic::Code::Cancelled
         | tonic::Code::Unknown
@@ -207,7 +213,7 @@ fn judge_transport(coordinator: &str, status: &tonic::Status) -> CallFailureKind
         | tonic::Code::Aborted
         | tonic::Code::Internal
         | tonic::Code::Unavailable
-        | tonic::Code::DataLoss => CallFailureKind::Next(Refusal::Unreachable(reason(status))),
+        | tonic::Code::DataLoss => CallFailureKind::Next(RetryableFailure::Unreachable(reason(status))),
     }
 }
 

@@ -50,12 +50,12 @@ impl fmt::Display for FileIdentity {
     }
 }
 
-pub(super) struct KnownHashes {
+pub(super) struct FileHashCache {
     /// Cache file; `None` if the user has no cache folder.
     path: Option<PathBuf>,
 }
 
-impl KnownHashes {
+impl FileHashCache {
     pub(super) fn of_user() -> Self {
         let folder = |name: &str| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let caches = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")));
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn a_hash_is_remembered_until_the_file_changes() {
         let folder = tempfile::tempdir().unwrap();
-        let known = KnownHashes { path: Some(folder.path().join("caches/program-hashes")) };
+        let known = FileHashCache { path: Some(folder.path().join("caches/program-hashes")) };
         let program = folder.path().join("program");
         fs::write(&program, "one").unwrap();
         let file = FileIdentity::of(&program).unwrap();
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn a_file_that_has_not_changed_for_a_while_is_hashed_once() {
         let folder = tempfile::tempdir().unwrap();
-        let known = KnownHashes { path: Some(folder.path().join("program-hashes")) };
+        let known = FileHashCache { path: Some(folder.path().join("program-hashes")) };
         let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
         let file = FileIdentity::of(&old).unwrap();
         for number in 0..=u8::try_from(KEPT_MAX).unwrap() {
@@ -149,14 +149,14 @@ mod tests {
         let program = folder.path().join("program");
         fs::write(&program, "one").unwrap();
         let file = FileIdentity::of(&program).unwrap();
-        let known = KnownHashes { path: Some(folder.path().join("hashes")) };
+        let known = FileHashCache { path: Some(folder.path().join("hashes")) };
         for text in ["", "no hash", &format!("xyz {file}"), "\u{fffd}\n\n"] {
             fs::write(known.path.as_ref().unwrap(), text).unwrap();
             assert_eq!(known.find(&file), None, "{text:?}");
         }
-        let nowhere = KnownHashes { path: Some(program.join("hashes")) };
+        let nowhere = FileHashCache { path: Some(program.join("hashes")) };
         assert!(nowhere.write(&["line".to_owned()]).is_err());
         assert_eq!(nowhere.find(&file), None);
-        assert_eq!(KnownHashes { path: None }.find(&file), None);
+        assert_eq!(FileHashCache { path: None }.find(&file), None);
     }
 }

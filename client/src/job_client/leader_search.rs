@@ -29,7 +29,7 @@ pub(crate) enum EligibleCoordinators {
 
 /// Failure at one coordinator, after which another may still serve the call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum RetryableFailure {
     /// The coordinator is a follower.
     NotLeader {
         /// The leader's address; `None` if unknown.
@@ -66,7 +66,7 @@ pub(crate) struct LeaderSearch {
     /// Whether followers must pass the call on, because the leader cannot be reached at its advertised address.
     pub(crate) forwarded: bool,
     /// Each coordinator's last refusal.
-    refusals: BTreeMap<String, Refusal>,
+    refusals: BTreeMap<String, RetryableFailure>,
 }
 
 impl LeaderSearch {
@@ -95,17 +95,17 @@ impl LeaderSearch {
     }
 
     /// Records a refusal. Fails if all coordinators are uninitialized or all lack the resource.
-    pub(crate) fn refused(&mut self, by: &str, refusal: Refusal) -> Result<(), Error> {
-        if let Refusal::NotLeader { leader: Some(leader) } = &refusal
+    pub(crate) fn refused(&mut self, by: &str, refusal: RetryableFailure) -> Result<(), Error> {
+        if let RetryableFailure::NotLeader { leader: Some(leader) } = &refusal
             && leader != by
             && self.redirects < REDIRECTS_PER_ROUND
         {
             self.redirects += 1;
             self.put_first(leader.clone());
         }
-        let names_it = |said: &Refusal| matches!(said, Refusal::NotLeader { leader: Some(leader) } if leader == by);
+        let names_it = |said: &RetryableFailure| matches!(said, RetryableFailure::NotLeader { leader: Some(leader) } if leader == by);
         let follower = self.refusals.iter().find(|(_, said)| names_it(said)).map(|(follower, _)| follower.clone());
-        if let (Some(follower), Refusal::Unreachable(_) | Refusal::Denied(_)) = (follower, &refusal)
+        if let (Some(follower), RetryableFailure::Unreachable(_) | RetryableFailure::Denied(_)) = (follower, &refusal)
             && !self.forwarded
             && !self.coordinators.iter().any(|known| known == by)
         {
@@ -114,13 +114,13 @@ impl LeaderSearch {
         }
         self.refusals.insert(by.to_owned(), refusal);
         // A single uninitialized coordinator may be a wiped replica of a running cluster.
-        if self.all_said(|refusal| matches!(refusal, Refusal::NotInitialized)) {
+        if self.all_said(|refusal| matches!(refusal, RetryableFailure::NotInitialized)) {
             return Err(Error::NotInitialized);
         }
-        let denied = |refusal: &Refusal| matches!(refusal, Refusal::Denied(_));
-        let shut_out = self.all_said(|refusal| denied(refusal) || matches!(refusal, Refusal::Unreachable(_)))
+        let denied = |refusal: &RetryableFailure| matches!(refusal, RetryableFailure::Denied(_));
+        let shut_out = self.all_said(|refusal| denied(refusal) || matches!(refusal, RetryableFailure::Unreachable(_)))
             && !self.all_said(|refusal| !denied(refusal));
-        if shut_out || self.all_said(|refusal| matches!(refusal, Refusal::NotFound(_))) {
+        if shut_out || self.all_said(|refusal| matches!(refusal, RetryableFailure::NotFound(_))) {
             return Err(self.give_up());
         }
         Ok(())
@@ -135,23 +135,23 @@ impl LeaderSearch {
         let mut not_initialized = false;
         for (address, refusal) in &self.refusals {
             match refusal {
-                Refusal::NotLeader { leader: None } => no_leader = Some(format!("{address} knows no leader")),
-                Refusal::NotLeader { leader: Some(leader) } => {
+                RetryableFailure::NotLeader { leader: None } => no_leader = Some(format!("{address} knows no leader")),
+                RetryableFailure::NotLeader { leader: Some(leader) } => {
                     no_leader = Some(match self.refusals.get(leader) {
-                        Some(Refusal::Unreachable(reason)) => format!("{address} names {leader}: {reason}"),
+                        Some(RetryableFailure::Unreachable(reason)) => format!("{address} names {leader}: {reason}"),
                         Some(_) | None => format!("{address} names {leader}, which does not lead"),
                     });
                 }
-                Refusal::NoLeader(reason) => no_leader = Some(format!("{address}: {reason}")),
-                Refusal::NotInitialized => not_initialized = true,
-                Refusal::Denied(message) => denied = Some(message.clone()),
-                Refusal::NotFound(message) => not_found = Some(message.clone()),
-                Refusal::Unreachable(reason) => unreachable.push(format!("{address}: {reason}")),
+                RetryableFailure::NoLeader(reason) => no_leader = Some(format!("{address}: {reason}")),
+                RetryableFailure::NotInitialized => not_initialized = true,
+                RetryableFailure::Denied(message) => denied = Some(message.clone()),
+                RetryableFailure::NotFound(message) => not_found = Some(message.clone()),
+                RetryableFailure::Unreachable(reason) => unreachable.push(format!("{address}: {reason}")),
             }
         }
         let coordinators = self.coordinators.clone();
         // A removed coordinator knows no leader, which must not hide that the members refuse the caller.
-        let denials = self.refusals.values().filter(|refusal| matches!(refusal, Refusal::Denied(_))).count();
+        let denials = self.refusals.values().filter(|refusal| matches!(refusal, RetryableFailure::Denied(_))).count();
         match (no_leader.filter(|_| 2 * denials <= self.refusals.len()), not_found, not_initialized) {
             (Some(last), _, _) => Error::NoLeader { coordinators, last },
             (None, Some(message), _) => Error::NotFound(message),
@@ -169,7 +169,7 @@ impl LeaderSearch {
         self.queue.push_front(address);
     }
 
-    fn all_said(&self, said: impl Fn(&Refusal) -> bool) -> bool {
+    fn all_said(&self, said: impl Fn(&RetryableFailure) -> bool) -> bool {
         self.coordinators.iter().all(|address| self.refusals.get(address).is_some_and(&said))
     }
 }
@@ -190,8 +190,8 @@ mod tests {
         }
     }
 
-    fn unreachable() -> Refusal {
-        Refusal::Unreachable("connection refused".to_owned())
+    fn unreachable() -> RetryableFailure {
+        RetryableFailure::Unreachable("connection refused".to_owned())
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
     fn a_named_leader_is_asked_next_even_when_it_is_not_in_the_list() {
         let mut search = search(None);
         let first = tried(&mut search);
-        search.refused(&first, Refusal::NotLeader { leader: Some("new:1".to_owned()) }).unwrap();
+        search.refused(&first, RetryableFailure::NotLeader { leader: Some("new:1".to_owned()) }).unwrap();
         assert_eq!(tried(&mut search), "new:1");
     }
 
@@ -215,7 +215,7 @@ mod tests {
         let mut asked = 0;
         while let Step::Try(address) = search.step() {
             let other = if address == "a:1" { "b:1" } else { "a:1" };
-            search.refused(&address, Refusal::NotLeader { leader: Some(other.to_owned()) }).unwrap();
+            search.refused(&address, RetryableFailure::NotLeader { leader: Some(other.to_owned()) }).unwrap();
             asked += 1;
         }
         assert!(asked <= 3 + REDIRECTS_PER_ROUND, "asked {asked}");
@@ -236,11 +236,11 @@ mod tests {
     #[test]
     fn cluster_is_uninitialized_only_if_all_coordinators_are() {
         let mut search = search(None);
-        search.refused("a:1", Refusal::NotInitialized).unwrap();
+        search.refused("a:1", RetryableFailure::NotInitialized).unwrap();
         search.refused("b:1", unreachable()).unwrap();
-        search.refused("c:1", Refusal::NotInitialized).unwrap();
+        search.refused("c:1", RetryableFailure::NotInitialized).unwrap();
         assert_eq!(search.give_up(), Error::NotInitialized);
-        assert_eq!(search.refused("b:1", Refusal::NotInitialized), Err(Error::NotInitialized));
+        assert_eq!(search.refused("b:1", RetryableFailure::NotInitialized), Err(Error::NotInitialized));
     }
 
     #[test]
@@ -248,10 +248,10 @@ mod tests {
         let mut search = search(None);
         search.refused("a:1", unreachable()).unwrap();
         assert!(matches!(search.give_up(), Error::AllUnreachable { last, .. } if last == "a:1: connection refused"));
-        search.refused("b:1", Refusal::NoLeader("no quorum".to_owned())).unwrap();
+        search.refused("b:1", RetryableFailure::NoLeader("no quorum".to_owned())).unwrap();
         assert!(matches!(search.give_up(), Error::NoLeader { last, .. } if last == "b:1: no quorum"));
         for member in ["a:1", "c:1"] {
-            search.refused(member, Refusal::Denied("access denied".to_owned())).unwrap();
+            search.refused(member, RetryableFailure::Denied("access denied".to_owned())).unwrap();
         }
         assert_eq!(search.give_up(), Error::Refused("access denied".to_owned()));
     }

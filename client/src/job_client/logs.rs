@@ -158,7 +158,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::job_client::tests::standin::{LOG, Leadership, Standins};
+    use crate::job_client::tests::standin::{FakeCluster, LOG, Leadership};
 
     #[test]
     fn tail_works_with_and_without_a_final_newline() {
@@ -174,7 +174,7 @@ mod tests {
 
     #[tokio::test]
     async fn paged_log_reports_discarded_bytes() {
-        let standins = Standins::start(2, Leadership::Leader(1)).await;
+        let standins = FakeCluster::start(2, Leadership::Leader(1)).await;
         let client = JobClient::new(standins.addresses());
         let job = JobId(Uuid::nil());
         let found = client.list_logs(job).await.unwrap();

@@ -41,10 +41,10 @@ use tidemill_proto::{convert, pb};
 pub use tidemill_security::Token;
 
 pub use self::backup::BackupSummary;
-use self::connections::{CallFailureKind, Connections, Route, Stub, judge};
+use self::connections::{CallFailureKind, CallOptions, Connections, Stub, judge};
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
-use self::leader_search::{EligibleCoordinators, LeaderSearch, Refusal, Step};
+use self::leader_search::{EligibleCoordinators, LeaderSearch, RetryableFailure, Step};
 pub use self::logs::{JobLogs, KeptLog, LogText};
 pub use self::membership::{MemberStatus, MembershipChanged};
 pub use self::once::{Answered, CallError, ChaosAnswer, ChaosOperation, OnceClient};
@@ -302,7 +302,7 @@ impl JobClient {
     {
         let stub = self
             .connections
-            .stub(address, Route { forwarded, upload: audience == EligibleCoordinators::Upload })
+            .stub(address, CallOptions { forwarded, upload: audience == EligibleCoordinators::Upload })
             .map_err(CallFailureKind::Next)?;
         let answer = match answer_timeout {
             None => call(stub).await,
@@ -326,16 +326,16 @@ impl JobClient {
                 let leader = self.remembered_leader().unwrap_or_default();
                 match judge(EligibleCoordinators::Leader, &leader, &status) {
                     CallFailureKind::Final(error) => Err(error),
-                    CallFailureKind::Next(Refusal::NotLeader { leader }) => {
+                    CallFailureKind::Next(RetryableFailure::NotLeader { leader }) => {
                         self.remember_leader(leader);
                         Ok(None)
                     }
                     CallFailureKind::Next(
-                        Refusal::NoLeader(_)
-                        | Refusal::NotInitialized
-                        | Refusal::NotFound(_)
-                        | Refusal::Unreachable(_)
-                        | Refusal::Denied(_),
+                        RetryableFailure::NoLeader(_)
+                        | RetryableFailure::NotInitialized
+                        | RetryableFailure::NotFound(_)
+                        | RetryableFailure::Unreachable(_)
+                        | RetryableFailure::Denied(_),
                     ) => {
                         self.remember_leader(None);
                         Ok(None)

@@ -9,7 +9,7 @@ use tidemill_model::job::JobSpec;
 use tidemill_proto::{convert, pb};
 
 use super::connections::{Connections, Stub};
-use super::leader_search::Refusal;
+use super::leader_search::RetryableFailure;
 use super::{JobDetails, JobSummary, job_request, read_request};
 
 /// Failure of a call, classified by whether the call may have taken effect.
@@ -181,13 +181,16 @@ impl OnceClient {
     where
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let stub = self.connections.stub(&self.address, super::Route::default()).map_err(|refusal| match refusal {
-            Refusal::Unreachable(reason)
-            | Refusal::NoLeader(reason)
-            | Refusal::NotFound(reason)
-            | Refusal::Denied(reason) => CallError::NotDone(reason),
-            Refusal::NotLeader { .. } | Refusal::NotInitialized => CallError::NotDone("not leading".to_owned()),
-        })?;
+        let stub =
+            self.connections.stub(&self.address, super::CallOptions::default()).map_err(|refusal| match refusal {
+                RetryableFailure::Unreachable(reason)
+                | RetryableFailure::NoLeader(reason)
+                | RetryableFailure::NotFound(reason)
+                | RetryableFailure::Denied(reason) => CallError::NotDone(reason),
+                RetryableFailure::NotLeader { .. } | RetryableFailure::NotInitialized => {
+                    CallError::NotDone("not leading".to_owned())
+                }
+            })?;
         match tokio::time::timeout(self.timeout, call(stub)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(judge(&status)),

@@ -1,7 +1,7 @@
 //! Operator placement: parallelism, chaining and slot sharing.
 
 use tidemill_dataflow::flow::UnkeyedPartitioning;
-use tidemill_dataflow::pipe::{Chaining, Input, Pipe, Placement};
+use tidemill_dataflow::pipe::{Chaining, Input, OperatorPlacement, Pipe};
 
 use super::DataStream;
 
@@ -97,7 +97,7 @@ impl<P: Pipe> DataStream<P> {
 
     fn place(self, parallelism: u32, chaining: Chaining) -> DataStream<P::Placed> {
         let (vertex, pipe) = self.environment.build(|builder| {
-            let mut placement = Placement::new(builder, self.vertex, parallelism, chaining);
+            let mut placement = OperatorPlacement::new(builder, self.vertex, parallelism, chaining);
             let pipe = self.pipe.place(&mut placement);
             (placement.vertex(), pipe)
         });

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidemill_dataflow::source::{FromSource, Reconnect, SocketTextSource};
+use tidemill_dataflow::source::{FromSource, ReconnectPolicy, SocketTextSource};
 
 use super::DataStream;
 use crate::environment::Environment;
@@ -18,13 +18,13 @@ use crate::environment::Environment;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SocketOptions {
-    reconnect: Reconnect,
+    reconnect: ReconnectPolicy,
 }
 
 impl Default for SocketOptions {
     /// Disables reconnection.
     fn default() -> Self {
-        Self { reconnect: Reconnect { attempts: Some(0), delay: Duration::ZERO } }
+        Self { reconnect: ReconnectPolicy { attempts: Some(0), delay: Duration::ZERO } }
     }
 }
 
@@ -40,7 +40,7 @@ impl SocketOptions {
     /// ```
     #[must_use]
     pub fn reconnect(mut self, attempts: Option<u32>, delay: Duration) -> Self {
-        self.reconnect = Reconnect { attempts, delay };
+        self.reconnect = ReconnectPolicy { attempts, delay };
         self
     }
 }

@@ -2,7 +2,7 @@
 
 use tidemill_dataflow::flow::{OperatorIndex, VertexIndex};
 use tidemill_dataflow::function::OutputTag;
-use tidemill_dataflow::harness::{FromTest, ToTest};
+use tidemill_dataflow::harness::{FromTest, TestOutputSink};
 use tidemill_dataflow::pipe::{Input, Pipe};
 use tidemill_dataflow::record::Data;
 
@@ -10,7 +10,7 @@ use super::DataStream;
 use crate::environment::Environment;
 
 /// The last operator before a test sink, retained for attaching side outputs.
-pub(crate) struct StreamEnd {
+pub(crate) struct LastOperator {
     vertex: VertexIndex,
     operator: OperatorIndex,
 }
@@ -29,8 +29,8 @@ impl Environment {
     }
 
     /// Returns a side output of the operator at `end`.
-    pub(crate) fn side_output_at<T: Data>(&self, end: &StreamEnd, tag: &OutputTag<T>) -> DataStream<Input<T>> {
-        let StreamEnd { vertex, operator } = *end;
+    pub(crate) fn side_output_at<T: Data>(&self, end: &LastOperator, tag: &OutputTag<T>) -> DataStream<Input<T>> {
+        let LastOperator { vertex, operator } = *end;
         DataStream { environment: self.clone(), pipe: Input::<T>::new(), vertex, operator }.side_output(tag)
     }
 }
@@ -41,7 +41,7 @@ impl<P: Pipe> DataStream<P> {
     }
 
     /// Ends the stream in a sink that records events for a test.
-    pub(crate) fn observe(self, sink: ToTest<P::Out>) -> StreamEnd {
+    pub(crate) fn observe(self, sink: TestOutputSink<P::Out>) -> LastOperator {
         let Self { environment, pipe, vertex, operator } = self;
         environment.build(|builder| {
             let types = vec![std::any::type_name::<P::Out>().to_owned()];
@@ -49,6 +49,6 @@ impl<P: Pipe> DataStream<P> {
             builder.mark_needs_time(sink_operator);
             builder.end_in_sink(vertex, pipe, sink);
         });
-        StreamEnd { vertex, operator }
+        LastOperator { vertex, operator }
     }
 }

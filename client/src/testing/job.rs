@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use tidemill_dataflow::flow::FlowBuilder;
 use tidemill_dataflow::function::{EVENT_TIMERS, PROCESSING_TIMERS};
-use tidemill_dataflow::harness::{Error as HarnessError, Feeder, FromTest, Harness, TestEndpoints};
-use tidemill_dataflow::record::Control;
+use tidemill_dataflow::harness::{Error as HarnessError, FromTest, Harness, TestEndpoints, TestInputSender};
+use tidemill_dataflow::record::ControlElement;
 use tidemill_dataflow::support::counter::Counters;
 
 use super::TestOutput;
-use crate::stream::{DataStream, StreamEnd};
+use crate::stream::{DataStream, LastOperator};
 use crate::{Data, Environment, Error, Pipe, RuntimeMode, savepoint, submission};
 
 /// A stream of test input.
@@ -44,10 +44,10 @@ pub type TestStream<T> = DataStream<FromTest<T>>;
 /// # }
 /// ```
 pub struct TestInput<T> {
-    feeder: Feeder<T>,
+    feeder: TestInputSender<T>,
 }
 
-enum Stage {
+enum TestJobPhase {
     Described(TestEndpoints),
     Running(Box<Harness>),
 }
@@ -78,7 +78,7 @@ enum Stage {
 pub struct TestJob {
     pub(super) environment: Environment,
     mode: RuntimeMode,
-    stage: Stage,
+    stage: TestJobPhase,
 }
 
 impl TestJob {
@@ -133,7 +133,7 @@ impl TestJob {
     pub fn with_arguments<A: Into<String>>(arguments: impl IntoIterator<Item = A>) -> Result<Self, Error> {
         let one = ["-p", "1"].map(str::to_owned);
         let environment = Environment::with_arguments(one.into_iter().chain(arguments.into_iter().map(Into::into)))?;
-        Ok(Self { environment, mode: RuntimeMode::Streaming, stage: Stage::Described(TestEndpoints::default()) })
+        Ok(Self { environment, mode: RuntimeMode::Streaming, stage: TestJobPhase::Described(TestEndpoints::default()) })
     }
 
     /// Sets whether aggregates emit final results (batch) or running updates (streaming, the default).
@@ -158,8 +158,8 @@ impl TestJob {
 
     fn bench(&mut self) -> &mut TestEndpoints {
         match &mut self.stage {
-            Stage::Described(bench) => bench,
-            Stage::Running(_) => panic!("describe the whole job before the first call that feeds it"),
+            TestJobPhase::Described(bench) => bench,
+            TestJobPhase::Running(_) => panic!("describe the whole job before the first call that feeds it"),
         }
     }
 
@@ -204,13 +204,13 @@ impl TestJob {
         self.end(stream).1
     }
 
-    pub(super) fn end<P: Pipe>(&mut self, stream: DataStream<P>) -> (StreamEnd, TestOutput<P::Out>) {
+    pub(super) fn end<P: Pipe>(&mut self, stream: DataStream<P>) -> (LastOperator, TestOutput<P::Out>) {
         let (sink, observations) = self.bench().output(stream.end_parallelism());
         (stream.observe(sink), TestOutput { observations })
     }
 
     fn running(&mut self) -> Result<&mut Harness, Error> {
-        if let Stage::Described(bench) = &mut self.stage {
+        if let TestJobPhase::Described(bench) = &mut self.stage {
             let builder = FlowBuilder::new(Counters::default());
             let builder = self.environment.build(|described| std::mem::replace(described, builder));
             let flow = self.environment.with_key_groups(builder.build(self.mode)?)?;
@@ -218,11 +218,11 @@ impl TestJob {
             let flow = Arc::new(flow);
             let settings = self.environment.settings();
             savepoint::check_apart(settings, &flow).map_err(submission::Error::Savepoint)?;
-            self.stage = Stage::Running(Box::new(Harness::start(flow, std::mem::take(bench), settings)));
+            self.stage = TestJobPhase::Running(Box::new(Harness::start(flow, std::mem::take(bench), settings)));
         }
         match &mut self.stage {
-            Stage::Running(harness) => Ok(harness),
-            Stage::Described(_) => unreachable!("it was started above"),
+            TestJobPhase::Running(harness) => Ok(harness),
+            TestJobPhase::Described(_) => unreachable!("it was started above"),
         }
     }
 
@@ -278,7 +278,7 @@ impl TestJob {
     /// # Errors
     /// See [`push`](Self::push).
     pub fn watermark<T: Data>(&mut self, input: &TestInput<T>, time: i64) -> Result<(), Error> {
-        self.run(|harness| harness.control(&input.feeder, Control::Watermark(time)))
+        self.run(|harness| harness.control(&input.feeder, ControlElement::Watermark(time)))
     }
 
     /// Marks an input as idle, so that operators do not wait for its watermarks.
@@ -297,7 +297,7 @@ impl TestJob {
     /// # Errors
     /// See [`push`](Self::push).
     pub fn idle<T: Data>(&mut self, input: &TestInput<T>) -> Result<(), Error> {
-        self.run(|harness| harness.control(&input.feeder, Control::Idle))
+        self.run(|harness| harness.control(&input.feeder, ControlElement::Idle))
     }
 
     /// Marks an [`idle`](Self::idle) input as active again.
@@ -317,7 +317,7 @@ impl TestJob {
     /// # Errors
     /// See [`push`](Self::push).
     pub fn active<T: Data>(&mut self, input: &TestInput<T>) -> Result<(), Error> {
-        self.run(|harness| harness.control(&input.feeder, Control::Active))
+        self.run(|harness| harness.control(&input.feeder, ControlElement::Active))
     }
 
     /// Ends the input like a bounded source: sends the maximum watermark, then the end of input.
@@ -338,7 +338,7 @@ impl TestJob {
     /// # Errors
     /// See [`push`](Self::push).
     pub fn end_input<T: Data>(&mut self, input: &TestInput<T>) -> Result<(), Error> {
-        self.run(|harness| harness.control(&input.feeder, Control::EndOfInput))
+        self.run(|harness| harness.control(&input.feeder, ControlElement::EndOfInput))
     }
 
     /// Sets the processing time, in milliseconds. Due timers fire before the call returns.

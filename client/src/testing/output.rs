@@ -1,6 +1,6 @@
 //! The recorded output of a job under test.
 
-use tidemill_dataflow::harness::{Observations, TestEvent};
+use tidemill_dataflow::harness::{RecordedEvents, TestEvent};
 
 /// The recorded output of one stream of a job under test.
 ///
@@ -18,7 +18,7 @@ use tidemill_dataflow::harness::{Observations, TestEvent};
 /// # }
 /// ```
 pub struct TestOutput<T> {
-    pub(super) observations: Observations<T>,
+    pub(super) observations: RecordedEvents<T>,
 }
 
 impl<T: Clone> TestOutput<T> {

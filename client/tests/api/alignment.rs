@@ -26,7 +26,7 @@ enum SplitEnd {
 
 /// State shared by all splits of a test.
 #[derive(Debug)]
-struct Race {
+struct SharedSplitProgress {
     then: SplitEnd,
     /// Latest timestamp of the slow split.
     slow: AtomicI64,
@@ -36,7 +36,7 @@ struct Race {
     slow_has_ended: AtomicBool,
 }
 
-impl Race {
+impl SharedSplitProgress {
     fn new(then: SplitEnd) -> Arc<Self> {
         let slow = AtomicI64::new(0);
         let fast = AtomicI64::new(0);
@@ -55,34 +55,34 @@ const SLOW: Split = Split::Slow { last: 0 };
 const FAST: Split = Split::Fast { last: 0 };
 
 #[derive(Clone)]
-struct Racer {
+struct SkewedSource {
     splits: Vec<Split>,
     boundedness: Boundedness,
-    race: Arc<Race>,
+    race: Arc<SharedSplitProgress>,
 }
 
-impl Source for Racer {
+impl Source for SkewedSource {
     type Out = i64;
     type Split = Split;
-    type Enumerator = SingleDiscovery;
-    type Reader = RacerReader;
+    type Enumerator = OneShotEnumerator;
+    type Reader = SkewedReader;
 
     fn boundedness(&self) -> Boundedness {
         self.boundedness
     }
 
-    fn enumerator(&self, _readers: u32, _restored: Option<()>) -> Result<SingleDiscovery, UserError> {
-        Ok(SingleDiscovery(self.splits.clone()))
+    fn enumerator(&self, _readers: u32, _restored: Option<()>) -> Result<OneShotEnumerator, UserError> {
+        Ok(OneShotEnumerator(self.splits.clone()))
     }
 
-    fn reader(&self, split: Split) -> Result<RacerReader, UserError> {
-        Ok(RacerReader { split, race: Arc::clone(&self.race) })
+    fn reader(&self, split: Split) -> Result<SkewedReader, UserError> {
+        Ok(SkewedReader { split, race: Arc::clone(&self.race) })
     }
 }
 
-struct SingleDiscovery(Vec<Split>);
+struct OneShotEnumerator(Vec<Split>);
 
-impl SplitEnumerator for SingleDiscovery {
+impl SplitEnumerator for OneShotEnumerator {
     type Split = Split;
     type State = ();
 
@@ -94,12 +94,12 @@ impl SplitEnumerator for SingleDiscovery {
     }
 }
 
-struct RacerReader {
+struct SkewedReader {
     split: Split,
-    race: Arc<Race>,
+    race: Arc<SharedSplitProgress>,
 }
 
-impl RacerReader {
+impl SkewedReader {
     /// Emits one record once the fast split has reached its maximum drift.
     fn read_slow<O: SourceOutput<i64>>(&self, last: i64, out: &mut O) -> Result<(Split, Reading), UserError> {
         let fast = self.race.fast.load(Ordering::SeqCst);
@@ -137,7 +137,7 @@ impl RacerReader {
     }
 }
 
-impl SplitReader for RacerReader {
+impl SplitReader for SkewedReader {
     type Out = i64;
     type Split = Split;
 
@@ -156,7 +156,12 @@ impl SplitReader for RacerReader {
 }
 
 /// Runs the sources in one alignment group and returns the record count.
-fn run(parallelism: u32, race: &Arc<Race>, boundedness: Boundedness, sources: &[&[Split]]) -> Result<usize, Error> {
+fn run(
+    parallelism: u32,
+    race: &Arc<SharedSplitProgress>,
+    boundedness: Boundedness,
+    sources: &[&[Split]],
+) -> Result<usize, Error> {
     let parallelism = parallelism.to_string();
     let arguments = ["-p", &parallelism, "-D", "restart-strategy.type=none"];
     let env = Environment::with_arguments(arguments)?;
@@ -167,7 +172,7 @@ fn run(parallelism: u32, race: &Arc<Race>, boundedness: Boundedness, sources: &[
         strategy = strategy.with_idleness(Duration::from_millis(5));
     }
     let source = |splits: &[Split]| {
-        let racer = Racer { splits: splits.to_vec(), boundedness, race: Arc::clone(race) };
+        let racer = SkewedSource { splits: splits.to_vec(), boundedness, race: Arc::clone(race) };
         env.from_source_with_watermarks(racer, strategy.clone())
     };
     let records = match sources {
@@ -186,7 +191,7 @@ fn expected() -> usize {
 fn fast_source_waits_for_a_slow_one_until_that_ends() {
     for parallelism in 1..=3 {
         for sources in [[&[FAST][..], &[SLOW][..]], [&[SLOW][..], &[FAST][..]]] {
-            let race = Race::new(SplitEnd::End);
+            let race = SharedSplitProgress::new(SplitEnd::End);
             assert_eq!(run(parallelism, &race, Boundedness::Bounded, &sources).unwrap(), expected());
             let ahead = race.ahead.load(Ordering::SeqCst);
             assert!(ahead > DRIFT, "it may be ahead, but was only by {ahead}");
@@ -198,7 +203,7 @@ fn fast_source_waits_for_a_slow_one_until_that_ends() {
 #[test]
 fn splits_align_within_and_across_subtasks() {
     for parallelism in 1..=3 {
-        let race = Race::new(SplitEnd::End);
+        let race = SharedSplitProgress::new(SplitEnd::End);
         assert_eq!(run(parallelism, &race, Boundedness::Unbounded, &[&[SLOW, FAST]]).unwrap(), expected());
         let ahead = race.ahead.load(Ordering::SeqCst);
         assert!(ahead <= DRIFT + BATCH, "{ahead} ahead in {parallelism} subtasks");
@@ -208,7 +213,7 @@ fn splits_align_within_and_across_subtasks() {
 #[test]
 fn alignment_ignores_an_idle_split() {
     for sources in [&[&[FAST][..], &[SLOW][..]][..], &[&[SLOW, FAST][..]][..]] {
-        let race = Race::new(SplitEnd::Silence);
+        let race = SharedSplitProgress::new(SplitEnd::Silence);
         assert_eq!(run(1, &race, Boundedness::Unbounded, sources).unwrap(), expected());
     }
 }
@@ -216,7 +221,7 @@ fn alignment_ignores_an_idle_split() {
 #[test]
 fn source_failure_ends_a_job_with_a_waiting_source() {
     for sources in [&[&[FAST][..], &[SLOW][..]][..], &[&[SLOW, FAST][..]][..]] {
-        let race = Race::new(SplitEnd::Error);
+        let race = SharedSplitProgress::new(SplitEnd::Error);
         let error = run(1, &race, Boundedness::Unbounded, sources).unwrap_err();
         assert!(error.to_string().contains("no more of this"), "{error}");
         assert!(race.ahead.load(Ordering::SeqCst) <= DRIFT + BATCH);
@@ -228,8 +233,9 @@ fn batch_mode_disables_alignment() {
     let env = Environment::with_arguments(["-p", "1"]).unwrap();
     env.set_runtime_mode(RuntimeMode::Batch);
     let strategy = WatermarkStrategy::monotonous(|time: &i64| *time).with_alignment("racers", Duration::ZERO);
-    let race = Race::new(SplitEnd::Silence);
-    let source = |split| Racer { splits: vec![split], boundedness: Boundedness::Bounded, race: Arc::clone(&race) };
+    let race = SharedSplitProgress::new(SplitEnd::Silence);
+    let source =
+        |split| SkewedSource { splits: vec![split], boundedness: Boundedness::Bounded, race: Arc::clone(&race) };
     let slow = env.from_source_with_watermarks(source(SLOW), strategy.clone());
     let records = slow.union(env.from_source_with_watermarks(source(FAST), strategy)).collect();
     assert_eq!(env.execute("batch").unwrap().collected(&records).unwrap().len(), expected());
@@ -243,6 +249,7 @@ fn only_a_source_can_be_aligned() {
     let error = env.execute("numbers").unwrap_err();
     assert_eq!(
         error.to_string(),
-        "cannot align the watermarks of operator \"Timestamps/Watermarks\" in group \"numbers\": only a source can wait; give the strategy to from_source_with_watermarks"
+        "cannot align the watermarks of operator \"Timestamps/Watermarks\" in group \"numbers\": only sources \
+         support alignment; give the strategy to from_source_with_watermarks"
     );
 }

@@ -100,9 +100,9 @@ fn unordered_results_pass_a_slow_call() {
 
 /// Emits a watermark for every tenth record.
 #[derive(Clone)]
-struct EveryTenth;
+struct EveryTenthWatermarks;
 
-impl tidemill::WatermarkGenerator<u64> for EveryTenth {
+impl tidemill::WatermarkGenerator<u64> for EveryTenthWatermarks {
     fn on_record(&mut self, record: &u64, time: i64) -> Option<i64> {
         (record % 10 == 9).then_some(time)
     }
@@ -133,7 +133,7 @@ impl tidemill::ProcessFunction<u64> for TimeAndWatermark {
 fn records_and_watermarks_never_overtake_each_other() {
     for options in [AsyncOptions::ordered(25), AsyncOptions::unordered(25)] {
         let env = environment(1, "streaming");
-        let strategy = WatermarkStrategy::new(|number: &u64| i64::try_from(*number).unwrap(), EveryTenth);
+        let strategy = WatermarkStrategy::new(|number: &u64| i64::try_from(*number).unwrap(), EveryTenthWatermarks);
         let numbers = env.generate_sequence(0..2_000, None).assign_timestamps_and_watermarks(strategy);
         let numbers = numbers.map_async(options, |number| async move {
             dawdle(number * 31 % 17).await;

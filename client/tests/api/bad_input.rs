@@ -40,9 +40,9 @@ impl fmt::Debug for PanickingRecord {
 }
 
 #[derive(Clone)]
-struct Echo;
+struct IdentityFunction;
 
-impl KeyedProcessFunction<u64, u64> for Echo {
+impl KeyedProcessFunction<u64, u64> for IdentityFunction {
     type Out = u64;
 
     fn process(
@@ -67,7 +67,7 @@ fn panic_names_operator_subtask_and_borrowed_record() {
             env.generate_sequence(0..10_000, None).key_by(check).reduce(|sum, number| *sum += number).discard().end();
         }),
         ("Keyed Process", "4321", |env| {
-            env.generate_sequence(0..10_000, None).key_by(check).process(Echo).discard().end();
+            env.generate_sequence(0..10_000, None).key_by(check).process(IdentityFunction).discard().end();
         }),
         ("Timestamps/Watermarks", "4321", |env| {
             let assigner = |number: &u64| i64::try_from(check(number)).unwrap();

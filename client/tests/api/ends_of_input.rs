@@ -10,9 +10,9 @@ use crate::rows::{Row, environment, ms, sliding, timed};
 
 /// Passes rows on by the 300, and the rest at the end.
 #[derive(Clone, Default)]
-pub(crate) struct InBatches(SubtaskList<Row>);
+pub(crate) struct BatchingFunction(SubtaskList<Row>);
 
-impl ProcessFunction<Row> for InBatches {
+impl ProcessFunction<Row> for BatchingFunction {
     type Out = Row;
 
     fn open_state(&mut self, states: &mut SubtaskStates<'_>) -> Result<(), UserError> {
@@ -39,9 +39,9 @@ impl ProcessFunction<Row> for InBatches {
 
 /// Emits each key as a row, from a later timer.
 #[derive(Clone)]
-struct Delay(TimeDomain);
+struct DelayFunction(TimeDomain);
 
-impl KeyedProcessFunction<i64, Row> for Delay {
+impl KeyedProcessFunction<i64, Row> for DelayFunction {
     type Out = Row;
 
     fn process(
@@ -78,16 +78,22 @@ fn total(mode: &str, pipeline: fn(BoxedStream<Row>) -> BoxedStream<Row>) -> i64 
 #[test]
 fn output_at_the_end_is_not_late() {
     for mode in ["batch", "streaming"] {
-        assert_eq!(total(mode, |rows| timed(rows.process(InBatches::default()))), 1000, "{mode}");
-        assert_eq!(total(mode, |rows| timed(rows).process(InBatches::default()).boxed()), 1000, "{mode}");
+        assert_eq!(total(mode, |rows| timed(rows.process(BatchingFunction::default()))), 1000, "{mode}");
+        assert_eq!(total(mode, |rows| timed(rows).process(BatchingFunction::default()).boxed()), 1000, "{mode}");
     }
-    assert_eq!(total("batch", |rows| timed(rows.key_by(|row| row.0).process(Delay(TimeDomain::Processing)))), 1000);
-    assert_eq!(total("batch", |rows| timed(rows).key_by(|row| row.0).process(Delay(TimeDomain::Event)).boxed()), 1000);
+    assert_eq!(
+        total("batch", |rows| timed(rows.key_by(|row| row.0).process(DelayFunction(TimeDomain::Processing)))),
+        1000
+    );
+    assert_eq!(
+        total("batch", |rows| timed(rows).key_by(|row| row.0).process(DelayFunction(TimeDomain::Event)).boxed()),
+        1000
+    );
 }
 
 #[test]
 fn a_held_watermark_survives_a_failure() {
-    let mut job = TestHarness::new(|rows: TestStream<Row>| rows.process(InBatches::default())).unwrap();
+    let mut job = TestHarness::new(|rows: TestStream<Row>| rows.process(BatchingFunction::default())).unwrap();
     job.push((5, 1), 5).unwrap();
     job.checkpoint().unwrap();
     job.fail_and_restore().unwrap();

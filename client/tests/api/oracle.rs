@@ -40,9 +40,9 @@ impl SplitMix64 {
 }
 
 /// Prints the reproduction command when a test panics.
-struct Reproduction<'a>(&'a str, u64);
+struct ReproCommandGuard<'a>(&'a str, u64);
 
-impl Drop for Reproduction<'_> {
+impl Drop for ReproCommandGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("REPRODUCE WITH: SEED={} cargo test -p tidemill --test oracle {}", self.1, self.0);
@@ -54,7 +54,7 @@ impl Drop for Reproduction<'_> {
 fn with_seeds(name: &str, test: impl Fn(&mut SplitMix64, &Environment, RuntimeMode)) {
     let given = std::env::var("SEED").ok().map(|seed| seed.parse().expect("SEED is a number"));
     for seed in given.map_or(0..SEEDS, |seed| seed..seed + 1) {
-        let _reproduction = Reproduction(name, seed);
+        let _reproduction = ReproCommandGuard(name, seed);
         let parallelism = (1 + seed % 4).to_string();
         let env = Environment::with_arguments(["-p", &parallelism]).unwrap();
         let mode = if seed / 4 % 2 == 0 { RuntimeMode::Streaming } else { RuntimeMode::Batch };
@@ -149,7 +149,7 @@ fn unions_and_connected_streams_lose_and_repeat_nothing() {
         let shared = stream(&one).share();
         let twice = shared.stream().union(shared.stream().map(|pair| (pair.0, pair.1 + 5_000))).collect();
         let keyed = stream(&one).key_by(|pair| pair.0).connect(stream(&two).key_by(|pair| pair.0));
-        let paired = keyed.process(Paired::default()).collect();
+        let paired = keyed.process(PairCountFunction::default()).collect();
         let result = env.execute("unions").unwrap();
 
         let all = [&one[..], &two, &three].concat();
@@ -173,12 +173,12 @@ fn unions_and_connected_streams_lose_and_repeat_nothing() {
 
 /// Emits, for each record, the number of earlier records with its key in the other stream.
 #[derive(Clone, Default)]
-struct Paired {
+struct PairCountFunction {
     left: ValueState<u64>,
     right: ValueState<u64>,
 }
 
-impl KeyedCoProcessFunction<u16, Pair, Pair> for Paired {
+impl KeyedCoProcessFunction<u16, Pair, Pair> for PairCountFunction {
     type Out = (u16, u64);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u16>) -> Result<(), UserError> {

@@ -215,13 +215,13 @@ fn counts_recover() {
 
 /// Forwards the main stream, and fails on a duplicate broadcast record.
 #[derive(Clone)]
-struct SingleDiscovery;
+struct DuplicateBroadcastCheck;
 
 fn insert(number: u64, seen: &mut BTreeSet<u64>) -> Result<(), UserError> {
     if seen.insert(number) { Ok(()) } else { Err(format!("number {number} comes again").into()) }
 }
 
-impl BroadcastProcessFunction<u64, u64> for SingleDiscovery {
+impl BroadcastProcessFunction<u64, u64> for DuplicateBroadcastCheck {
     type State = BTreeSet<u64>;
     type Out = u64;
 
@@ -256,7 +256,7 @@ impl BroadcastProcessFunction<u64, u64> for SingleDiscovery {
     }
 }
 
-impl KeyedBroadcastProcessFunction<u64, u64, u64> for SingleDiscovery {
+impl KeyedBroadcastProcessFunction<u64, u64, u64> for DuplicateBroadcastCheck {
     type State = BTreeSet<u64>;
     type Out = u64;
 
@@ -286,7 +286,7 @@ impl KeyedBroadcastProcessFunction<u64, u64, u64> for SingleDiscovery {
 fn broadcast_state_recovers() {
     check(
         |env, fail_once| {
-            let seen = numbers(env, "left").connect_broadcast(numbers(env, "right")).process(SingleDiscovery);
+            let seen = numbers(env, "left").connect_broadcast(numbers(env, "right")).process(DuplicateBroadcastCheck);
             seen.uid("seen").process(fail_once).uid("fails").collect()
         },
         0..COUNT,
@@ -294,7 +294,7 @@ fn broadcast_state_recovers() {
     check(
         |env, fail_once| {
             let keyed = numbers(env, "left").key_by(|number| number % KEYS);
-            let seen = keyed.connect_broadcast(numbers(env, "right")).process(SingleDiscovery);
+            let seen = keyed.connect_broadcast(numbers(env, "right")).process(DuplicateBroadcastCheck);
             seen.uid("seen").process(fail_once).uid("fails").collect()
         },
         0..COUNT,
@@ -303,12 +303,12 @@ fn broadcast_state_recovers() {
 
 /// Sends numbers in batches of 1,000, like a database sink.
 #[derive(Clone)]
-struct InBatches {
+struct BufferingSink {
     held: Vec<u64>,
     sent: Arc<Mutex<BTreeSet<u64>>>,
 }
 
-impl SinkFunction<u64> for InBatches {
+impl SinkFunction<u64> for BufferingSink {
     fn write(&mut self, number: u64, _: i64) -> Result<(), UserError> {
         self.held.push(number);
         if self.held.len() == 1_000 { self.flush() } else { Ok(()) }
@@ -327,7 +327,7 @@ impl SinkFunction<u64> for InBatches {
 #[test]
 fn sink_function_buffers_recover() {
     run(|env, fail_once| {
-        let sink = InBatches { held: Vec::new(), sent: Arc::default() };
+        let sink = BufferingSink { held: Vec::new(), sent: Arc::default() };
         let numbers = env.generate_sequence(0..COUNT * 10, Some(rate(env) * 10)).uid("numbers");
         numbers.process(fail_once).uid("fails").sink_to(sink.clone()).uid("sink");
         env.execute("in batches").unwrap();

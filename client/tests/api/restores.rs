@@ -13,7 +13,7 @@ use tidemill::{
 };
 
 use self::Step::{At, Mark};
-use crate::ends_of_input::InBatches;
+use crate::ends_of_input::BatchingFunction;
 use crate::rows::{Row, Sum, environment, ms, sessions, sliding, timed};
 
 #[derive(Clone, Copy)]
@@ -123,7 +123,7 @@ fn quiet_input_regains_its_watermark_after_a_restore() {
 fn each_restored_list_element_goes_to_one_subtask() {
     let spread = |count| {
         move |rows: BoxedStream<Row>| {
-            rows.rebalance_to(count).process(InBatches::default()).uid("list").map(|row| (row.0, 0, 0)).boxed()
+            rows.rebalance_to(count).process(BatchingFunction::default()).uid("list").map(|row| (row.0, 0, 0)).boxed()
         }
     };
     let rows: Vec<_> = (0..10).map(|time| At(time, 1)).collect();

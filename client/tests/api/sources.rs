@@ -67,19 +67,24 @@ impl Script {
 impl Source for Script {
     type Out = (char, i64);
     type Split = Numbers;
-    type Enumerator = Rounds;
+    type Enumerator = ScriptedEnumerator;
     type Reader = NumbersReader;
 
     fn boundedness(&self) -> Boundedness {
         self.boundedness
     }
 
-    fn enumerator(&self, readers: u32, _restored: Option<()>) -> Result<Rounds, UserError> {
+    fn enumerator(&self, readers: u32, _restored: Option<()>) -> Result<ScriptedEnumerator, UserError> {
         assert!(readers > 0);
         let mut rounds = self.rounds.clone();
         let fail = self.fail;
         rounds.reverse();
-        Ok(Rounds { rounds, fail, waited: true, wait_for: self.is_unbounded().then(|| Arc::clone(&self.over)) })
+        Ok(ScriptedEnumerator {
+            rounds,
+            fail,
+            waited: true,
+            wait_for: self.is_unbounded().then(|| Arc::clone(&self.over)),
+        })
     }
 
     fn reader(&self, split: Numbers) -> Result<NumbersReader, UserError> {
@@ -96,14 +101,14 @@ impl Script {
     }
 }
 
-struct Rounds {
+struct ScriptedEnumerator {
     rounds: Vec<Vec<Numbers>>,
     fail: bool,
     waited: bool,
     wait_for: Option<Arc<AtomicBool>>,
 }
 
-impl SplitEnumerator for Rounds {
+impl SplitEnumerator for ScriptedEnumerator {
     type Split = Numbers;
     type State = ();
 
@@ -238,9 +243,9 @@ fn errors_and_panics_name_the_source_and_the_split() {
 
 /// Emits a watermark for every record.
 #[derive(Clone)]
-struct EndlessDiscovery;
+struct PerRecordWatermarks;
 
-impl WatermarkGenerator<(char, i64)> for EndlessDiscovery {
+impl WatermarkGenerator<(char, i64)> for PerRecordWatermarks {
     fn on_record(&mut self, _record: &(char, i64), time: i64) -> Option<i64> {
         Some(time)
     }
@@ -286,7 +291,7 @@ fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<
     let watch = WatermarkRecorder { limit, over, highest: Arc::default(), seen: Arc::default() };
     let seen = Arc::clone(&watch.seen);
     let env = environment(parallelism);
-    let strategy = WatermarkStrategy::new(|record: &(char, i64)| record.1, EndlessDiscovery);
+    let strategy = WatermarkStrategy::new(|record: &(char, i64)| record.1, PerRecordWatermarks);
     let strategy = match idle {
         Some(after) => strategy.with_idleness(after),
         None => strategy,

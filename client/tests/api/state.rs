@@ -212,11 +212,11 @@ fn failure<T: std::fmt::Debug>(result: Result<T, Error>) -> tidemill_model::exec
 
 /// Emits the complete broadcast state once per subtask. Sends main-stream records to a side output.
 #[derive(Clone)]
-struct Echo {
+struct BroadcastStateDump {
     seen: OutputTag<u64>,
 }
 
-impl BroadcastProcessFunction<u64, u64> for Echo {
+impl BroadcastProcessFunction<u64, u64> for BroadcastStateDump {
     type State = BTreeSet<u64>;
     type Out = Vec<u64>;
 
@@ -261,7 +261,7 @@ fn each_subtask_sees_all_broadcast_records() {
         let rules = env.generate_sequence(0..2_000, None).set_parallelism(other);
         let seen = OutputTag::new("seen");
         let numbers = env.generate_sequence(0..10_000, None);
-        let echo = numbers.connect_broadcast(rules).process(Echo { seen: seen.clone() });
+        let echo = numbers.connect_broadcast(rules).process(BroadcastStateDump { seen: seen.clone() });
         let seen = echo.side_output(&seen).collect();
         let states = echo.collect();
         let result = env.execute("echo").unwrap();

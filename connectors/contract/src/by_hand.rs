@@ -9,9 +9,9 @@ use tidemill::{
 /// The time limit of any wait. It allows for an overloaded machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-struct TakenRecords<T>(Vec<T>);
+struct CollectingOutput<T>(Vec<T>);
 
-impl<T> SourceOutput<T> for TakenRecords<T> {
+impl<T> SourceOutput<T> for CollectingOutput<T> {
     fn emit(&mut self, record: T) {
         self.0.push(record);
     }
@@ -48,7 +48,7 @@ pub(crate) fn read_until<R: SplitReader>(
     reader: &mut R,
     mut is_enough: impl FnMut(&[R::Out], Option<SplitStatus>) -> bool,
 ) -> Result<Vec<R::Out>, UserError> {
-    let (mut taken, mut status, started) = (TakenRecords(Vec::new()), None, Instant::now());
+    let (mut taken, mut status, started) = (CollectingOutput(Vec::new()), None, Instant::now());
     while !is_enough(&taken.0, status.take()) {
         assert!(
             started.elapsed() < TIMEOUT,

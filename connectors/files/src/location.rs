@@ -221,18 +221,18 @@ impl InputFile {
         }
     }
 
-    pub(crate) fn reader(&self, offset: u64) -> BufReader<Cursor> {
+    pub(crate) fn reader(&self, offset: u64) -> BufReader<InputFileCursor> {
         let capacity = usize::try_from(self.found.size).map_or(READ_BYTES, |size| size.min(READ_BYTES));
-        BufReader::with_capacity(capacity, Cursor { file: self.clone(), offset })
+        BufReader::with_capacity(capacity, InputFileCursor { file: self.clone(), offset })
     }
 }
 
-pub(crate) struct Cursor {
+pub(crate) struct InputFileCursor {
     file: InputFile,
     offset: u64,
 }
 
-impl Read for Cursor {
+impl Read for InputFileCursor {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let bytes = self.file.range(self.offset..self.file.found.size.min(self.offset + buffer.len() as u64))?;
         let length = (&bytes[..]).read(buffer)?;

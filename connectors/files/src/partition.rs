@@ -8,7 +8,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 use serde::de::value::StrDeserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
-use tidemill_types::{Conversion, Shape, Value};
+use tidemill_types::{RecordTypeInfo, Shape, Value};
 
 /// Hive's name for a null or empty value.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -47,7 +47,7 @@ fn iso_time(text: &str, with_zone: bool) -> String {
 
 /// A field that a folder's name fills.
 #[derive(Debug, Clone)]
-pub(crate) struct FolderField {
+pub(crate) struct PartitionField {
     pub(crate) name: String,
     /// `None` is null.
     text: Option<String>,
@@ -55,7 +55,7 @@ pub(crate) struct FolderField {
     index: Option<usize>,
 }
 
-impl FolderField {
+impl PartitionField {
     /// Returns the fields of a record type that a path's folders name. The innermost folder of a name counts.
     pub(crate) fn of(path: &str, shape: &Shape) -> Vec<Self> {
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
@@ -103,7 +103,7 @@ impl FolderField {
     }
 
     fn read<'de, S: DeserializeSeed<'de>, E: de::Error>(&self, seed: S) -> Result<S::Value, E> {
-        let read = Conversion::with(Shape::Any).read(seed, self.value());
+        let read = RecordTypeInfo::with(Shape::Any).read(seed, self.value());
         read.map_err(|error| E::custom(format!("the folder's {}", error.within(&self.name))))
     }
 
@@ -114,11 +114,11 @@ impl FolderField {
 
 thread_local! {
     /// The folders' fields of the line that this thread decodes. `Deserialize` takes no arguments.
-    static CURRENT: RefCell<Vec<FolderField>> = const { RefCell::new(Vec::new()) };
+    static CURRENT: RefCell<Vec<PartitionField>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Runs code that decodes [`WithPartitionFields`] records with these fields.
-pub(crate) fn filling<R>(fields: &mut Vec<FolderField>, decode: impl FnOnce() -> R) -> R {
+pub(crate) fn filling<R>(fields: &mut Vec<PartitionField>, decode: impl FnOnce() -> R) -> R {
     CURRENT.with_borrow_mut(|current| std::mem::swap(current, fields));
     let decoded = decode();
     CURRENT.with_borrow_mut(|current| std::mem::swap(current, fields));
@@ -132,14 +132,14 @@ pub(crate) struct WithPartitionFields<T>(pub(crate) T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for WithPartitionFields<T> {
     fn deserialize<D: Deserializer<'de>>(line: D) -> Result<Self, D::Error> {
-        T::deserialize(FolderFieldAdapter(line)).map(Self)
+        T::deserialize(PartitionFieldAdapter(line)).map(Self)
     }
 }
 
 /// Wraps a line's deserializer, or a struct's visitor.
-struct FolderFieldAdapter<I>(I);
+struct PartitionFieldAdapter<I>(I);
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for FolderFieldAdapter<D> {
+impl<'de, D: Deserializer<'de>> Deserializer<'de> for PartitionFieldAdapter<D> {
     type Error = D::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
@@ -160,11 +160,11 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for FolderFieldAdapter<D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.0.deserialize_struct(name, fields, FolderFieldAdapter(visitor))
+        self.0.deserialize_struct(name, fields, PartitionFieldAdapter(visitor))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.0.deserialize_map(FolderFieldAdapter(visitor))
+        self.0.deserialize_map(PartitionFieldAdapter(visitor))
     }
 
     serde::forward_to_deserialize_any! {
@@ -173,7 +173,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for FolderFieldAdapter<D> {
     }
 }
 
-impl<'de, V: Visitor<'de>> Visitor<'de> for FolderFieldAdapter<V> {
+impl<'de, V: Visitor<'de>> Visitor<'de> for PartitionFieldAdapter<V> {
     type Value = V::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -185,7 +185,11 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for FolderFieldAdapter<V> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, line: A) -> Result<V::Value, A::Error> {
-        self.0.visit_map(Fields { line: Some(line), seen: BTreeSet::new(), folders: CURRENT.with_borrow(Vec::clone) })
+        self.0.visit_map(PartitionMapAccess {
+            line: Some(line),
+            seen: BTreeSet::new(),
+            folders: CURRENT.with_borrow(Vec::clone),
+        })
     }
 }
 
@@ -193,7 +197,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for FolderFieldAdapter<V> {
 struct Row<A> {
     line: A,
     index: usize,
-    folders: Vec<FolderField>,
+    folders: Vec<PartitionField>,
 }
 
 impl<'de, A: de::SeqAccess<'de>> de::SeqAccess<'de> for Row<A> {
@@ -208,15 +212,15 @@ impl<'de, A: de::SeqAccess<'de>> de::SeqAccess<'de> for Row<A> {
     }
 }
 
-struct Fields<A> {
+struct PartitionMapAccess<A> {
     /// `None` after the line's last field.
     line: Option<A>,
     seen: BTreeSet<String>,
     /// The last field is the current one, once the line has ended.
-    folders: Vec<FolderField>,
+    folders: Vec<PartitionField>,
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Fields<A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for PartitionMapAccess<A> {
     type Error = A::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use object_store::path::Path;
 use tidemill::{Counter, Data, Gathering, MarkedSink, UserError, permanent};
 
-use self::staged::{Files, Stager};
+use self::staged::{Files, StagingEncoder};
 use crate::Location;
 use crate::format::WriteFormat;
 use crate::journal::Journal;
@@ -27,7 +27,7 @@ type ChooseFolder<T> = Arc<dyn Fn(&T, i64) -> Result<String, UserError> + Send +
 #[must_use]
 pub struct FolderSink<T, F> {
     location: Location,
-    stager: Stager<F>,
+    stager: StagingEncoder<F>,
     folder: ChooseFolder<T>,
     gathering: Gathering,
     /// `None`: a record that cannot be written fails the job.
@@ -41,7 +41,7 @@ impl<T: Data, F: WriteFormat<T>> FolderSink<T, F> {
     pub fn new(location: impl Into<Location>, format: F) -> Self {
         Self {
             location: location.into(),
-            stager: Stager::new(format),
+            stager: StagingEncoder::new(format),
             folder: Arc::new(|_, _| Ok(String::new())),
             gathering: Gathering { bytes: 128 * 1024 * 1024, age: Duration::from_secs(60) },
             skipped: None,

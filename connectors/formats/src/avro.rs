@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use tidemill::{Data, Decode, DecodeError, Encode, UserError, permanent};
-use tidemill_types::{Conversion, Schema, TimeUnit, Type, Value, from_value, read_long};
+use tidemill_types::{RecordTypeInfo, Schema, TimeUnit, Type, Value, from_value, read_long};
 
 use crate::registry::{Kind, Registry, SubjectWriter, unframe};
 
@@ -18,7 +18,7 @@ pub struct Avro<T> {
     /// Whether a schema of plain bytes leaves out their length, as in Confluent's messages.
     has_raw_bytes: bool,
     /// `None` before the first record.
-    conversion: Option<Conversion>,
+    conversion: Option<RecordTypeInfo>,
     records: PhantomData<T>,
 }
 
@@ -78,15 +78,17 @@ impl<T: Data> Decode<T> for Avro<T> {
         if let Some(schema) = &self.reader_schema {
             value = schema.resolve(value).map_err(|error| malformed(&error))?;
         }
-        let conversion = self.conversion.get_or_insert_with(|| Conversion::of::<T>().counting(self.integer_times));
+        let conversion = self.conversion.get_or_insert_with(|| RecordTypeInfo::of::<T>().counting(self.integer_times));
         from_value(value, conversion).map(Some).map_err(|error| malformed(&error))
     }
 }
 
 impl<T: Data> Encode<T> for Avro<T> {
     fn encode(&mut self, record: &T, bytes: &mut Vec<u8>) -> Result<(), UserError> {
-        let (start, conversion) =
-            (bytes.len(), self.conversion.get_or_insert_with(|| Conversion::of::<T>().counting(self.integer_times)));
+        let (start, conversion) = (
+            bytes.len(),
+            self.conversion.get_or_insert_with(|| RecordTypeInfo::of::<T>().counting(self.integer_times)),
+        );
         let written =
             conversion.to_value(record).and_then(|value| self.schema.encode(&value, self.integer_times, bytes));
         written

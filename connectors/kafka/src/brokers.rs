@@ -11,7 +11,7 @@ use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::error::KafkaError;
 use tidemill::{UserError, permanent};
 
-use crate::client::{ObservedClient, Observer};
+use crate::client::{ClientCallbacks, KafkaClientExt};
 use crate::native;
 
 /// Options on which the guarantees depend, each with the advice for a user who sets it.
@@ -107,7 +107,7 @@ impl Brokers {
     }
 
     /// Creates a client. The user's options override `defaults`, and `fixed` overrides both.
-    pub(crate) fn connect<C: FromClientConfigAndContext<Observer> + ObservedClient>(
+    pub(crate) fn connect<C: FromClientConfigAndContext<ClientCallbacks> + KafkaClientExt>(
         &self,
         defaults: &[(&str, &str)],
         fixed: &[(&str, &str)],
@@ -131,7 +131,7 @@ impl Brokers {
             config.set(*key, *value);
         }
         let client: C =
-            config.create_with_context(Observer::new(&self.servers, self.tokens.clone())).map_err(|error| {
+            config.create_with_context(ClientCallbacks::new(&self.servers, self.tokens.clone())).map_err(|error| {
                 // This error's own text repeats the value, which may be a password.
                 let reason =
                     if let KafkaError::ClientConfig(_, reason, ..) = error { reason } else { error.to_string() };

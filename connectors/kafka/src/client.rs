@@ -26,7 +26,7 @@ pub(crate) const PROPAGATION_TIME: Duration = Duration::from_secs(3);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Receives the errors of librdkafka's threads. They explain failures that calls report as mere timeouts.
-pub(crate) struct Observer {
+pub(crate) struct ClientCallbacks {
     servers: String,
     warning: Mutex<Option<(Instant, String)>>,
     tokens: Option<TokenSource>,
@@ -36,7 +36,7 @@ pub(crate) struct Observer {
     pub(crate) refused_login: OnceLock<String>,
 }
 
-impl Observer {
+impl ClientCallbacks {
     pub(crate) fn new(servers: &str, tokens: Option<TokenSource>) -> Self {
         let (warning, undelivered) = (Mutex::default(), Mutex::default());
         Self { servers: servers.to_owned(), warning, tokens, undelivered, refused_login: OnceLock::new() }
@@ -61,7 +61,7 @@ impl Observer {
     }
 }
 
-impl ClientContext for Observer {
+impl ClientContext for ClientCallbacks {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn error(&self, error: KafkaError, reason: &str) {
@@ -90,7 +90,7 @@ impl ClientContext for Observer {
     }
 }
 
-impl ConsumerContext for Observer {
+impl ConsumerContext for ClientCallbacks {
     fn commit_callback(&self, result: KafkaResult<()>, _offsets: &TopicPartitionList) {
         if let Err(error) = result {
             self.warn(&format_args!("{error}; the job is unaffected, but the group's lag is out of date"));
@@ -98,7 +98,7 @@ impl ConsumerContext for Observer {
     }
 }
 
-impl ProducerContext for Observer {
+impl ProducerContext for ClientCallbacks {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
@@ -115,14 +115,14 @@ impl ProducerContext for Observer {
 
 /// The size of a topic.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Topic {
+pub(crate) struct TopicSize {
     pub(crate) partitions: i32,
     pub(crate) replicas: i32,
 }
 
 /// A consumer or a producer.
-pub(crate) trait ObservedClient {
-    fn handle(&self) -> &Client<Observer>;
+pub(crate) trait KafkaClientExt {
+    fn handle(&self) -> &Client<ClientCallbacks>;
 
     /// Passes one queued event to the observer.
     fn serve(&self);
@@ -142,7 +142,7 @@ pub(crate) trait ObservedClient {
     }
 
     /// Looks a topic up. Returns `None` if it does not exist.
-    fn find_topic(&self, name: &str) -> Result<Option<Topic>, UserError> {
+    fn find_topic(&self, name: &str) -> Result<Option<TopicSize>, UserError> {
         let failed = |error| self.explain(&format!("look up topic {name:?}"), &error);
         let metadata = self.handle().fetch_metadata(Some(name), REQUEST_TIME).map_err(failed)?;
         let Some(topic) = metadata.topics().first() else { return Ok(None) };
@@ -151,13 +151,13 @@ pub(crate) trait ObservedClient {
             Some(code) => Err(failed(KafkaError::MetadataFetch(code))),
             None => {
                 let replicas = topic.partitions().first().map_or(1, |partition| partition.replicas().len());
-                Ok(Some(Topic { partitions: topic.partitions().len().try_into()?, replicas: replicas.try_into()? }))
+                Ok(Some(TopicSize { partitions: topic.partitions().len().try_into()?, replicas: replicas.try_into()? }))
             }
         }
     }
 
     /// Looks a topic up until all brokers must have learnt of it.
-    fn await_topic(&self, name: &str) -> Result<Option<Topic>, UserError> {
+    fn await_topic(&self, name: &str) -> Result<Option<TopicSize>, UserError> {
         let started = Instant::now();
         loop {
             let (is_last_try, found) = (started.elapsed() > PROPAGATION_TIME, self.find_topic(name)?);
@@ -169,7 +169,7 @@ pub(crate) trait ObservedClient {
     }
 
     /// Looks up a topic that must exist.
-    fn topic(&self, name: &str) -> Result<Topic, UserError> {
+    fn topic(&self, name: &str) -> Result<TopicSize, UserError> {
         let servers = &self.handle().context().servers;
         let absent =
             || permanent(format!("topic {name:?} does not exist at {servers}; create it, or correct the name"));
@@ -220,16 +220,16 @@ fn advice(code: Option<Code>) -> &'static str {
     }
 }
 
-impl ObservedClient for AdminClient<Observer> {
-    fn handle(&self) -> &Client<Observer> {
+impl KafkaClientExt for AdminClient<ClientCallbacks> {
+    fn handle(&self) -> &Client<ClientCallbacks> {
         self.inner()
     }
 
     fn serve(&self) {}
 }
 
-impl ObservedClient for BaseConsumer<Observer> {
-    fn handle(&self) -> &Client<Observer> {
+impl KafkaClientExt for BaseConsumer<ClientCallbacks> {
+    fn handle(&self) -> &Client<ClientCallbacks> {
         self.client()
     }
 
@@ -238,8 +238,8 @@ impl ObservedClient for BaseConsumer<Observer> {
     }
 }
 
-impl ObservedClient for BaseProducer<Observer> {
-    fn handle(&self) -> &Client<Observer> {
+impl KafkaClientExt for BaseProducer<ClientCallbacks> {
+    fn handle(&self) -> &Client<ClientCallbacks> {
         self.client()
     }
 

@@ -14,7 +14,7 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::OAuthToken;
-use crate::client::Observer;
+use crate::client::ClientCallbacks;
 
 /// A pointer that is released when this value is dropped.
 struct OwnedPointer<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
@@ -65,7 +65,7 @@ pub(crate) struct TopicIdentity {
 pub(crate) type Identities = Vec<(String, Result<TopicIdentity, Code>)>;
 
 pub(crate) fn identify<'a>(
-    client: &Client<Observer>,
+    client: &Client<ClientCallbacks>,
     topics: impl IntoIterator<Item = &'a String>,
     timeout: Duration,
 ) -> KafkaResult<Identities> {
@@ -109,7 +109,7 @@ pub(crate) fn identify<'a>(
 }
 
 /// Gives a new client its first token. Later tokens are requested while the client is polled.
-pub(crate) fn set_token(client: &Client<Observer>, token: &OAuthToken) -> Result<(), String> {
+pub(crate) fn set_token(client: &Client<ClientCallbacks>, token: &OAuthToken) -> Result<(), String> {
     let [value, principal] =
         [&token.token, &token.principal].map(|text| CString::new(text.as_str()).unwrap_or_default());
     let mut reason: [c_char; 256] = [0; 256];
@@ -139,14 +139,14 @@ pub(crate) struct FetchQueue {
     /// The forwarded queues. Like `queue`, they are declared before the client, which must outlive them.
     partitions: Vec<OwnedPointer<c::rd_kafka_queue_t>>,
     queue: OwnedPointer<c::rd_kafka_queue_t>,
-    client: Arc<BaseConsumer<Observer>>,
+    client: Arc<BaseConsumer<ClientCallbacks>>,
 }
 
 // SAFETY: librdkafka's queues may be used from any thread.
 unsafe impl Send for FetchQueue {}
 
 impl FetchQueue {
-    pub(crate) fn new(client: Arc<BaseConsumer<Observer>>) -> Option<Self> {
+    pub(crate) fn new(client: Arc<BaseConsumer<ClientCallbacks>>) -> Option<Self> {
         // SAFETY: The value retains the client.
         let queue = unsafe {
             OwnedPointer::new(c::rd_kafka_queue_new(client.client().native_ptr()), c::rd_kafka_queue_destroy)
@@ -290,7 +290,7 @@ impl FetchResult<'_> {
 }
 
 /// Sends lingering messages, and waits up to `time` for their delivery. rdkafka's own `flush` does not end the lingering.
-pub(crate) fn flush(client: &Client<Observer>, time: Duration) {
+pub(crate) fn flush(client: &Client<ClientCallbacks>, time: Duration) {
     // SAFETY: The pointer is that of a live client, whose events the call leaves in their queue.
     unsafe { c::rd_kafka_flush(client.native_ptr(), time.as_millis().try_into().unwrap_or(i32::MAX)) };
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use tidemill::{Counter, Data, Encode, MarkedSink, SinkFunction, Subtask, UserError, permanent};
 
-use self::output::{Output, RefusalPolicy};
+use self::output::{OutputConfig, RefusalPolicy};
 use self::producer::Sender;
 use self::staged::StagedMessage;
 use self::writer::Writer;
@@ -20,17 +20,17 @@ use crate::{Brokers, Header};
 pub(crate) const MARKS_TOPIC: &str = "tidemill-marks";
 
 /// Appends a record's key as a field. Each subtask needs its own clone, because formats have state.
-trait StageKey<T>: FnMut(&T, &mut Vec<u8>) -> Result<(), UserError> + Send + Sync {
-    fn boxed(&self) -> Box<dyn StageKey<T>>;
+trait KeyEncoder<T>: FnMut(&T, &mut Vec<u8>) -> Result<(), UserError> + Send + Sync {
+    fn boxed(&self) -> Box<dyn KeyEncoder<T>>;
 }
 
-impl<T, F: FnMut(&T, &mut Vec<u8>) -> Result<(), UserError> + Clone + Send + Sync + 'static> StageKey<T> for F {
-    fn boxed(&self) -> Box<dyn StageKey<T>> {
+impl<T, F: FnMut(&T, &mut Vec<u8>) -> Result<(), UserError> + Clone + Send + Sync + 'static> KeyEncoder<T> for F {
+    fn boxed(&self) -> Box<dyn KeyEncoder<T>> {
         Box::new(self.clone())
     }
 }
 
-impl<T: 'static> Clone for Box<dyn StageKey<T>> {
+impl<T: 'static> Clone for Box<dyn KeyEncoder<T>> {
     fn clone(&self) -> Self {
         (**self).boxed()
     }
@@ -58,10 +58,10 @@ impl<C> Connection<C> {
 #[derive(Clone)]
 #[must_use]
 pub struct KafkaSink<T: 'static, E> {
-    output: Output,
+    output: OutputConfig,
     format: E,
     /// `None`: messages have no key.
-    key: Option<Box<dyn StageKey<T>>>,
+    key: Option<Box<dyn KeyEncoder<T>>>,
     headers: Choice<T, Vec<Header>>,
     is_tombstone: Choice<T, bool>,
     topic: Choice<T, String>,
@@ -72,7 +72,7 @@ pub struct KafkaSink<T: 'static, E> {
 impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
     /// Writes each record as the value of a message in an existing topic. The event time becomes the timestamp.
     pub fn new(brokers: impl Into<Brokers>, topic: impl Into<String>, format: E) -> Self {
-        let output = Output {
+        let output = OutputConfig {
             brokers: brokers.into(),
             topic: topic.into(),
             has_further_topics: false,
@@ -80,7 +80,7 @@ impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
             id_prefix: "tidemill-".to_owned(),
             refused: RefusalPolicy::Fail,
             diverted_bytes_max: usize::MAX,
-            topics: topics::Topics::default(),
+            topics: topics::TopicLimitsCache::default(),
         };
         Self {
             output,
@@ -195,11 +195,11 @@ impl<T: Data, E: Encode<T>> MarkedSink<T> for KafkaSink<T, E> {
     fn stage(&mut self, record: T, time: i64, out: &mut Vec<u8>) -> Result<(), UserError> {
         let start = out.len();
         self.encode(record, time, out)?;
-        let Output { brokers, topic, topics, refused, .. } = &mut self.output;
+        let OutputConfig { brokers, topic, topics, refused, .. } = &mut self.output;
         let mut message = StagedMessage::take(&mut &out[start..], topic)?;
         match (topics.refusal(brokers, &mut message)?, refused) {
             (None, _) | (Some(_), RefusalPolicy::Divert(_)) => {}
-            (Some(reason), RefusalPolicy::Fail) => return Err(Output::failure(&message, &reason)),
+            (Some(reason), RefusalPolicy::Fail) => return Err(OutputConfig::failure(&message, &reason)),
             (Some(_), RefusalPolicy::Skip(counter)) => {
                 counter.add(1);
                 out.truncate(start);

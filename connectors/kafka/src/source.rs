@@ -54,7 +54,7 @@ pub enum StoppingOffsets {
 
 /// A change of position that a job makes once.
 #[derive(Debug, Clone)]
-struct Reset {
+struct OffsetReset {
     label: String,
     topic: String,
     /// `None`: all partitions.
@@ -80,7 +80,7 @@ pub struct KafkaSource {
     pattern: Option<Result<Regex, regex_lite::Error>>,
     /// `None`: the source has no end.
     stop: Option<StoppingOffsets>,
-    resets: Vec<Reset>,
+    resets: Vec<OffsetReset>,
     /// `None`: no offsets are committed.
     group: Option<String>,
     /// `None`: the default.
@@ -132,13 +132,18 @@ impl KafkaSource {
 
     /// Moves a restored job's position in one partition. Snapshots remember the label, so each label acts once.
     pub fn reset_partition(mut self, label: &str, topic: &str, partition: i32, to: StartingOffsets) -> Self {
-        self.resets.push(Reset { label: label.to_owned(), topic: topic.to_owned(), partition: Some(partition), to });
+        self.resets.push(OffsetReset {
+            label: label.to_owned(),
+            topic: topic.to_owned(),
+            partition: Some(partition),
+            to,
+        });
         self
     }
 
     /// Does the same for all partitions of a topic, which may have been created anew.
     pub fn reset_topic(mut self, label: &str, topic: &str, to: StartingOffsets) -> Self {
-        self.resets.push(Reset { label: label.to_owned(), topic: topic.to_owned(), partition: None, to });
+        self.resets.push(OffsetReset { label: label.to_owned(), topic: topic.to_owned(), partition: None, to });
         self
     }
 
@@ -195,7 +200,7 @@ impl KafkaSource {
             || !is_internal && self.pattern.iter().flatten().any(|pattern| pattern.is_match(topic))
     }
 
-    fn resets_of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a Reset> {
+    fn resets_of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a OffsetReset> {
         self.resets.iter().filter(move |reset| reset.topic == topic)
     }
 }

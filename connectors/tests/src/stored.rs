@@ -115,7 +115,7 @@ struct RecordLimit<S> {
 impl<S: Source> Source for RecordLimit<S> {
     type Out = S::Out;
     type Split = S::Split;
-    type Enumerator = FewDiscoveries<S::Enumerator>;
+    type Enumerator = LimitedEnumerator<S::Enumerator>;
     type Reader = RecordLimit<S::Reader>;
 
     fn boundedness(&self) -> Boundedness {
@@ -128,7 +128,7 @@ impl<S: Source> Source for RecordLimit<S> {
         restored: Option<<S::Enumerator as SplitEnumerator>::State>,
     ) -> Result<Self::Enumerator, UserError> {
         let left = if self.folder.is_some() { RECORDED_DISCOVERIES } else { usize::MAX };
-        Ok(FewDiscoveries { inner: self.inner.enumerator(readers, restored)?, left })
+        Ok(LimitedEnumerator { inner: self.inner.enumerator(readers, restored)?, left })
     }
 
     fn reader(&self, split: S::Split) -> Result<Self::Reader, UserError> {
@@ -173,12 +173,12 @@ impl<R: SplitReader> SplitReader for RecordLimit<R> {
 }
 
 /// An enumerator that pauses for good, so snapshots have undiscovered input.
-struct FewDiscoveries<E> {
+struct LimitedEnumerator<E> {
     inner: E,
     left: usize,
 }
 
-impl<E: SplitEnumerator> SplitEnumerator for FewDiscoveries<E> {
+impl<E: SplitEnumerator> SplitEnumerator for LimitedEnumerator<E> {
     type Split = E::Split;
     type State = E::State;
 

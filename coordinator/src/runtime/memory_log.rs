@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use tidemill_model::id::NodeId;
 use tokio::sync::watch;
 
-use super::replicated_log::{Applied, Error, Leadership, ReplicatedLog, SharedState};
+use super::replicated_log::{ApplyResult, Error, Leadership, ReplicatedLog, SharedState};
 use crate::engine::replicated::Command;
 
 const TERM: u64 = 1;
@@ -27,12 +27,12 @@ impl Default for MemoryLog {
 }
 
 impl ReplicatedLog for MemoryLog {
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Applied, Error>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<ApplyResult, Error>> {
         let mut last_index = self.last_index.lock().unwrap_or_else(PoisonError::into_inner);
         *last_index += 1;
         let index = *last_index;
         let response = self.state.apply(index, TERM, &command);
-        Box::pin(std::future::ready(Ok(Applied { index, response })))
+        Box::pin(std::future::ready(Ok(ApplyResult { index, response })))
     }
 
     fn linearize(&self) -> BoxFuture<'_, Result<(), Error>> {

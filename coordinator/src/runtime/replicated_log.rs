@@ -43,7 +43,7 @@ impl Error {
 
 /// The log index and response of a locally applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applied {
+pub struct ApplyResult {
     pub index: u64,
     pub response: Response,
 }
@@ -200,7 +200,7 @@ impl SharedState {
 /// - `leadership` reports `Leader` only while a quorum has responded within the lease.
 pub trait ReplicatedLog: Send + Sync + 'static {
     /// Appends a command and waits until it is applied locally.
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Applied, Error>>;
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<ApplyResult, Error>>;
 
     /// Waits until the local state contains all writes acknowledged before the call (`ReadIndex`).
     fn linearize(&self) -> BoxFuture<'_, Result<(), Error>>;

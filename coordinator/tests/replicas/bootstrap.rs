@@ -78,7 +78,7 @@ async fn wiped_coordinator_does_not_rejoin_by_itself() {
     cluster.run(wiped).await;
 
     let refused = cluster.init(wiped).await.expect_err("its place is not free");
-    assert!(refused.message().contains("has forgotten its votes"), "{refused}");
+    assert!(refused.message().contains("has no Raft state"), "{refused}");
     let other = (wiped + 1) % 3;
     assert_eq!(cluster.init(other).await.expect("it is made"), id);
     cluster.submit().await;

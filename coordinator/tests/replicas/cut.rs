@@ -10,17 +10,17 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// The host on which each [`Gate`] listens.
+/// The host on which each [`PartitionProxy`] listens.
 const GATES: &str = "127.0.0.2";
 
 /// A TCP proxy for one address. A cut silently drops existing connections' traffic forever, like a firewall that lost
 /// its state. New connections wait until the cut heals.
-struct Gate {
+struct PartitionProxy {
     open: Arc<watch::Sender<bool>>,
     dead: Arc<AtomicUsize>,
 }
 
-impl Gate {
+impl PartitionProxy {
     async fn before(address: &str) -> Self {
         let port = address.rsplit(':').next().expect("a port").to_owned();
         let listener = TcpListener::bind(format!("{GATES}:{port}")).await.expect("the port is reserved");
@@ -65,7 +65,10 @@ async fn replica_catches_up_after_a_partition_with_dead_connections() {
     cluster.places.iter_mut().for_each(|place| place.host = GATES);
     let mut gates = Vec::new();
     for place in &cluster.places {
-        gates.push((Gate::before(&place.raft_address()).await, Gate::before(&place.client_address()).await));
+        gates.push((
+            PartitionProxy::before(&place.raft_address()).await,
+            PartitionProxy::before(&place.client_address()).await,
+        ));
     }
     cluster.run_all().await;
     cluster.init(0).await.expect("they all answer");

@@ -251,7 +251,7 @@ async fn adding_a_client_address_fails_and_asks_for_the_raft_address() {
     let added = cluster.run_another().await;
     let refused = cluster.change(Change::Add(cluster.places[added].client_address())).await;
     let refused = refused.expect_err("coordinators do not talk to each other there");
-    assert!(refused.message().contains("give its Raft address"), "{refused}");
+    assert!(refused.message().contains("is not a Raft port"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

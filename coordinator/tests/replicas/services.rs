@@ -195,6 +195,7 @@ fn read(id: Bytes) -> pb::ReadJobRequest {
 
 fn hello(cluster_id: Bytes) -> pb::TaskManagerMessage {
     let hello = pb::Hello {
+        installation: None,
         cluster_id,
         task_manager_id: convert::uuid_bytes(TaskManagerId(Uuid::new_v4()).0),
         name: "tm-1".to_owned(),

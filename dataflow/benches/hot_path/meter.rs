@@ -14,19 +14,19 @@ pub(crate) const BLOCK: u64 = 1 << 18;
 
 /// Each sink subtask has its own clone.
 #[derive(Clone)]
-pub(crate) struct Meter {
+pub(crate) struct ThroughputSink {
     taken: u64,
     before: Duration,
     blocks: Sender<Duration>,
 }
 
 /// Returns a meter and the receiver of its measurements. Dropping the receiver fails the job.
-pub(crate) fn meter() -> (Meter, Receiver<Duration>) {
+pub(crate) fn meter() -> (ThroughputSink, Receiver<Duration>) {
     let (blocks, heard) = bounded(1);
-    (Meter { taken: 0, before: Duration::ZERO, blocks }, heard)
+    (ThroughputSink { taken: 0, before: Duration::ZERO, blocks }, heard)
 }
 
-impl<T> SinkFunction<T> for Meter {
+impl<T> SinkFunction<T> for ThroughputSink {
     #[inline]
     fn write(&mut self, record: T, _time: Timestamp) -> Result<(), UserError> {
         black_box(record);
@@ -35,7 +35,7 @@ impl<T> SinkFunction<T> for Meter {
     }
 }
 
-impl Meter {
+impl ThroughputSink {
     #[cold]
     #[inline(never)]
     fn tell(&mut self) -> Result<(), UserError> {

@@ -5,8 +5,8 @@ use std::hint::black_box;
 use criterion::{Criterion, Throughput};
 use tidemill_dataflow::engine::timers::TimerQueue;
 use tidemill_dataflow::engine::window::{
-    AddOutcome, Assigner, Contents, CurrentTimes, Host, KeyWindows, PaneSharing, TimeDomain, TimeWindow, TimerSink,
-    Windowing,
+    AddOutcome, Assigner, CurrentTimes, FiredWindowContents, KeyWindows, PaneSharing, TimeDomain, TimeWindow,
+    TimerSink, WindowCallbacks, WindowDefinition,
 };
 use tidemill_model::key::{Key, KeyHash};
 
@@ -32,7 +32,8 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     for (name, assigner) in assigners {
         let assigner = assigner.expect("the lengths are positive");
         group.bench_function(name, |bencher| {
-            let windowing = Windowing::new(assigner, None, 0, PaneSharing::Panes).expect("the settings are lawful");
+            let windowing =
+                WindowDefinition::new(assigner, None, 0, PaneSharing::Panes).expect("the settings are lawful");
             let mut stream = Stream::new(windowing);
             bencher.iter_custom(|iterations| cpu::of_calls(iterations, || (0..RECORDS).for_each(|_| stream.record())));
         });
@@ -44,7 +45,7 @@ type CountAndSum = (u64, u64);
 
 /// A record generator with the window operator's state.
 struct Stream {
-    windowing: Windowing<u64>,
+    windowing: WindowDefinition<u64>,
     keys: Vec<KeyWindows<CountAndSum>>,
     timers: TimerQueue<usize>,
     watermark: i64,
@@ -52,13 +53,13 @@ struct Stream {
 }
 
 /// The window host for one key: counts, sums, sets timers and discards results.
-struct HostOfKey<'a> {
+struct BenchWindowCallbacks<'a> {
     timers: &'a mut TimerQueue<usize>,
     key: usize,
     hash: KeyHash,
 }
 
-impl TimerSink for HostOfKey<'_> {
+impl TimerSink for BenchWindowCallbacks<'_> {
     fn register(&mut self, _domain: TimeDomain, time: i64) {
         self.timers.set(time, self.hash, self.key);
     }
@@ -68,7 +69,7 @@ impl TimerSink for HostOfKey<'_> {
     }
 }
 
-impl Host<u64, CountAndSum> for HostOfKey<'_> {
+impl WindowCallbacks<u64, CountAndSum> for BenchWindowCallbacks<'_> {
     fn fold(&mut self, contents: &mut Option<CountAndSum>, value: u64) {
         let (count, sum) = contents.get_or_insert_default();
         *count += 1;
@@ -80,13 +81,13 @@ impl Host<u64, CountAndSum> for HostOfKey<'_> {
         into.1 = into.1.wrapping_add(from.1);
     }
 
-    fn emit(&mut self, window: TimeWindow, contents: Contents<'_, CountAndSum>) {
+    fn emit(&mut self, window: TimeWindow, contents: FiredWindowContents<'_, CountAndSum>) {
         black_box((window, contents.get()));
     }
 }
 
 impl Stream {
-    fn new(windowing: Windowing<u64>) -> Self {
+    fn new(windowing: WindowDefinition<u64>) -> Self {
         let keys = (0..KEYS).map(|_| KeyWindows::default()).collect();
         Self { windowing, keys, timers: TimerQueue::default(), watermark: i64::MIN, number: 0 }
     }
@@ -99,7 +100,7 @@ impl Stream {
         let hash = key.key_hash();
         let now = self.now();
         let key = usize::try_from(key).expect("small");
-        let mut host = HostOfKey { timers: &mut self.timers, key, hash };
+        let mut host = BenchWindowCallbacks { timers: &mut self.timers, key, hash };
         let added = self.windowing.add(&mut self.keys[key], random >> 32, time, now, &mut host);
         assert!(matches!(added, AddOutcome::Kept), "records come in order");
         if self.number.is_multiple_of(RECORDS_PER_WATERMARK) {
@@ -111,7 +112,7 @@ impl Stream {
         self.watermark = watermark;
         while let Some((time, hash, key)) = self.timers.pop_due(watermark) {
             let now = self.now();
-            let mut host = HostOfKey { timers: &mut self.timers, key, hash };
+            let mut host = BenchWindowCallbacks { timers: &mut self.timers, key, hash };
             let windowing = &self.windowing;
             let keys = &mut self.keys[key];
             windowing.on_timer(keys, TimeDomain::Event, time, now, &mut host);

@@ -95,7 +95,7 @@ impl CheckpointFile {
 }
 
 /// The byte range that one subtask adds to the file.
-pub(super) struct Range {
+pub(super) struct SubtaskByteRange {
     begin: u64,
     length: u64,
     buffer: Vec<u8>,
@@ -104,7 +104,7 @@ pub(super) struct Range {
     spilled: bool,
 }
 
-impl Range {
+impl SubtaskByteRange {
     /// Starts an empty range at the end of the file.
     pub(super) fn begin(file: &CheckpointFile) -> Self {
         Self { begin: file.position(), length: 0, buffer: Vec::new(), hasher: Hasher::new(), spilled: false }

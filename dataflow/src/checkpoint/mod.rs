@@ -31,18 +31,18 @@ use tidemill_storage::{CheckpointStorage, JobStorage};
 
 use crate::engine::snapshot::StateId;
 use crate::engine::state_shape::StateShape;
-use crate::state::{FrozenState, FrozenValue};
+use crate::state::{KeyedStateSnapshot, ValueSnapshot};
 
-pub(crate) use notices::Notices;
-pub(crate) use piece::{Piece, PieceBytes};
-pub(crate) use restore::{EarlierFile, EarlierState, Origin, RestoredSnapshots};
+pub(crate) use notices::CheckpointNotifications;
+pub(crate) use piece::{LocalFileRange, Piece};
+pub(crate) use restore::{Origin, PreviousSubtaskSnapshot, RestoredInProgressFile, RestoredSnapshots};
 pub(crate) use savepoint::SavepointSource;
-pub(crate) use text::KeptText;
+pub(crate) use text::CheckpointedFilePrefix;
 pub(crate) use writer::{Message, SnapshotWriter};
 
 /// A job's checkpoint settings and storage.
 #[derive(Clone)]
-pub(crate) struct Checkpointing {
+pub(crate) struct CheckpointConfig {
     pub(crate) settings: CheckpointSettings,
     pub(crate) storage: JobStorage,
 }
@@ -90,7 +90,7 @@ pub(crate) enum Error {
     OtherBackend { state: StateName },
     #[error("cannot encode the subtask's state: the program panicked: {0}")]
     Panicked(String),
-    #[error("cannot start the checkpoint writer: {0}")]
+    #[error("cannot run checkpoint I/O: {0}")]
     Start(std::io::Error),
     #[error("cannot read or write a state backend file: {0}")]
     StoreFile(std::io::Error),
@@ -149,7 +149,7 @@ impl fmt::Display for StateName {
     }
 }
 
-impl Checkpointing {
+impl CheckpointConfig {
     /// Opens a job's checkpoint storage.
     pub(crate) fn open(settings: &CheckpointSettings, job: JobId) -> Result<Self, Error> {
         let storage = CheckpointStorage::open(&settings.directory)?.job(job);
@@ -175,21 +175,21 @@ pub(crate) struct StatePart {
 /// A state's content in a snapshot.
 pub(crate) enum Content {
     /// Values by key.
-    Keyed(Box<dyn FrozenState>),
+    Keyed(Box<dyn KeyedStateSnapshot>),
     /// A non-keyed value.
-    Value(Box<dyn FrozenValue>),
+    Value(Box<dyn ValueSnapshot>),
     /// A non-keyed value that names a file of the job, and that file's prefix. The file is removed with the job. A
     /// snapshot that may outlive the job first copies the text.
-    File(Box<dyn FrozenValue>, FileText, Option<KeptText>),
+    File(Box<dyn ValueSnapshot>, FilePrefix, Option<CheckpointedFilePrefix>),
     /// A non-keyed value and staged bytes. Each piece is stored once, and later checkpoints refer to it.
-    Pieces(Box<dyn FrozenValue>, Vec<Piece>),
+    Pieces(Box<dyn ValueSnapshot>, Vec<Piece>),
     /// The subtask's in-flight input, in wire form.
     InFlight(Bytes),
 }
 
 /// An immutable prefix of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FileText {
+pub(crate) struct FilePrefix {
     pub(crate) path: PathBuf,
     pub(crate) length: u64,
 }
@@ -197,7 +197,7 @@ pub(crate) struct FileText {
 /// A subtask's handles for writing snapshots and reporting on checkpoints.
 #[derive(Clone)]
 pub(crate) struct TaskCheckpoints {
-    pub(crate) checkpointing: Checkpointing,
+    pub(crate) checkpointing: CheckpointConfig,
     pub(crate) writer: SnapshotWriter,
     pub(crate) events: Sender<ExecutorEvent>,
 }

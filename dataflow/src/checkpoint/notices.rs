@@ -8,7 +8,7 @@ use tidemill_model::id::CheckpointId;
 
 /// The latest checkpoint id for each kind of notification, or 0 before the first.
 #[derive(Debug, Default)]
-pub(crate) struct Notices {
+pub(crate) struct CheckpointNotifications {
     triggered: AtomicU64,
     /// Latest triggered savepoint.
     savepoint: AtomicU64,
@@ -19,7 +19,7 @@ pub(crate) struct Notices {
     draining: AtomicBool,
 }
 
-impl Notices {
+impl CheckpointNotifications {
     /// Requests a snapshot.
     pub(crate) fn trigger(&self, checkpoint: CheckpointId, kind: CheckpointKind, suspends: bool) {
         if suspends {

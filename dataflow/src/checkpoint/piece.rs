@@ -12,12 +12,12 @@ use bytes::Bytes;
 pub(crate) struct Piece {
     /// The piece's number, unique in its state during one attempt.
     pub(crate) mark: u64,
-    pub(crate) bytes: PieceBytes,
+    pub(crate) bytes: LocalFileRange,
 }
 
 /// The location of a piece's bytes in this process.
 #[derive(Debug, Clone)]
-pub(crate) enum PieceBytes {
+pub(crate) enum LocalFileRange {
     Memory(Bytes),
     /// A range of a file without a name, which disappears with its last piece.
     Disk {
@@ -30,15 +30,15 @@ pub(crate) enum PieceBytes {
 impl Piece {
     pub(crate) fn length(&self) -> usize {
         match &self.bytes {
-            PieceBytes::Memory(bytes) => bytes.len(),
-            PieceBytes::Disk { length, .. } => *length,
+            LocalFileRange::Memory(bytes) => bytes.len(),
+            LocalFileRange::Disk { length, .. } => *length,
         }
     }
 
     pub(crate) fn read(&self) -> io::Result<Bytes> {
         match &self.bytes {
-            PieceBytes::Memory(bytes) => Ok(bytes.clone()),
-            PieceBytes::Disk { file, offset, length } => {
+            LocalFileRange::Memory(bytes) => Ok(bytes.clone()),
+            LocalFileRange::Disk { file, offset, length } => {
                 let mut bytes = vec![0; *length];
                 file.read_exact_at(&mut bytes, *offset)?;
                 Ok(bytes.into())

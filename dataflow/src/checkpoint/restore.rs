@@ -20,11 +20,11 @@ use crate::engine::snapshot::{StoreIndex, StoredFile};
 use crate::engine::state_shape::StateShape;
 use crate::engine::stored_type::stored_names;
 use crate::record;
-use crate::state::{KeptValue, Section};
+use crate::state::{EncodedKeyGroup, EncodedOperatorState};
 
 mod files;
 
-pub(crate) use files::EarlierFile;
+pub(crate) use files::RestoredInProgressFile;
 
 /// Largest handle that is read whole and cached. Larger handles are read part by part.
 const WHOLE_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -35,7 +35,7 @@ const FETCHED_AT_ONCE: usize = 4;
 
 /// A snapshot of an earlier subtask.
 #[derive(Debug, Clone)]
-pub(crate) struct EarlierState {
+pub(crate) struct PreviousSubtaskSnapshot {
     /// The earlier subtask's index within its vertex.
     pub(crate) subtask: u32,
     pub(crate) parallelism: u32,
@@ -108,7 +108,7 @@ pub(crate) struct RestoredSnapshots {
 
 /// An earlier subtask's store, which this subtask restores in whole or in part.
 #[cfg(feature = "rocksdb")]
-pub(crate) struct EarlierStore<'a> {
+pub(crate) struct RestoredStateStore<'a> {
     pub(crate) range: KeyGroupRange,
     /// Each state's number within the store.
     pub(crate) states: BTreeMap<StateId, u32>,
@@ -119,12 +119,12 @@ pub(crate) struct EarlierStore<'a> {
 impl RestoredSnapshots {
     /// Reads the snapshots' indexes.
     pub(crate) fn open(
-        earlier: Vec<EarlierState>,
+        earlier: Vec<PreviousSubtaskSnapshot>,
         storage: &JobStorage,
         (subtask, parallelism): (u32, u32),
         origin: Origin,
     ) -> Result<Self, Error> {
-        let open = |EarlierState { subtask, parallelism, state: SubtaskState(handles) }| {
+        let open = |PreviousSubtaskSnapshot { subtask, parallelism, state: SubtaskState(handles) }| {
             let index = match handles.first() {
                 Some(handle) => SnapshotIndex::decode(&read(storage, handle)?)?,
                 // The subtask had no state.
@@ -140,7 +140,12 @@ impl RestoredSnapshots {
 
     /// Opens one subtask's final snapshot.
     pub(crate) fn of_one(state: SubtaskState, storage: &JobStorage) -> Result<Self, Error> {
-        Self::open(vec![EarlierState { subtask: 0, parallelism: 1, state }], storage, (0, 1), Origin::Checkpoint)
+        Self::open(
+            vec![PreviousSubtaskSnapshot { subtask: 0, parallelism: 1, state }],
+            storage,
+            (0, 1),
+            Origin::Checkpoint,
+        )
     }
 
     pub(crate) fn origin(&self) -> Origin {
@@ -198,7 +203,7 @@ impl RestoredSnapshots {
         id: &StateId,
         wanted: StateType<'_>,
         (range, max_parallelism): (&KeyGroupRange, u32),
-        take: &mut dyn FnMut(&Section) -> Result<(), record::Error>,
+        take: &mut dyn FnMut(&EncodedKeyGroup) -> Result<(), record::Error>,
     ) -> Result<(), Error> {
         for snapshot in &self.snapshots {
             match snapshot.content(id, wanted)? {
@@ -211,7 +216,7 @@ impl RestoredSnapshots {
                     for (index, group) in groups.iter().enumerate() {
                         let foreign = usize::from(mutant::active(Mutant::ForeignKeyGroup));
                         let bytes = self.read(snapshot, id, groups[index.saturating_sub(foreign)].location)?;
-                        let section = Section { form, group: KeyGroup(group.group), max_parallelism, bytes };
+                        let section = EncodedKeyGroup { form, group: KeyGroup(group.group), max_parallelism, bytes };
                         take(&section).map_err(|source| self.unreadable(id, wanted.types, source))?;
                     }
                 }
@@ -242,7 +247,7 @@ impl RestoredSnapshots {
 
     /// Returns the earlier stores that overlap `range`. Afterwards, `sections` skips state held in stores.
     #[cfg(feature = "rocksdb")]
-    pub(crate) fn stores(&self, range: &KeyGroupRange, max_parallelism: u32) -> Vec<EarlierStore<'_>> {
+    pub(crate) fn stores(&self, range: &KeyGroupRange, max_parallelism: u32) -> Vec<RestoredStateStore<'_>> {
         self.store_is_open.set(true);
         let store = |snapshot: &'_ Snapshot| {
             let of = KeyGroupRange::of(SubtaskIndex(snapshot.subtask), snapshot.parallelism, max_parallelism);
@@ -257,14 +262,14 @@ impl RestoredSnapshots {
         };
         let stores = self.snapshots.iter().filter_map(|snapshot| {
             let (of, states) = store(snapshot);
-            snapshot.index.store().map(|index| EarlierStore { range: of, states, index, snapshot })
+            snapshot.index.store().map(|index| RestoredStateStore { range: of, states, index, snapshot })
         });
         stores.filter(|store| store.range.0.start < range.0.end && range.0.start < store.range.0.end).collect()
     }
 
     /// Creates `folder` and downloads a store's files into it. Blocks until done.
     #[cfg(feature = "rocksdb")]
-    pub(crate) fn fetch(&self, store: &EarlierStore<'_>, folder: &std::path::Path) -> Result<(), Error> {
+    pub(crate) fn fetch(&self, store: &RestoredStateStore<'_>, folder: &std::path::Path) -> Result<(), Error> {
         use futures::{StreamExt, TryStreamExt};
 
         std::fs::create_dir_all(folder).map_err(Error::StoreFile)?;
@@ -285,13 +290,13 @@ impl RestoredSnapshots {
     }
 
     /// Returns a state's value from each snapshot that this subtask inherits.
-    pub(crate) fn values(&self, id: &StateId, types: &[&str]) -> Result<Vec<KeptValue>, Error> {
+    pub(crate) fn values(&self, id: &StateId, types: &[&str]) -> Result<Vec<EncodedOperatorState>, Error> {
         self.check_values(id, types)?;
         self.values_of_any_type(id)
     }
 
     /// Returns a state's value from every snapshot, regardless of owner.
-    pub(crate) fn union_values(&self, id: &StateId, types: &[&str]) -> Result<Vec<KeptValue>, Error> {
+    pub(crate) fn union_values(&self, id: &StateId, types: &[&str]) -> Result<Vec<EncodedOperatorState>, Error> {
         self.check_values(id, types)?;
         self.values_of(id, self.snapshots.iter())
     }
@@ -301,7 +306,7 @@ impl RestoredSnapshots {
     }
 
     /// Returns the inherited values without a type check, for callers that already know the type.
-    pub(crate) fn values_of_any_type(&self, id: &StateId) -> Result<Vec<KeptValue>, Error> {
+    pub(crate) fn values_of_any_type(&self, id: &StateId) -> Result<Vec<EncodedOperatorState>, Error> {
         self.values_of(id, self.snapshots.iter().filter(|snapshot| self.owns(snapshot)))
     }
 
@@ -309,12 +314,12 @@ impl RestoredSnapshots {
         &self,
         id: &StateId,
         snapshots: impl Iterator<Item = &'a Snapshot>,
-    ) -> Result<Vec<KeptValue>, Error> {
+    ) -> Result<Vec<EncodedOperatorState>, Error> {
         let mut values = Vec::new();
         for snapshot in snapshots {
             match snapshot.index.state(id).map(|state| (state.form, &state.content)) {
                 Some((form, ContentIndex::Value(location) | ContentIndex::File(FileIndex { value: location, .. }))) => {
-                    values.push(KeptValue { form, bytes: self.read(snapshot, id, *location)? });
+                    values.push(EncodedOperatorState { form, bytes: self.read(snapshot, id, *location)? });
                 }
                 Some((_, ContentIndex::Keyed(_) | ContentIndex::Stored(_) | ContentIndex::Store(_))) => {
                     return Err(other_kind(id, "values by key", "a value of the subtask"));

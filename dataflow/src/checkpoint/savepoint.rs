@@ -5,7 +5,7 @@ use tidemill_model::job_graph::JobVertex;
 use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex};
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
-use super::{EarlierState, Error, waiting_runtime};
+use super::{Error, PreviousSubtaskSnapshot, waiting_runtime};
 use crate::engine::snapshot::SnapshotIndex;
 
 /// A savepoint's storage and loaded metadata.
@@ -28,7 +28,11 @@ impl SavepointSource {
     ///
     /// # Errors
     /// The keyed state has a different max parallelism.
-    pub(crate) fn of_subtask(&self, vertex: &JobVertex, subtask: SubtaskIndex) -> Result<Vec<EarlierState>, Error> {
+    pub(crate) fn of_subtask(
+        &self,
+        vertex: &JobVertex,
+        subtask: SubtaskIndex,
+    ) -> Result<Vec<PreviousSubtaskSnapshot>, Error> {
         let mut earlier = self.of(vertex)?;
         earlier.retain(|state| state.parallelism != vertex.parallelism || state.subtask == subtask.0);
         Ok(earlier)
@@ -38,7 +42,7 @@ impl SavepointSource {
     ///
     /// # Errors
     /// The keyed state has a different max parallelism.
-    pub(crate) fn of(&self, vertex: &JobVertex) -> Result<Vec<EarlierState>, Error> {
+    pub(crate) fn of(&self, vertex: &JobVertex) -> Result<Vec<PreviousSubtaskSnapshot>, Error> {
         let mut earlier = Vec::new();
         for old in self.savepoint.of(&vertex.operators) {
             if old.max_parallelism != vertex.max_parallelism && self.has_keys(old)? {
@@ -49,7 +53,11 @@ impl SavepointSource {
             }
             let parallelism = u32::try_from(old.subtasks.len()).unwrap_or(u32::MAX);
             let states = (0u32..).zip(&old.subtasks);
-            earlier.extend(states.map(|(subtask, state)| EarlierState { subtask, parallelism, state: state.clone() }));
+            earlier.extend(states.map(|(subtask, state)| PreviousSubtaskSnapshot {
+                subtask,
+                parallelism,
+                state: state.clone(),
+            }));
         }
         Ok(earlier)
     }

@@ -9,13 +9,13 @@ use futures::FutureExt;
 use tidemill_model::checkpoint::{CheckpointKind, StateHandle, SubtaskState};
 use tidemill_model::id::ExecutionVertexId;
 
-use super::file::{CheckpointFile, INLINE_BYTES_MAX, Range};
-use super::{Content, Error, KeptText, Piece, StateName, StatePart, store};
+use super::file::{CheckpointFile, INLINE_BYTES_MAX, SubtaskByteRange};
+use super::{CheckpointedFilePrefix, Content, Error, Piece, StateName, StatePart, store};
 use crate::engine::snapshot::{
     ContentIndex, FileIndex, GroupIndex, Location, SnapshotIndex, StateId, StateIndex, ValueEncoding,
 };
 use crate::engine::stored_type::stored_names;
-use crate::state::{FrozenState, FrozenValue, LaterFiles};
+use crate::state::{KeyedStateSnapshot, LaterFiles, ValueSnapshot};
 use crate::user_error::panic_message;
 
 /// Most ranges of older files that a snapshot may refer to; beyond this, a full snapshot is written. Bounds the
@@ -24,7 +24,7 @@ const OLDER_RANGES_MAX: usize = 32;
 
 /// A key group's version and location in a snapshot.
 #[derive(Debug, Clone)]
-struct WrittenGroup {
+struct WrittenKeyGroup {
     version: u64,
     keys: u64,
     /// `None` if the group is empty or stored inline.
@@ -43,7 +43,7 @@ pub(super) struct StoredRange {
 /// A snapshot's locations, which a later incremental snapshot may reuse.
 #[derive(Debug, Clone, Default)]
 pub(super) struct IncrementalBase {
-    groups: BTreeMap<(StateId, u32), WrittenGroup>,
+    groups: BTreeMap<(StateId, u32), WrittenKeyGroup>,
     /// Staged pieces, by mark.
     pieces: BTreeMap<(StateId, u64), StoredRange>,
     /// The store's immutable files, by name.
@@ -81,12 +81,12 @@ struct SnapshotInProgress<'a> {
     occasion: SnapshotPoint,
     file: &'a mut CheckpointFile,
     base: Option<&'a IncrementalBase>,
-    range: Range,
+    range: SubtaskByteRange,
     states: Vec<StateIndex>,
     /// Reused key groups and pieces: index in `states`, index within that state, and location.
     older: Vec<(usize, usize, StoredRange)>,
     /// Copied file texts, each with its index in `states`.
-    texts: Vec<(usize, &'a KeptText)>,
+    texts: Vec<(usize, &'a CheckpointedFilePrefix)>,
     versions: BTreeMap<(StateId, u32), u64>,
     /// The store's files; `None` if no state refers to them.
     store: Option<LaterFiles>,
@@ -121,7 +121,7 @@ async fn write_parts(
 ) -> Result<(SubtaskState, IncrementalBase), Error> {
     let reused = |base: &IncrementalBase| parts.iter().map(|part| base.reusable(part)).sum::<usize>();
     let base = base.filter(|base| occasion.form() == ValueEncoding::Wire && reused(base) <= OLDER_RANGES_MAX);
-    let range = Range::begin(file);
+    let range = SubtaskByteRange::begin(file);
     let mut writing = SnapshotInProgress {
         vertex,
         occasion,
@@ -166,7 +166,7 @@ impl IncrementalBase {
         self.pieces.get(&(state.clone(), piece.mark))
     }
 
-    fn unchanged(&self, state: &StateId, group: u32, version: u64) -> Option<&WrittenGroup> {
+    fn unchanged(&self, state: &StateId, group: u32, version: u64) -> Option<&WrittenKeyGroup> {
         self.groups.get(&(state.clone(), group)).filter(|written| written.version == version)
     }
 }
@@ -219,7 +219,7 @@ impl<'a> SnapshotInProgress<'a> {
         Ok(())
     }
 
-    async fn value(&mut self, id: &StateId, value: &dyn FrozenValue) -> Result<(ValueEncoding, Location), Error> {
+    async fn value(&mut self, id: &StateId, value: &dyn ValueSnapshot) -> Result<(ValueEncoding, Location), Error> {
         let encoded = value.encode(self.occasion.form());
         let (form, bytes) = encoded.map_err(|source| Error::Record { state: StateName(id.clone()), source })?;
         Ok((form, self.bytes(bytes).await?))
@@ -245,12 +245,12 @@ impl<'a> SnapshotInProgress<'a> {
         Ok(locations)
     }
 
-    async fn keyed(&mut self, id: &StateId, frozen: &dyn FrozenState) -> Result<Vec<GroupIndex>, Error> {
+    async fn keyed(&mut self, id: &StateId, frozen: &dyn KeyedStateSnapshot) -> Result<Vec<GroupIndex>, Error> {
         let mut groups = Vec::new();
         for (index, (group, version)) in frozen.groups().into_iter().enumerate() {
             self.versions.insert((id.clone(), group.0), version);
             let unchanged = self.base.and_then(|base| base.unchanged(id, group.0, version));
-            if let Some(WrittenGroup { keys, place: Some(place), .. }) = unchanged {
+            if let Some(WrittenKeyGroup { keys, place: Some(place), .. }) = unchanged {
                 self.older.push((self.states.len(), groups.len(), place.clone()));
                 // `end` fills in the handle and offset once all ranges are known.
                 let location = Location { handle: 0, offset: 0, length: place.length, checksum: place.checksum };
@@ -308,7 +308,7 @@ impl<'a> SnapshotInProgress<'a> {
         let index = match index.len() {
             0..=INLINE_BYTES_MAX if !self.file.is_wanted() => StateHandle::Inline(index),
             _ => {
-                let mut range = Range::begin(self.file);
+                let mut range = SubtaskByteRange::begin(self.file);
                 range.buffer().extend_from_slice(&index);
                 range.spill(self.file).await?;
                 range.end(self.file).await?.unwrap_or(StateHandle::Inline(index))
@@ -331,7 +331,7 @@ fn base_of(
         for GroupIndex { group, keys, location } in groups {
             let key = (state.id.clone(), *group);
             let Some(&version) = versions.get(&key) else { continue };
-            base.insert(key, WrittenGroup { version, keys: *keys, place: place_of(location, handles) });
+            base.insert(key, WrittenKeyGroup { version, keys: *keys, place: place_of(location, handles) });
         }
     }
     IncrementalBase { groups: base, ..IncrementalBase::default() }

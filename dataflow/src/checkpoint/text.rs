@@ -5,8 +5,8 @@ use std::io::{self, Read};
 
 use tidemill_model::checkpoint::StateHandle;
 
-use super::file::{CheckpointFile, Range};
-use super::{Error, FileText};
+use super::file::{CheckpointFile, SubtaskByteRange};
+use super::{Error, FilePrefix};
 use crate::engine::snapshot::Location;
 
 /// Bytes of text held in memory at a time, when copying and when restoring.
@@ -14,13 +14,13 @@ const PIECE_BYTES: u64 = 4 * 1024 * 1024;
 
 /// A text's copy in the checkpoint storage.
 #[derive(Debug)]
-pub(crate) struct KeptText {
+pub(crate) struct CheckpointedFilePrefix {
     /// `None` for an empty text.
     handle: Option<StateHandle>,
     pieces: Vec<Location>,
 }
 
-impl KeptText {
+impl CheckpointedFilePrefix {
     /// Appends the text's handle to `handles` and returns the pieces' locations.
     pub(super) fn index(&self, handles: &mut Vec<StateHandle>) -> Vec<Location> {
         handles.extend(self.handle.clone());
@@ -32,12 +32,12 @@ impl KeptText {
 
 /// Copies a text to its own file. The text may be large, so `is_awaited` is checked before each piece.
 pub(super) async fn keep(
-    FileText { path, length }: &FileText,
+    FilePrefix { path, length }: &FilePrefix,
     mut file: CheckpointFile,
     is_awaited: impl Fn() -> bool,
-) -> Result<KeptText, Error> {
+) -> Result<CheckpointedFilePrefix, Error> {
     let failed = |source| Error::Text { path: path.clone(), length: *length, source };
-    let mut range = Range::begin(&file);
+    let mut range = SubtaskByteRange::begin(&file);
     let mut pieces = Vec::new();
     let mut left = *length;
     let mut text = File::open(path).map_err(failed)?;
@@ -59,5 +59,5 @@ pub(super) async fn keep(
     }
     let handle = range.end(&mut file).await?;
     file.finish().await?;
-    Ok(KeptText { handle, pieces })
+    Ok(CheckpointedFilePrefix { handle, pieces })
 }

@@ -19,7 +19,7 @@ use tidemill_storage::JobStorage;
 use super::file::CheckpointFile;
 use super::local::LocalCopies;
 use super::subtask::{self, IncrementalBase, SnapshotPoint};
-use super::{Checkpointing, Error, KeptText, StatePart, waiting_runtime};
+use super::{CheckpointConfig, CheckpointedFilePrefix, Error, StatePart, waiting_runtime};
 use crate::engine::awaited::AwaitedCheckpoints;
 use crate::support::spawn::{TaskKind, spawn_awaited};
 
@@ -41,7 +41,7 @@ pub(crate) enum Message {
     /// An attempt's state at the end of input, which is also its state at every later barrier.
     AtEnd { attempt: ExecutionAttemptId, parts: Vec<StatePart> },
     /// The attempt has copied its files' texts and requests its final snapshot. It joins no further checkpoints.
-    Last { attempt: ExecutionAttemptId, texts: Vec<KeptText>, reply: Sender<Result<SubtaskState, Error>> },
+    Last { attempt: ExecutionAttemptId, texts: Vec<CheckpointedFilePrefix>, reply: Sender<Result<SubtaskState, Error>> },
     /// An attempt ended without a final snapshot.
     Ended(ExecutionAttemptId),
     /// A checkpoint completed. Later snapshots may build on it, but not on earlier checkpoints.
@@ -63,7 +63,7 @@ impl SnapshotWriter {
     /// Starts the thread. It holds `threads` until it ends, so files that it still needs are not deleted. `process`
     /// must be unique among the processes that checkpoint this job.
     pub(crate) fn start(
-        checkpointing: Checkpointing,
+        checkpointing: CheckpointConfig,
         process: String,
         subtasks: usize,
         events: Sender<ExecutorEvent>,
@@ -115,7 +115,7 @@ struct OpenCheckpoint {
 }
 
 struct Writer {
-    checkpointing: Checkpointing,
+    checkpointing: CheckpointConfig,
     copies: LocalCopies,
     process: String,
     events: Sender<ExecutorEvent>,
@@ -150,7 +150,7 @@ fn yield_to_tasks() {
 }
 
 impl Writer {
-    fn new(checkpointing: Checkpointing, process: String, events: Sender<ExecutorEvent>) -> Self {
+    fn new(checkpointing: CheckpointConfig, process: String, events: Sender<ExecutorEvent>) -> Self {
         Self {
             copies: LocalCopies::new(checkpointing.storage.local_copy().cloned(), process.clone()),
             awaited: AwaitedCheckpoints::new(checkpointing.settings.concurrent_max),

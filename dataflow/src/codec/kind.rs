@@ -6,8 +6,8 @@ use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 
 use super::columns::Columns;
 use super::named::Writer;
-use super::texts::Texts;
-use super::trial::{TrialOutcome, attempt, explore};
+use super::texts::SampleStrings;
+use super::trial::{TypeRoundTripOutcome, attempt, explore};
 use crate::record::{Data, Error};
 
 /// Maximum number of values sampled per list while the encoding is undecided.
@@ -40,7 +40,7 @@ struct Kind {
 
 #[derive(Debug, Default)]
 struct ObservedValues {
-    texts: Texts,
+    texts: SampleStrings,
     lists: u32,
 }
 
@@ -56,15 +56,15 @@ fn kind(of: TypeId) -> &'static Kind {
 }
 
 impl Kind {
-    fn find<T: Data>(&self, texts: &Texts) -> Option<&Result<TypeEncoding, String>> {
+    fn find<T: Data>(&self, texts: &SampleStrings) -> Option<&Result<TypeEncoding, String>> {
         let mut columns = Columns::default();
         let found = match explore(texts, &mut |from| attempt::<T>(from, &mut columns)) {
-            TrialOutcome::ByPosition => Ok(TypeEncoding::Position),
-            TrialOutcome::ByPositionOnly => Ok(TypeEncoding::PositionOnly),
-            TrialOutcome::ByPositionWithoutGaps => Ok(TypeEncoding::PositionWithoutGaps),
-            TrialOutcome::ByName => Ok(TypeEncoding::Name),
-            TrialOutcome::Lost(error) => Err(error.to_string()),
-            TrialOutcome::Unsure => return None,
+            TypeRoundTripOutcome::ByPosition => Ok(TypeEncoding::Position),
+            TypeRoundTripOutcome::ByPositionOnly => Ok(TypeEncoding::PositionOnly),
+            TypeRoundTripOutcome::ByPositionWithoutGaps => Ok(TypeEncoding::PositionWithoutGaps),
+            TypeRoundTripOutcome::ByName => Ok(TypeEncoding::Name),
+            TypeRoundTripOutcome::Lost(error) => Err(error.to_string()),
+            TypeRoundTripOutcome::Unsure => return None,
         };
         Some(self.known.get_or_init(|| found))
     }
@@ -72,7 +72,7 @@ impl Kind {
     /// Probes the type without real values. Returns `None` if undecided.
     fn begin<T: Data>(&self) -> Option<&Result<TypeEncoding, String>> {
         self.is_begun.get_or_init(|| {
-            self.find::<T>(&Texts::default());
+            self.find::<T>(&SampleStrings::default());
         });
         self.known.get()
     }

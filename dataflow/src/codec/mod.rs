@@ -29,7 +29,7 @@ const NAMED: u8 = 0;
 
 /// Intended use of encoded values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum EncodingPurpose {
     /// Decoded immediately. The receiver reports decoding errors.
     Sent,
     /// Persisted, possibly as the only copy. The encoder verifies that the named form decodes.
@@ -40,7 +40,11 @@ pub(crate) enum Purpose {
 ///
 /// # Errors
 /// A value cannot be serialized or does not round-trip.
-pub(crate) fn encode_list<B>(list: &impl Serialize, carrier: TypeEncoding, purpose: Purpose) -> Result<Vec<u8>, Error>
+pub(crate) fn encode_list<B>(
+    list: &impl Serialize,
+    carrier: TypeEncoding,
+    purpose: EncodingPurpose,
+) -> Result<Vec<u8>, Error>
 where
     B: Serialize + DeserializeOwned,
 {
@@ -56,9 +60,12 @@ pub(crate) fn decode_list<B: DeserializeOwned>(bytes: &[u8]) -> Result<B, Error>
 ///
 /// # Errors
 /// The value cannot be serialized or does not round-trip.
-pub(crate) fn encode_named<B: DeserializeOwned>(value: &impl Serialize, purpose: Purpose) -> Result<Vec<u8>, Error> {
+pub(crate) fn encode_named<B: DeserializeOwned>(
+    value: &impl Serialize,
+    purpose: EncodingPurpose,
+) -> Result<Vec<u8>, Error> {
     let bytes = named::encode(value, vec![NAMED])?;
-    if purpose == Purpose::Kept {
+    if purpose == EncodingPurpose::Kept {
         named::decode::<B>(&bytes[1..])?;
     }
     Ok(bytes)

@@ -52,9 +52,9 @@ const SEEN_MAX: usize = 16;
 
 /// Candidate strings by field name.
 #[derive(Debug, Default)]
-pub(super) struct Texts(BTreeMap<String, Vec<String>>);
+pub(super) struct SampleStrings(BTreeMap<String, Vec<String>>);
 
-impl Texts {
+impl SampleStrings {
     /// Records the strings of a value in the named form.
     pub(super) fn see(&mut self, value: &[u8]) {
         named::texts(value, &mut |field, text| {

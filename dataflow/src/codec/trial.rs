@@ -8,8 +8,8 @@ use serde::de::{DeserializeOwned, Error as _};
 use super::columns::Columns;
 use super::inventor::{EMPTY, STYLES, SampleGenerator};
 use super::named::{self, Writer};
-use super::texts::Texts;
-use crate::erased::{Error, Format, PendingValue, Seed};
+use super::texts::SampleStrings;
+use crate::erased::{ErasedSeed, Error, Format, PendingValue};
 
 /// Maximum number of values generated per style. A type that reaches the limit counts as covered.
 const VALUES_MAX: usize = 2048;
@@ -33,7 +33,7 @@ pub(super) enum RoundTripResult {
 
 /// Outcome for a whole type.
 #[derive(Debug)]
-pub(super) enum TrialOutcome {
+pub(super) enum TypeRoundTripOutcome {
     /// All values round-trip by position.
     ByPosition,
     /// All values round-trip by position, but some fail by name.
@@ -110,7 +110,7 @@ fn catching<R>(work: impl FnOnce() -> Result<R, Error>) -> Result<R, Error> {
 
 /// Generates a sample value. Returns `None` if the type needs real data.
 pub(crate) fn example<T: DeserializeOwned>() -> Option<T> {
-    let texts = Texts::default();
+    let texts = SampleStrings::default();
     STYLES.into_iter().find_map(|style| {
         let mut inventor = SampleGenerator::new(style, &texts);
         loop {
@@ -146,24 +146,24 @@ impl RoundTripResults {
         }
     }
 
-    fn found(self, is_whole: bool) -> TrialOutcome {
+    fn found(self, is_whole: bool) -> TypeRoundTripOutcome {
         match self.lost {
-            Some(error) if !self.by_position && !self.by_name && !self.with_gaps => TrialOutcome::Lost(error),
-            Some(_) => TrialOutcome::ByName,
-            None if self.by_name || self.with_gaps && !self.by_position => TrialOutcome::ByName,
-            None if !is_whole => TrialOutcome::Unsure,
-            None if self.without_names => TrialOutcome::ByPositionOnly,
-            None if self.with_gaps => TrialOutcome::ByPositionWithoutGaps,
-            None => TrialOutcome::ByPosition,
+            Some(error) if !self.by_position && !self.by_name && !self.with_gaps => TypeRoundTripOutcome::Lost(error),
+            Some(_) => TypeRoundTripOutcome::ByName,
+            None if self.by_name || self.with_gaps && !self.by_position => TypeRoundTripOutcome::ByName,
+            None if !is_whole => TypeRoundTripOutcome::Unsure,
+            None if self.without_names => TypeRoundTripOutcome::ByPositionOnly,
+            None if self.with_gaps => TypeRoundTripOutcome::ByPositionWithoutGaps,
+            None => TypeRoundTripOutcome::ByPosition,
         }
     }
 }
 
 /// Classifies the type whose values `attempt` generates.
 pub(super) fn explore(
-    texts: &Texts,
+    texts: &SampleStrings,
     attempt: &mut dyn FnMut(&mut dyn Format<'static>) -> Result<RoundTripResult, Error>,
-) -> TrialOutcome {
+) -> TypeRoundTripOutcome {
     let mut trips = RoundTripResults::default();
     let mut is_whole = false;
     for (number, style) in STYLES.into_iter().enumerate() {
@@ -178,7 +178,7 @@ pub(super) fn explore(
                         break;
                     }
                 }
-                Err(_) if inventor.asks => return TrialOutcome::ByName,
+                Err(_) if inventor.asks => return TypeRoundTripOutcome::ByName,
                 Err(_) if inventor.learn() => {}
                 Err(_) => break,
             }

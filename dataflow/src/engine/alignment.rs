@@ -9,7 +9,7 @@
 
 use tidemill_model::checkpoint::CheckpointingMode;
 
-use crate::record::{Control, END_OF_TIME, Round, Timestamp};
+use crate::record::{ControlElement, DiscoveryRound, END_OF_TIME, Timestamp};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Channel {
@@ -21,9 +21,9 @@ struct Channel {
     /// Whether the barrier under alignment has arrived.
     reached: bool,
     /// The channel's last `Active`, `Vacant` or `Idle`.
-    activity: Control,
+    activity: ControlElement,
     /// The last round of each source that the channel has told of.
-    rounds: Vec<Round>,
+    rounds: Vec<DiscoveryRound>,
     /// Whether only the final watermarks follow.
     ending: bool,
     ended: bool,
@@ -89,9 +89,9 @@ pub struct Alignment {
     /// Highest watermark on any channel, excluding the end of time.
     latest: Option<Timestamp>,
     /// The last `Active`, `Vacant` or `Idle` that was forwarded.
-    activity: Control,
+    activity: ControlElement,
     /// The last round of each source on any channel.
-    rounds: Vec<Round>,
+    rounds: Vec<DiscoveryRound>,
     ending: bool,
     /// Whether all inputs are going to end, also those without event time.
     all_end: bool,
@@ -108,7 +108,7 @@ impl Alignment {
             watermark: None,
             latest: None,
             reached: false,
-            activity: Control::Active,
+            activity: ControlElement::Active,
             rounds: Vec::new(),
             ending: false,
             ended: false,
@@ -124,7 +124,7 @@ impl Alignment {
             overtaking: None,
             watermark: None,
             latest: None,
-            activity: Control::Active,
+            activity: ControlElement::Active,
             rounds: Vec::new(),
             ending: false,
             all_end: false,
@@ -188,7 +188,7 @@ impl Alignment {
     /// Returns whether a channel says that it is idle or vacant. Its word is outdated if another channel has told of a
     /// later round.
     fn rests(&self, channel: &Channel) -> bool {
-        channel.activity != Control::Active && channel.rounds.iter().all(|round| self.rounds.contains(round))
+        channel.activity != ControlElement::Active && channel.rounds.iter().all(|round| self.rounds.contains(round))
     }
 
     /// Returns the channels that the watermark waits for, with their limits.
@@ -202,7 +202,7 @@ impl Alignment {
             let is_ending = siblings.iter().any(|channel| channel.ending && !channel.ended);
             let awaited = || (first..).zip(siblings).filter(|(_, channel)| is_awaited(channel));
             let active = awaited().filter(|(_, channel)| is_ending || !self.rests(channel));
-            let vacant = awaited().find(|(_, channel)| channel.activity == Control::Vacant);
+            let vacant = awaited().find(|(_, channel)| channel.activity == ControlElement::Vacant);
             let highest = || siblings.iter().filter_map(|channel| channel.latest).max();
             let slowest =
                 active.map(|(index, channel)| (index, channel.watermark)).min_by_key(|(_, watermark)| *watermark);
@@ -219,11 +219,11 @@ impl Alignment {
     }
 
     /// Handles a control element and returns the elements to forward, in order.
-    pub fn step(&mut self, channel: usize, control: Control) -> Vec<Control> {
+    pub fn step(&mut self, channel: usize, control: ControlElement) -> Vec<ControlElement> {
         let mut new_round = None;
         match control {
-            Control::Watermark(time) => self.note_watermark(channel, time),
-            Control::Barrier(checkpoint) => {
+            ControlElement::Watermark(time) => self.note_watermark(channel, time),
+            ControlElement::Barrier(checkpoint) => {
                 self.reach(channel, checkpoint);
                 // Barriers tend to arrive in the channels' order, so a missing one is found soonest behind this one.
                 let (before, behind) = self.channels.split_at(channel);
@@ -231,25 +231,27 @@ impl Alignment {
                     return Vec::new();
                 }
             }
-            Control::Idle | Control::Vacant | Control::Active => self.channels[channel].activity = control,
-            Control::Round(round) => {
+            ControlElement::Idle | ControlElement::Vacant | ControlElement::Active => {
+                self.channels[channel].activity = control
+            }
+            ControlElement::Round(round) => {
                 note_round(&mut self.channels[channel].rounds, round);
                 new_round = note_round(&mut self.rounds, round).then_some(control);
             }
-            Control::Ending => self.channels[channel].ending = true,
-            Control::EndOfInput => self.channels[channel].ended = true,
-            Control::ProcessingTime(_)
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Completed(_)
-            | Control::FinishedBefore => return vec![control],
+            ControlElement::Ending => self.channels[channel].ending = true,
+            ControlElement::EndOfInput => self.channels[channel].ended = true,
+            ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => return vec![control],
         }
         if new_round.is_none() && self.find_blocker() {
             return Vec::new();
         }
         let mut forward = self.merge_with(new_round);
-        if control == Control::EndOfInput && self.ended() {
-            forward.push(Control::EndOfInput);
+        if control == ControlElement::EndOfInput && self.ended() {
+            forward.push(ControlElement::EndOfInput);
         }
         forward
     }
@@ -259,14 +261,14 @@ impl Alignment {
         let blocks = |channel: &Channel| {
             !channel.ended
                 && !channel.reached
-                && channel.activity == Control::Active
+                && channel.activity == ControlElement::Active
                 && channel.watermark <= self.watermark
                 && (self.ending || !self.is_ending(channel))
         };
         let mut candidates = (self.blocker..self.channels.len()).chain(0..self.blocker);
         let blocker = candidates.find(|index| blocks(&self.channels[*index]));
         self.blocker = blocker.unwrap_or(self.blocker);
-        blocker.is_some() && self.activity == Control::Active
+        blocker.is_some() && self.activity == ControlElement::Active
     }
 
     fn is_ending(&self, channel: &Channel) -> bool {
@@ -283,34 +285,34 @@ impl Alignment {
     }
 
     /// Returns the elements to forward for the noted watermarks.
-    pub fn merge(&mut self) -> Vec<Control> {
+    pub fn merge(&mut self) -> Vec<ControlElement> {
         self.merge_with(None)
     }
 
-    fn merge_with(&mut self, new_round: Option<Control>) -> Vec<Control> {
-        let mut forward = Vec::from_iter(self.aligned_barrier().map(Control::Barrier));
+    fn merge_with(&mut self, new_round: Option<ControlElement>) -> Vec<ControlElement> {
+        let mut forward = Vec::from_iter(self.aligned_barrier().map(ControlElement::Barrier));
         let holders = self.holders();
         let is_ending = self.open().any(|channel| channel.ending);
         let activity = if is_ending {
-            Control::Active
+            ControlElement::Active
         } else if self.awaited().next().is_none() {
             self.activity
         } else if holders.is_empty() {
-            Control::Idle
+            ControlElement::Idle
         } else if holders.iter().all(|(index, _)| self.rests(&self.channels[*index])) {
-            Control::Vacant
+            ControlElement::Vacant
         } else {
-            Control::Active
+            ControlElement::Active
         };
         let change = Some(activity).filter(|activity| std::mem::replace(&mut self.activity, *activity) != *activity);
-        forward.extend(change.filter(|change| *change == Control::Active));
+        forward.extend(change.filter(|change| *change == ControlElement::Active));
         forward.extend(new_round);
         if !self.ending && self.open().next().is_some() && self.open().all(|channel| self.is_ending(channel)) {
             self.ending = true;
-            forward.push(Control::Ending);
+            forward.push(ControlElement::Ending);
         }
-        forward.extend(self.advanced_watermarks(&holders).into_iter().flatten().map(Control::Watermark));
-        forward.extend(change.filter(|change| *change != Control::Active));
+        forward.extend(self.advanced_watermarks(&holders).into_iter().flatten().map(ControlElement::Watermark));
+        forward.extend(change.filter(|change| *change != ControlElement::Active));
         forward
     }
 
@@ -397,40 +399,40 @@ impl Alignment {
 
     /// Classifies a control element for the unaligned checkpoint. For batches, use
     /// [`is_in_flight`](Self::is_in_flight).
-    pub fn arrive(&mut self, channel: usize, control: Control) -> InFlightRole {
+    pub fn arrive(&mut self, channel: usize, control: ControlElement) -> InFlightRole {
         let Some(overtaking) = self.overtaking.filter(|_| self.channels[channel].in_flight) else {
             return InFlightRole::Other;
         };
         match control {
             // A finished producer resends this element, behind its `Ending`.
-            Control::Watermark(END_OF_TIME) => InFlightRole::Other,
-            Control::Watermark(_) => InFlightRole::InFlight,
-            Control::Barrier(checkpoint) if checkpoint == overtaking => {
+            ControlElement::Watermark(END_OF_TIME) => InFlightRole::Other,
+            ControlElement::Watermark(_) => InFlightRole::InFlight,
+            ControlElement::Barrier(checkpoint) if checkpoint == overtaking => {
                 self.channels[channel].in_flight = false;
                 InFlightRole::Barrier
             }
             // The producer abandoned the older checkpoint, so its barrier will never arrive.
-            Control::Barrier(checkpoint) if checkpoint > overtaking => {
+            ControlElement::Barrier(checkpoint) if checkpoint > overtaking => {
                 self.give_up();
                 InFlightRole::Other
             }
             // The producer is restored as finished and resends this element.
-            Control::EndOfInput => {
+            ControlElement::EndOfInput => {
                 self.channels[channel].in_flight = false;
                 InFlightRole::Other
             }
             // Older barriers are stale, and a restarted producer does not restore idleness.
-            Control::Barrier(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::Round(_)
-            | Control::Ending
-            | Control::ProcessingTime(_)
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Completed(_)
-            | Control::FinishedBefore => InFlightRole::Other,
+            ControlElement::Barrier(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::Round(_)
+            | ControlElement::Ending
+            | ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => InFlightRole::Other,
         }
     }
 
@@ -488,7 +490,7 @@ impl Alignment {
 }
 
 /// Records a source's round. Returns false if a round as late is known.
-fn note_round(rounds: &mut Vec<Round>, round: Round) -> bool {
+fn note_round(rounds: &mut Vec<DiscoveryRound>, round: DiscoveryRound) -> bool {
     rounds.retain(|known| known.source != round.source || known.number >= round.number);
     let is_new = rounds.iter().all(|known| known.source != round.source);
     rounds.extend(is_new.then_some(round));

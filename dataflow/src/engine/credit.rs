@@ -53,7 +53,7 @@ pub enum Error {
 
 /// The producer's account of a channel.
 #[derive(Debug)]
-pub struct OutboundAccount {
+pub struct SenderCredits {
     channel: ChannelId,
     /// Invariant: at most `granted`.
     sent: u64,
@@ -63,7 +63,7 @@ pub struct OutboundAccount {
     ended: bool,
 }
 
-impl OutboundAccount {
+impl SenderCredits {
     /// Creates an account with the initial credits.
     #[must_use]
     pub fn new(channel: ChannelId) -> Self {
@@ -106,7 +106,7 @@ impl OutboundAccount {
 
 /// The consumer's account of a channel.
 #[derive(Debug)]
-pub struct InboundAccount {
+pub struct ReceiverCredits {
     channel: ChannelId,
     /// Invariant: at most `CREDITS_PER_CHANNEL` above `returned`.
     received: u64,
@@ -118,7 +118,7 @@ pub struct InboundAccount {
     ended: bool,
 }
 
-impl InboundAccount {
+impl ReceiverCredits {
     /// Creates the account of a new channel.
     #[must_use]
     pub fn new(channel: ChannelId) -> Self {
@@ -189,8 +189,8 @@ mod tests {
 
     #[test]
     fn producer_blocks_without_credits_and_resumes() {
-        let mut producer = OutboundAccount::new(CHANNEL);
-        let mut consumer = InboundAccount::new(CHANNEL);
+        let mut producer = SenderCredits::new(CHANNEL);
+        let mut consumer = ReceiverCredits::new(CHANNEL);
         for sequence in 0..8 {
             assert_eq!(producer.send(false), Ok(sequence));
             assert_eq!(consumer.receive(sequence, false), Ok(()));
@@ -208,17 +208,17 @@ mod tests {
 
     #[test]
     fn a_gap_and_a_repetition_are_noticed() {
-        let mut consumer = InboundAccount::new(CHANNEL);
+        let mut consumer = ReceiverCredits::new(CHANNEL);
         assert_eq!(consumer.receive(1, false), Err(Error::Sequence { channel: CHANNEL, expected: 0, found: 1 }));
         assert_eq!(consumer.receive(0, false), Ok(()));
         assert_eq!(consumer.receive(0, false), Err(Error::Sequence { channel: CHANNEL, expected: 1, found: 0 }));
-        let mut producer = OutboundAccount::new(CHANNEL);
+        let mut producer = SenderCredits::new(CHANNEL);
         assert_eq!(producer.grant(1, 1), Err(Error::Sequence { channel: CHANNEL, expected: 0, found: 1 }));
     }
 
     #[test]
     fn credits_that_were_never_spent_are_refused() {
-        let mut producer = OutboundAccount::new(CHANNEL);
+        let mut producer = SenderCredits::new(CHANNEL);
         assert_eq!(producer.grant(0, 1), Err(Error::NeverSpent { channel: CHANNEL, count: 1 }));
         assert_eq!(producer.send(false), Ok(0));
         assert_eq!(producer.grant(0, u32::MAX), Err(Error::NeverSpent { channel: CHANNEL, count: u32::MAX }));
@@ -227,8 +227,8 @@ mod tests {
 
     #[test]
     fn nothing_follows_the_end_of_input() {
-        let mut producer = OutboundAccount::new(CHANNEL);
-        let mut consumer = InboundAccount::new(CHANNEL);
+        let mut producer = SenderCredits::new(CHANNEL);
+        let mut consumer = ReceiverCredits::new(CHANNEL);
         assert_eq!(producer.send(true), Ok(0));
         assert_eq!(producer.send(false), Err(Error::AfterEnd { channel: CHANNEL }));
         assert_eq!(consumer.receive(0, true), Ok(()));
@@ -238,8 +238,8 @@ mod tests {
 
     #[test]
     fn extra_credits_are_temporary() {
-        let mut producer = OutboundAccount::new(CHANNEL);
-        let mut consumer = InboundAccount::new(CHANNEL);
+        let mut producer = SenderCredits::new(CHANNEL);
+        let mut consumer = ReceiverCredits::new(CHANNEL);
         for sequence in 0..8 {
             assert_eq!(consumer.lend(), None);
             assert_eq!(producer.send(false), Ok(sequence));
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn release_on_an_empty_channel_returns_no_credit() {
-        let mut consumer = InboundAccount::new(CHANNEL);
+        let mut consumer = ReceiverCredits::new(CHANNEL);
         assert_eq!([(); 8].map(|()| consumer.release()), [None; 8]);
     }
 }

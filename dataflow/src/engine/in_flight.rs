@@ -32,12 +32,12 @@ pub enum Error {
 
 /// In-flight elements of one edge.
 #[derive(Debug, Default)]
-pub struct InFlight {
+pub struct InFlightElements {
     bytes: Vec<u8>,
     next: BTreeMap<ChannelId, u64>,
 }
 
-impl InFlight {
+impl InFlightElements {
     /// Appends a channel's next element.
     pub fn push(&mut self, channel: ChannelId, element: WireElement) -> Result<(), Error> {
         let next = self.next.entry(channel).or_default();
@@ -118,36 +118,36 @@ mod tests {
             (channel(0), WireElement::Watermark(-7)),
             (channel(0), batch("b")),
         ];
-        let mut in_flight = InFlight::default();
+        let mut in_flight = InFlightElements::default();
         for (channel, element) in elements.clone() {
             in_flight.push(channel, element).unwrap();
         }
-        assert_eq!(InFlight::decode(&in_flight.into_bytes()).unwrap(), elements);
-        assert_eq!(InFlight::decode(&[]).unwrap(), []);
+        assert_eq!(InFlightElements::decode(&in_flight.into_bytes()).unwrap(), elements);
+        assert_eq!(InFlightElements::decode(&[]).unwrap(), []);
     }
 
     #[test]
     fn damaged_in_flight_data_is_refused() {
-        let mut in_flight = InFlight::default();
+        let mut in_flight = InFlightElements::default();
         in_flight.push(channel(0), batch("a")).unwrap();
         let first = in_flight.len();
         in_flight.push(channel(0), batch("bc")).unwrap();
         let bytes = in_flight.into_bytes();
         for length in (1..bytes.len()).filter(|length| *length != first) {
-            let error = InFlight::decode(&bytes[..length]).unwrap_err();
+            let error = InFlightElements::decode(&bytes[..length]).unwrap_err();
             assert!(matches!(error, Error::Frame(frame::Error::Truncated { .. })), "{error}");
         }
         let missing = Error::Sequence { channel: channel(0), expected: 0, found: 1 };
-        assert_eq!(InFlight::decode(&bytes[first..]), Err(missing));
+        assert_eq!(InFlightElements::decode(&bytes[first..]), Err(missing));
         let mut flipped = bytes.to_vec();
         flipped[first - 1] ^= 1;
-        assert!(matches!(InFlight::decode(&flipped), Err(Error::Frame(frame::Error::Checksum { .. }))));
+        assert!(matches!(InFlightElements::decode(&flipped), Err(Error::Frame(frame::Error::Checksum { .. }))));
     }
 
     #[test]
     fn only_records_and_watermarks_are_kept() {
-        let mut in_flight = InFlight::default();
+        let mut in_flight = InFlightElements::default();
         in_flight.push(channel(0), WireElement::EndOfInput).unwrap();
-        assert_eq!(InFlight::decode(&in_flight.into_bytes()), Err(Error::Unexpected));
+        assert_eq!(InFlightElements::decode(&in_flight.into_bytes()), Err(Error::Unexpected));
     }
 }

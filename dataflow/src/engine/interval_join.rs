@@ -14,20 +14,20 @@ pub(crate) struct Bounds {
 
 /// The times of a record's partners, both included. The record expires when the watermark reaches `last`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct PartnerTimes {
+pub(crate) struct JoinTimeRange {
     pub(crate) first: Timestamp,
     pub(crate) last: Timestamp,
 }
 
 impl Bounds {
     #[inline(always)]
-    pub(crate) fn of_left(self, time: Timestamp) -> PartnerTimes {
-        PartnerTimes { first: time.saturating_add(self.lower), last: time.saturating_add(self.upper) }
+    pub(crate) fn of_left(self, time: Timestamp) -> JoinTimeRange {
+        JoinTimeRange { first: time.saturating_add(self.lower), last: time.saturating_add(self.upper) }
     }
 
     #[inline(always)]
-    pub(crate) fn of_right(self, time: Timestamp) -> PartnerTimes {
-        PartnerTimes { first: time.saturating_sub(self.upper), last: time.saturating_sub(self.lower) }
+    pub(crate) fn of_right(self, time: Timestamp) -> JoinTimeRange {
+        JoinTimeRange { first: time.saturating_sub(self.upper), last: time.saturating_sub(self.lower) }
     }
 }
 
@@ -61,7 +61,7 @@ impl<T> Buffer<T> {
     }
 
     #[inline(always)]
-    pub(crate) fn within(&self, reach: PartnerTimes) -> impl Iterator<Item = &(Timestamp, T)> {
+    pub(crate) fn within(&self, reach: JoinTimeRange) -> impl Iterator<Item = &(Timestamp, T)> {
         let first = self.0.partition_point(|(time, _)| *time < reach.first);
         self.0.iter_from(first).take_while(move |(time, _)| *time <= reach.last)
     }
@@ -163,7 +163,7 @@ mod tests {
             buffer.insert(time, record);
         }
         let found =
-            |first, last| buffer.within(PartnerTimes { first, last }).map(|(_, record)| *record).collect::<String>();
+            |first, last| buffer.within(JoinTimeRange { first, last }).map(|(_, record)| *record).collect::<String>();
         assert_eq!(found(1, 9), "badc");
         assert_eq!(found(2, 8), "ad");
         assert_eq!(found(6, 4), "");

@@ -1,6 +1,6 @@
 //! Decides which watermarks an operator forwards. It withholds those that would make its own later output late.
 
-use crate::record::{Control, END_OF_TIME, Timestamp};
+use crate::record::{ControlElement, END_OF_TIME, Timestamp};
 
 /// The watermark behind an operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) struct OutputWatermark {
     /// Whether event timers are set, which may emit within the delay.
     pub(crate) has_timers: bool,
     /// The last `Active`, `Vacant` or `Idle` that was forwarded.
-    activity: Control,
+    activity: ControlElement,
 }
 
 impl Default for OutputWatermark {
@@ -35,28 +35,28 @@ impl Default for OutputWatermark {
             delay: 0,
             former_delay: (0, none),
             has_timers: false,
-            activity: Control::Active,
+            activity: ControlElement::Active,
         }
     }
 }
 
 impl OutputWatermark {
     /// Takes a control element that the operator has handled. Returns the elements to forward, in order.
-    pub(crate) fn pass(&mut self, control: Control) -> impl Iterator<Item = Control> + use<> {
-        if let Control::Watermark(time) = control {
+    pub(crate) fn pass(&mut self, control: ControlElement) -> impl Iterator<Item = ControlElement> + use<> {
+        if let ControlElement::Watermark(time) = control {
             self.has_end |= time == END_OF_TIME;
             self.latest = if time == END_OF_TIME { self.latest } else { self.latest.max(time) };
         }
-        self.is_ending |= control == Control::Ending;
-        if control == Control::EndOfInput {
+        self.is_ending |= control == ControlElement::Ending;
+        if control == ControlElement::EndOfInput {
             (self.is_ending, self.hold) = (false, None);
         }
         // An idle input would no longer hold back the consumers' watermarks.
         let holds = self.hold.is_some() || (self.has_timers && self.current_delay() > 0);
-        let is_withheld = if matches!(control, Control::Idle | Control::Vacant | Control::Active) {
-            (holds && control != Control::Active) || std::mem::replace(&mut self.activity, control) == control
+        let is_withheld = if matches!(control, ControlElement::Idle | ControlElement::Vacant | ControlElement::Active) {
+            (holds && control != ControlElement::Active) || std::mem::replace(&mut self.activity, control) == control
         } else {
-            matches!(control, Control::Watermark(_))
+            matches!(control, ControlElement::Watermark(_))
         };
         self.due().chain((!is_withheld).then_some(control))
     }
@@ -67,13 +67,13 @@ impl OutputWatermark {
     }
 
     /// Returns the watermarks that are no longer withheld.
-    pub(crate) fn due(&mut self) -> impl Iterator<Item = Control> + use<> {
+    pub(crate) fn due(&mut self) -> impl Iterator<Item = ControlElement> + use<> {
         let limit = self.hold.map_or(END_OF_TIME, |time| time.saturating_sub(1));
         let times = [Some(self.latest.saturating_sub(self.current_delay())), self.has_end.then_some(END_OF_TIME)];
         let due = times.map(|time| {
             let time = time.map(|time| time.min(limit)).filter(|time| !self.is_ending && *time > self.sent)?;
             self.sent = time;
-            Some(Control::Watermark(time))
+            Some(ControlElement::Watermark(time))
         });
         due.into_iter().flatten()
     }
@@ -82,9 +82,9 @@ impl OutputWatermark {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Control::{Active, EndOfInput, Ending, Idle, Watermark};
+    use ControlElement::{Active, EndOfInput, Ending, Idle, Watermark};
 
-    fn passed(watermark: &mut OutputWatermark, controls: &[Control]) -> Vec<Control> {
+    fn passed(watermark: &mut OutputWatermark, controls: &[ControlElement]) -> Vec<ControlElement> {
         controls.iter().flat_map(|control| watermark.pass(*control)).collect()
     }
 

@@ -8,12 +8,12 @@ const MILLIS_PER_SECOND: u128 = 1000;
 ///
 /// Records become due at whole milliseconds. Waking for each record of a fast source would occupy a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pace {
+pub struct SourceRateLimit {
     per_second: u64,
     parallelism: u32,
 }
 
-impl Pace {
+impl SourceRateLimit {
     /// Divides `per_second` records among `parallelism` subtasks. A rate of 0 counts as 1.
     #[must_use]
     pub fn new(per_second: u64, parallelism: u32) -> Self {
@@ -44,7 +44,7 @@ mod tests {
     #[test]
     fn a_record_is_due_exactly_at_its_time() {
         for (per_second, parallelism) in [(1, 1), (3, 2), (1_000_000, 7), (7, 1000)] {
-            let pace = Pace::new(per_second, parallelism);
+            let pace = SourceRateLimit::new(per_second, parallelism);
             for number in [0u64, 1, 2, 10, 12_345] {
                 let at = pace.due_at(number);
                 assert!(pace.due(at) > number, "{per_second}/{parallelism}: {number}");
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn a_fast_source_wakes_once_per_millisecond_and_keeps_its_rate() {
-        let pace = Pace::new(100_000, 2);
+        let pace = SourceRateLimit::new(100_000, 2);
         let mut emitted = pace.due(Duration::ZERO);
         for _ in 0..1000 {
             emitted = pace.due(pace.due_at(emitted));

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::record::{Control, Timestamp};
+use crate::record::{ControlElement, Timestamp};
 
 /// Emission order of results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,31 +15,31 @@ pub enum Order {
 
 /// Identifies a started call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CallTicket {
+pub struct AsyncCallId {
     segment: u64,
     time: Timestamp,
 }
 
 /// An element ready for emission.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Output<R> {
+pub enum ReadyElement<R> {
     /// The result of a call with its record's event time.
     Result(R, Timestamp),
     /// A control element.
-    Control(Control),
+    Control(ControlElement),
 }
 
 /// Calls whose results may be reordered, and the control element that follows them.
 #[derive(Debug)]
-struct Segment<R> {
+struct AsyncCallSegment<R> {
     running: usize,
     ready: VecDeque<(R, Timestamp)>,
     /// Whether the segment accepts no more calls.
     closed: bool,
-    end: Option<Control>,
+    end: Option<ControlElement>,
 }
 
-impl<R> Segment<R> {
+impl<R> AsyncCallSegment<R> {
     fn new() -> Self {
         Self { running: 0, ready: VecDeque::new(), closed: false, end: None }
     }
@@ -53,7 +53,7 @@ impl<R> Segment<R> {
 pub struct PendingCalls<R> {
     order: Order,
     capacity: usize,
-    segments: VecDeque<Segment<R>>,
+    segments: VecDeque<AsyncCallSegment<R>>,
     /// The number of the first segment.
     first: u64,
     len: usize,
@@ -80,9 +80,9 @@ impl<R> PendingCalls<R> {
     }
 
     /// Registers a call for a record with event time `time`.
-    pub fn begin(&mut self, time: Timestamp) -> CallTicket {
+    pub fn begin(&mut self, time: Timestamp) -> AsyncCallId {
         if self.segments.back().is_none_or(|last| last.closed) {
-            self.segments.push_back(Segment::new());
+            self.segments.push_back(AsyncCallSegment::new());
         }
         self.len += 1;
         let segment = self.first + u64::try_from(self.segments.len()).expect("a usize fits") - 1;
@@ -90,11 +90,11 @@ impl<R> PendingCalls<R> {
             last.running += 1;
             last.closed = self.order == Order::Ordered;
         }
-        CallTicket { segment, time }
+        AsyncCallId { segment, time }
     }
 
     /// Stores the result of a call. Call once per ticket.
-    pub fn complete(&mut self, ticket: CallTicket, result: R) {
+    pub fn complete(&mut self, ticket: AsyncCallId, result: R) {
         let place = usize::try_from(ticket.segment - self.first).expect("it is among the segments");
         let segment = &mut self.segments[place];
         segment.running -= 1;
@@ -102,15 +102,15 @@ impl<R> PendingCalls<R> {
     }
 
     /// Queues a control element behind all started calls. A watermark replaces a directly preceding watermark.
-    pub fn control(&mut self, control: Control) {
-        if let (Some(last), Control::Watermark(_)) = (self.segments.back_mut(), control)
-            && matches!(last.end, Some(Control::Watermark(_)))
+    pub fn control(&mut self, control: ControlElement) {
+        if let (Some(last), ControlElement::Watermark(_)) = (self.segments.back_mut(), control)
+            && matches!(last.end, Some(ControlElement::Watermark(_)))
         {
             last.end = Some(control);
             return;
         }
         if self.segments.back().is_none_or(|last| last.end.is_some()) {
-            self.segments.push_back(Segment::new());
+            self.segments.push_back(AsyncCallSegment::new());
         }
         if let Some(last) = self.segments.back_mut() {
             last.closed = true;
@@ -119,12 +119,12 @@ impl<R> PendingCalls<R> {
     }
 
     /// Takes the next output. Returns `None` if it is not ready.
-    pub fn pop(&mut self) -> Option<Output<R>> {
+    pub fn pop(&mut self) -> Option<ReadyElement<R>> {
         loop {
             let first = self.segments.front_mut()?;
             if let Some((result, time)) = first.ready.pop_front() {
                 self.len -= 1;
-                return Some(Output::Result(result, time));
+                return Some(ReadyElement::Result(result, time));
             }
             if first.running > 0 || !first.closed {
                 return None;
@@ -133,7 +133,7 @@ impl<R> PendingCalls<R> {
             self.segments.pop_front();
             self.first += 1;
             if let Some(control) = end {
-                return Some(Output::Control(control));
+                return Some(ReadyElement::Control(control));
             }
         }
     }

@@ -7,17 +7,17 @@ const PIECE: Duration = Duration::from_millis(5);
 
 /// Piece size, adapted to the duration of the last piece.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pieces {
+pub struct AdaptiveChunkSize {
     records: usize,
 }
 
-impl Default for Pieces {
+impl Default for AdaptiveChunkSize {
     fn default() -> Self {
         Self { records: 128 }
     }
 }
 
-impl Pieces {
+impl AdaptiveChunkSize {
     /// Returns the record limit of the next piece.
     #[must_use]
     pub fn records(&self) -> usize {
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn chunk_size_adapts_to_processing_time() {
-        let mut pieces = Pieces::default();
+        let mut pieces = AdaptiveChunkSize::default();
         assert!(pieces.records() < 1024);
         pieces.took(1024, Duration::from_micros(20));
         assert!(pieces.records() > 1024);

@@ -17,7 +17,7 @@ pub(crate) enum PollResult<T> {
 }
 
 #[derive(Debug)]
-pub(crate) struct ReadOrder {
+pub(crate) struct ChannelReadOrder {
     /// The channels that may have an element. The others are not asked.
     pub(crate) ready: ChannelSet,
     /// The channel with the next regular turn.
@@ -26,7 +26,7 @@ pub(crate) struct ReadOrder {
     extra: usize,
 }
 
-impl ReadOrder {
+impl ChannelReadOrder {
     pub(crate) fn new(channels: usize) -> Self {
         Self { ready: ChannelSet::all(channels), next: 0, extra: 0 }
     }
@@ -69,7 +69,7 @@ mod tests {
 
     /// Returns the channels of the first turns at a gate with three channels.
     fn turns(count: usize, lagging: &[usize], empty: &[usize]) -> String {
-        let mut order = ReadOrder::new(3);
+        let mut order = ChannelReadOrder::new(3);
         let ask = |index| if empty.contains(&index) { PollResult::Empty } else { PollResult::Element(()) };
         let turn = |_| order.take(Some(|index| lagging.contains(&index)), ask);
         (0..count).filter_map(turn).map(|(channel, ())| channel.to_string()).collect()

@@ -277,7 +277,7 @@ mod tests {
 
     use super::*;
     use crate::engine::state_shape::{StateKind, StoredTimeToLive};
-    use crate::engine::window::{Assigner, PaneSharing, Windowing};
+    use crate::engine::window::{Assigner, PaneSharing, WindowDefinition};
 
     fn index() -> SnapshotIndex {
         let id = |name: &str| StateId { operator: "count".to_owned(), name: name.to_owned() };
@@ -328,7 +328,7 @@ mod tests {
     fn state_descriptors_are_appended_backward_compatibly() {
         let time_to_live = StoredTimeToLive { milliseconds: Some(86_400_000), reads_count: true, ended: -1 };
         let windowing =
-            Windowing::<()>::new(Assigner::sliding(60, 20, 7).unwrap(), None, 5, PaneSharing::Panes).unwrap();
+            WindowDefinition::<()>::new(Assigner::sliding(60, 20, 7).unwrap(), None, 5, PaneSharing::Panes).unwrap();
         let mut shaped = index();
         shaped.states[0].shape =
             Some(StateShape { time_to_live: Some(time_to_live), ..StateShape::of(StateKind::Map) });

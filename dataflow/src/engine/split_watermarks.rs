@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::{Control, Timestamp};
+use crate::record::{ControlElement, Timestamp};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Split {
@@ -21,7 +21,7 @@ pub struct SplitWatermarks {
     /// Last emitted watermark.
     said: Timestamp,
     /// The last emitted `Active`, `Vacant` or `Idle`.
-    activity: Control,
+    activity: ControlElement,
     /// Whether no further split will come.
     pub(crate) is_complete: bool,
     /// Whether no split is pending.
@@ -37,7 +37,7 @@ impl Default for SplitWatermarks {
         Self {
             open: BTreeMap::new(),
             said: Timestamp::MIN,
-            activity: Control::Active,
+            activity: ControlElement::Active,
             is_complete: false,
             settled: false,
             in_order: false,
@@ -56,13 +56,13 @@ impl SplitWatermarks {
     /// Returns whether the last emitted element was `Vacant`.
     #[must_use]
     pub fn is_vacant(&self) -> bool {
-        self.activity == Control::Vacant
+        self.activity == ControlElement::Vacant
     }
 
     /// Makes a vacant subtask idle, once the strategy's idle time has passed.
-    pub fn expire(&mut self) -> Vec<Control> {
-        self.activity = Control::Idle;
-        vec![Control::Idle]
+    pub fn expire(&mut self) -> Vec<ControlElement> {
+        self.activity = ControlElement::Idle;
+        vec![ControlElement::Idle]
     }
 
     /// Returns the watermark of one split.
@@ -84,19 +84,19 @@ impl SplitWatermarks {
     }
 
     /// Adds a split.
-    pub fn open(&mut self, split: u64) -> Vec<Control> {
+    pub fn open(&mut self, split: u64) -> Vec<ControlElement> {
         self.open.insert(split, Split { watermark: Timestamp::MIN, idle: false });
         self.say()
     }
 
     /// Removes a finished split.
-    pub fn close(&mut self, split: u64) -> Vec<Control> {
+    pub fn close(&mut self, split: u64) -> Vec<ControlElement> {
         self.left = self.left.max(self.open.remove(&split).map(|split| split.watermark));
         self.say()
     }
 
     /// Advances a split's watermark.
-    pub fn advance(&mut self, split: u64, watermark: Timestamp) -> Vec<Control> {
+    pub fn advance(&mut self, split: u64, watermark: Timestamp) -> Vec<ControlElement> {
         match self.open.get_mut(&split) {
             Some(split) if watermark > split.watermark => {
                 split.watermark = watermark;
@@ -107,7 +107,7 @@ impl SplitWatermarks {
     }
 
     /// Marks a split as idle or active.
-    pub fn set_idle(&mut self, split: u64, idle: bool) -> Vec<Control> {
+    pub fn set_idle(&mut self, split: u64, idle: bool) -> Vec<ControlElement> {
         match self.open.get_mut(&split) {
             Some(split) if split.idle != idle => {
                 split.idle = idle;
@@ -118,20 +118,20 @@ impl SplitWatermarks {
     }
 
     /// Emits the highest watermark reached, after all splits have ended.
-    pub fn end(&mut self, latest: Timestamp) -> Vec<Control> {
+    pub fn end(&mut self, latest: Timestamp) -> Vec<ControlElement> {
         let mut said = Vec::new();
         if latest > self.said {
-            if std::mem::replace(&mut self.activity, Control::Active) != Control::Active {
-                said.push(Control::Active);
+            if std::mem::replace(&mut self.activity, ControlElement::Active) != ControlElement::Active {
+                said.push(ControlElement::Active);
             }
             self.said = latest;
-            said.push(Control::Watermark(latest));
+            said.push(ControlElement::Watermark(latest));
         }
         said
     }
 
     /// Sets whether all current splits are open, and whether any others follow them in time.
-    pub fn set_pending(&mut self, settled: bool, in_order: bool) -> Vec<Control> {
+    pub fn set_pending(&mut self, settled: bool, in_order: bool) -> Vec<ControlElement> {
         if (settled, in_order) == (self.settled, self.in_order) {
             return Vec::new();
         }
@@ -139,25 +139,25 @@ impl SplitWatermarks {
         self.say()
     }
 
-    fn say(&mut self) -> Vec<Control> {
+    fn say(&mut self) -> Vec<ControlElement> {
         let lowest = self.open.values().filter(|split| !split.idle).map(|split| split.watermark).min();
         let has_none = self.settled && self.open.is_empty();
         let mut said = self.left.take_if(|_| has_none).map_or(Vec::new(), |left| self.end(left));
         let activity = if !self.settled || lowest.is_some() {
-            Control::Active
+            ControlElement::Active
         } else if !has_none {
-            Control::Idle
-        } else if self.is_complete || self.activity == Control::Idle {
+            ControlElement::Idle
+        } else if self.is_complete || self.activity == ControlElement::Idle {
             self.activity
         } else {
-            Control::Vacant
+            ControlElement::Vacant
         };
         if activity != std::mem::replace(&mut self.activity, activity) {
             said.push(activity);
         }
         if let Some(lowest) = lowest.filter(|lowest| (self.settled || self.in_order) && *lowest > self.said) {
             self.said = lowest;
-            said.push(Control::Watermark(lowest));
+            said.push(ControlElement::Watermark(lowest));
         }
         said
     }
@@ -174,10 +174,10 @@ mod tests {
         assert_eq!(watermarks.advance(1, 10), [], "another one is on its way");
         assert_eq!(watermarks.open(2), []);
         assert_eq!(watermarks.set_pending(true, false), []);
-        assert_eq!(watermarks.advance(2, 7), [Control::Watermark(7)]);
+        assert_eq!(watermarks.advance(2, 7), [ControlElement::Watermark(7)]);
         assert_eq!(watermarks.advance(2, 6), []);
-        assert_eq!(watermarks.advance(2, 20), [Control::Watermark(10)]);
-        assert_eq!(watermarks.close(1), [Control::Watermark(20)]);
+        assert_eq!(watermarks.advance(2, 20), [ControlElement::Watermark(10)]);
+        assert_eq!(watermarks.close(1), [ControlElement::Watermark(20)]);
     }
 
     #[test]
@@ -185,11 +185,11 @@ mod tests {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         watermarks.set_pending(true, false);
-        assert_eq!(watermarks.advance(1, 7), [Control::Watermark(7)]);
+        assert_eq!(watermarks.advance(1, 7), [ControlElement::Watermark(7)]);
         assert_eq!(watermarks.clone().end(7), []);
-        assert_eq!(watermarks.clone().end(9), [Control::Watermark(9)]);
-        assert_eq!(watermarks.close(1), [Control::Vacant]);
-        assert_eq!(watermarks.end(9), [Control::Active, Control::Watermark(9)]);
+        assert_eq!(watermarks.clone().end(9), [ControlElement::Watermark(9)]);
+        assert_eq!(watermarks.close(1), [ControlElement::Vacant]);
+        assert_eq!(watermarks.end(9), [ControlElement::Active, ControlElement::Watermark(9)]);
     }
 
     #[test]
@@ -197,7 +197,7 @@ mod tests {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         assert_eq!([watermarks.advance(1, 7), watermarks.close(1)], [[]; 2]);
-        assert_eq!(watermarks.set_pending(true, false), [Control::Watermark(7), Control::Vacant]);
+        assert_eq!(watermarks.set_pending(true, false), [ControlElement::Watermark(7), ControlElement::Vacant]);
     }
 
     #[test]
@@ -207,11 +207,11 @@ mod tests {
         watermarks.open(2);
         watermarks.set_pending(true, false);
         assert_eq!(watermarks.advance(1, 10), []);
-        assert_eq!(watermarks.set_idle(2, true), [Control::Watermark(10)]);
-        assert_eq!(watermarks.set_idle(1, true), [Control::Idle]);
-        assert_eq!(watermarks.set_idle(2, false), [Control::Active]);
+        assert_eq!(watermarks.set_idle(2, true), [ControlElement::Watermark(10)]);
+        assert_eq!(watermarks.set_idle(1, true), [ControlElement::Idle]);
+        assert_eq!(watermarks.set_idle(2, false), [ControlElement::Active]);
         assert_eq!(watermarks.advance(2, 5), [], "it does not go back");
-        assert_eq!(watermarks.advance(2, 11), [Control::Watermark(11)]);
+        assert_eq!(watermarks.advance(2, 11), [ControlElement::Watermark(11)]);
     }
 
     #[test]
@@ -219,9 +219,9 @@ mod tests {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         assert_eq!(watermarks.close(1), []);
-        assert_eq!(watermarks.set_pending(true, false), [Control::Vacant]);
+        assert_eq!(watermarks.set_pending(true, false), [ControlElement::Vacant]);
         assert_eq!(watermarks.set_pending(true, false), []);
-        assert_eq!(watermarks.set_pending(false, false), [Control::Active]);
+        assert_eq!(watermarks.set_pending(false, false), [ControlElement::Active]);
         assert!(watermarks.awaits_splits());
         assert_eq!(watermarks.open(2), []);
         assert!(!watermarks.awaits_splits());

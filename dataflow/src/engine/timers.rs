@@ -23,7 +23,7 @@ const RUN_TIMERS_MAX: usize = 128;
 
 /// A registered timer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SetTimer<K> {
+pub struct RegisteredTimer<K> {
     /// Due time.
     pub time: i64,
     /// Hash of the key.
@@ -32,7 +32,7 @@ pub struct SetTimer<K> {
     pub key: K,
 }
 
-impl<K> SetTimer<K> {
+impl<K> RegisteredTimer<K> {
     fn place(&self) -> Place {
         (self.time, self.hash.0)
     }
@@ -42,7 +42,7 @@ impl<K> SetTimer<K> {
 type Place = (i64, u64);
 
 /// Timers in the order of their places.
-type Run<K> = VecDeque<SetTimer<K>>;
+type Run<K> = VecDeque<RegisteredTimer<K>>;
 
 /// Timers of one domain, in the order of their times.
 ///
@@ -80,7 +80,7 @@ impl<K: Eq + Clone> TimerQueue<K> {
 
     /// Sets a timer, ignoring duplicates.
     pub fn set(&mut self, time: i64, hash: KeyHash, key: K) {
-        let timer = SetTimer { time, hash, key };
+        let timer = RegisteredTimer { time, hash, key };
         let place = timer.place();
         let Some((&from, run)) = self.runs.range_mut(..=place).next_back() else { return self.set_first(timer) };
         let begin = run.get().partition_point(|other| other.place() < place);
@@ -98,7 +98,7 @@ impl<K: Eq + Clone> TimerQueue<K> {
     }
 
     /// Sets a timer that is before all others.
-    fn set_first(&mut self, timer: SetTimer<K>) {
+    fn set_first(&mut self, timer: RegisteredTimer<K>) {
         let mut run = self.runs.pop_first().map(|(_, run)| run).unwrap_or_default();
         let place = timer.place();
         run.get_mut().push_front(timer);
@@ -138,7 +138,7 @@ impl<K: Eq + Clone> TimerQueue<K> {
     }
 
     /// Returns an immutable snapshot of all timers, ordered by time.
-    pub fn share(&mut self) -> Vec<Arc<VecDeque<SetTimer<K>>>> {
+    pub fn share(&mut self) -> Vec<Arc<VecDeque<RegisteredTimer<K>>>> {
         self.runs.values_mut().map(CopyOnWrite::share).collect()
     }
 
@@ -169,7 +169,7 @@ impl<K: Eq + Clone> TimerQueue<K> {
             first.remove();
         }
         self.len -= 1;
-        popped.map(|SetTimer { time, hash, key }| (time, hash, key))
+        popped.map(|RegisteredTimer { time, hash, key }| (time, hash, key))
     }
 }
 
@@ -201,7 +201,7 @@ mod tests {
 
     type Oracle = BTreeSet<(i64, u64, u64)>;
 
-    fn contents(shared: &[Arc<VecDeque<SetTimer<u64>>>]) -> Vec<(i64, u64, u64)> {
+    fn contents(shared: &[Arc<VecDeque<RegisteredTimer<u64>>>]) -> Vec<(i64, u64, u64)> {
         shared.iter().flat_map(|run| run.iter()).map(|timer| (timer.time, timer.hash.0, timer.key)).collect()
     }
 

@@ -31,13 +31,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The most bytes in one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct BatchBytes {
+pub(crate) struct BatchByteLimits {
     /// Without the records' heap data.
     inline: usize,
     whole: usize,
 }
 
-impl BatchBytes {
+impl BatchByteLimits {
     /// Returns the most records in a batch, which is at least one.
     pub(crate) fn records(self, inline_bytes: usize, heap_bytes: usize) -> usize {
         let whole_bytes = (inline_bytes + size_of::<i64>()).saturating_add(heap_bytes);
@@ -56,12 +56,12 @@ impl ChannelCount {
     }
 
     /// Returns the limits of one batch. All batches of the output stay within `budget` bytes, if there is one.
-    pub(crate) fn batch_bytes(self, budget: Option<usize>) -> BatchBytes {
+    pub(crate) fn batch_bytes(self, budget: Option<usize>) -> BatchByteLimits {
         // Besides a full channel, each end holds a batch.
         let batches = self.room().max(CREDITS_PER_CHANNEL as usize) + 2;
         let whole = budget.map_or(usize::MAX, |budget| budget / batches / self.0.max(1));
         let share = |all: usize| all / self.0.max(2);
-        BatchBytes { inline: share(BATCH_BYTES_OF_ALL), whole: whole.min(share(WHOLE_BYTES_OF_ALL)) }
+        BatchByteLimits { inline: share(BATCH_BYTES_OF_ALL), whole: whole.min(share(WHOLE_BYTES_OF_ALL)) }
     }
 
     /// Returns the least time between an output's partial batches.

@@ -4,7 +4,9 @@ use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
 
-use super::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant, Visit};
+use super::{
+    Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
+};
 
 /// How a format is asked for the name of a field or variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +18,7 @@ pub(crate) enum IdentifierRequest {
 }
 
 /// Adapts an erased seed to `DeserializeSeed`.
-pub(crate) struct SeedAdapter<'a, 'de>(pub(crate) &'a mut dyn Seed<'de>, pub(crate) IdentifierRequest);
+pub(crate) struct SeedAdapter<'a, 'de>(pub(crate) &'a mut dyn ErasedSeed<'de>, pub(crate) IdentifierRequest);
 
 impl<'de> DeserializeSeed<'de> for SeedAdapter<'_, 'de> {
     type Value = ();
@@ -39,7 +41,7 @@ fn plain(error: impl fmt::Display) -> Error {
 }
 
 impl<'de, D: Deserializer<'de>> Format<'de> for SingleUseDeserializer<D> {
-    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error> {
         let format = self.take()?;
         let into = VisitorAdapter(into, self.1);
         let read = match wanted {
@@ -85,7 +87,7 @@ impl<'de, D: Deserializer<'de>> Format<'de> for SingleUseDeserializer<D> {
 }
 
 /// Adapts an erased visitor to `Visitor`.
-struct VisitorAdapter<'a, 'de>(&'a mut dyn Visit<'de>, IdentifierRequest);
+struct VisitorAdapter<'a, 'de>(&'a mut dyn ErasedVisitor<'de>, IdentifierRequest);
 
 macro_rules! pass {
     ($($method:ident($type:ty) => $item:ident;)*) => {
@@ -148,15 +150,17 @@ impl<'de> Visitor<'de> for VisitorAdapter<'_, 'de> {
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, variant: A) -> Result<(), A::Error> {
-        self.0.visit(Item::Enum(&mut OneOf(Stage::Unnamed(variant), self.1))).map_err(A::Error::custom)
+        self.0
+            .visit(Item::Enum(&mut EnumAccessAdapter(VariantReadState::Unnamed(variant), self.1)))
+            .map_err(A::Error::custom)
     }
 }
 
 /// A compound value.
 struct CompoundAccess<A>(A, IdentifierRequest);
 
-impl<'de, A: SeqAccess<'de>> Elements<'de> for CompoundAccess<A> {
-    fn next(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
+impl<'de, A: SeqAccess<'de>> ErasedSeqAccess<'de> for CompoundAccess<A> {
+    fn next(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         Ok(self.0.next_element_seed(SeedAdapter(seed, self.1)).map_err(plain)?.is_some())
     }
 
@@ -166,11 +170,11 @@ impl<'de, A: SeqAccess<'de>> Elements<'de> for CompoundAccess<A> {
 }
 
 impl<'de, A: MapAccess<'de>> Entries<'de> for CompoundAccess<A> {
-    fn next_key(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
+    fn next_key(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         Ok(self.0.next_key_seed(SeedAdapter(seed, self.1)).map_err(plain)?.is_some())
     }
 
-    fn next_value(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
+    fn next_value(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
         self.0.next_value_seed(SeedAdapter(seed, self.1)).map_err(plain)
     }
 
@@ -180,31 +184,33 @@ impl<'de, A: MapAccess<'de>> Entries<'de> for CompoundAccess<A> {
 }
 
 /// A variant, and how far it was read.
-struct OneOf<A, V>(Stage<A, V>, IdentifierRequest);
+struct EnumAccessAdapter<A, V>(VariantReadState<A, V>, IdentifierRequest);
 
 /// The name of a variant is read first.
-enum Stage<A, V> {
+enum VariantReadState<A, V> {
     Unnamed(A),
     Named(V),
     Read,
 }
 
-impl<A, V> OneOf<A, V> {
+impl<A, V> EnumAccessAdapter<A, V> {
     fn content(&mut self) -> Result<V, Error> {
-        match std::mem::replace(&mut self.0, Stage::Read) {
-            Stage::Named(content) => Ok(content),
-            Stage::Unnamed(_) | Stage::Read => Err(Error::custom("a variant is read out of turn")),
+        match std::mem::replace(&mut self.0, VariantReadState::Read) {
+            VariantReadState::Named(content) => Ok(content),
+            VariantReadState::Unnamed(_) | VariantReadState::Read => {
+                Err(Error::custom("a variant is read out of turn"))
+            }
         }
     }
 }
 
-impl<'de, A: EnumAccess<'de>> Variant<'de> for OneOf<A, A::Variant> {
-    fn name(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
-        let Stage::Unnamed(variant) = std::mem::replace(&mut self.0, Stage::Read) else {
+impl<'de, A: EnumAccess<'de>> ErasedEnumAccess<'de> for EnumAccessAdapter<A, A::Variant> {
+    fn name(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
+        let VariantReadState::Unnamed(variant) = std::mem::replace(&mut self.0, VariantReadState::Read) else {
             return Err(Error::custom("the name of a variant is read twice"));
         };
         let ((), content) = variant.variant_seed(SeedAdapter(seed, self.1)).map_err(plain)?;
-        self.0 = Stage::Named(content);
+        self.0 = VariantReadState::Named(content);
         Ok(())
     }
 
@@ -212,11 +218,11 @@ impl<'de, A: EnumAccess<'de>> Variant<'de> for OneOf<A, A::Variant> {
         self.content()?.unit_variant().map_err(plain)
     }
 
-    fn newtype(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
+    fn newtype(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
         self.content()?.newtype_variant_seed(SeedAdapter(seed, self.1)).map_err(plain)
     }
 
-    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error> {
         let content = self.content()?;
         let into = VisitorAdapter(into, self.1);
         let read = match wanted {

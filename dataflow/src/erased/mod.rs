@@ -103,22 +103,22 @@ pub(crate) enum Item<'a, 'de> {
     Some(&'a mut dyn Format<'de>),
     Unit,
     Newtype(&'a mut dyn Format<'de>),
-    Seq(&'a mut dyn Elements<'de>),
+    Seq(&'a mut dyn ErasedSeqAccess<'de>),
     Map(&'a mut dyn Entries<'de>),
-    Enum(&'a mut dyn Variant<'de>),
+    Enum(&'a mut dyn ErasedEnumAccess<'de>),
 }
 
 /// An erased deserializer for one value.
 pub(crate) trait Format<'de> {
     /// Passes the value to a visitor.
-    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error>;
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error>;
 
     /// Returns whether types use their human-readable form, such as text for an address.
     fn is_human_readable(&self) -> bool;
 }
 
 /// An erased visitor.
-pub(crate) trait Visit<'de> {
+pub(crate) trait ErasedVisitor<'de> {
     /// Returns the name of the produced type.
     fn value_type(&self) -> &'static str;
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result;
@@ -126,30 +126,30 @@ pub(crate) trait Visit<'de> {
 }
 
 /// Reads a value out of a format, and keeps it.
-pub(crate) trait Seed<'de> {
+pub(crate) trait ErasedSeed<'de> {
     fn read(&mut self, from: &mut dyn Format<'de>) -> Result<(), Error>;
 }
 
 /// The elements of a sequence.
-pub(crate) trait Elements<'de> {
+pub(crate) trait ErasedSeqAccess<'de> {
     /// Reads an element. Returns `false` at the end.
-    fn next(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error>;
+    fn next(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error>;
     fn size_hint(&self) -> Option<usize>;
 }
 
 /// The entries of a map, or the fields of a struct.
 pub(crate) trait Entries<'de> {
     /// Reads a key. Returns `false` at the end.
-    fn next_key(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error>;
-    fn next_value(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error>;
+    fn next_key(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error>;
+    fn next_value(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error>;
     fn size_hint(&self) -> Option<usize>;
 }
 
 /// An enum variant, read as its name and then its contents.
-pub(crate) trait Variant<'de> {
-    fn name(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error>;
+pub(crate) trait ErasedEnumAccess<'de> {
+    fn name(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error>;
     fn unit(&mut self) -> Result<(), Error>;
-    fn newtype(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error>;
+    fn newtype(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error>;
     /// The fields of a tuple or a struct.
-    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error>;
+    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error>;
 }

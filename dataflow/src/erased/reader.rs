@@ -4,7 +4,9 @@ use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
 
-use super::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant, Visit};
+use super::{
+    Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
+};
 
 /// A value that is being read.
 pub(crate) struct PendingValue<S, T> {
@@ -32,7 +34,7 @@ fn unexpected() -> Error {
     Error::custom("the format has another value than it was asked for")
 }
 
-impl<'de, S: DeserializeSeed<'de>> Seed<'de> for PendingValue<S, S::Value> {
+impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for PendingValue<S, S::Value> {
     fn read(&mut self, from: &mut dyn Format<'de>) -> Result<(), Error> {
         let seed = self.seed.take().ok_or_else(unexpected)?;
         self.value = Some(seed.deserialize(Reader(from))?);
@@ -50,7 +52,7 @@ struct VisitorSlot<'de, V: Visitor<'de>> {
     value: Option<V::Value>,
 }
 
-impl<'de, V: Visitor<'de>> Visit<'de> for VisitorSlot<'de, V> {
+impl<'de, V: Visitor<'de>> ErasedVisitor<'de> for VisitorSlot<'de, V> {
     fn value_type(&self) -> &'static str {
         std::any::type_name::<V::Value>()
     }
@@ -210,7 +212,7 @@ impl<'de> Deserializer<'de> for Reader<'_, 'de> {
     }
 }
 
-struct ElementReader<'a, 'de>(&'a mut dyn Elements<'de>);
+struct ElementReader<'a, 'de>(&'a mut dyn ErasedSeqAccess<'de>);
 
 impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
     type Error = Error;
@@ -246,7 +248,7 @@ impl<'de> MapAccess<'de> for EntryReader<'_, 'de> {
     }
 }
 
-struct VariantReader<'a, 'de>(&'a mut dyn Variant<'de>);
+struct VariantReader<'a, 'de>(&'a mut dyn ErasedEnumAccess<'de>);
 
 impl<'de> EnumAccess<'de> for VariantReader<'_, 'de> {
     type Error = Error;

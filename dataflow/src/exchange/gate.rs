@@ -15,23 +15,23 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::job::RuntimeMode;
 
 use self::channel::InputChannel;
-use self::element::{ChannelItem, ChannelLoss, Element, ReadPurpose};
-pub(crate) use self::intake::{ChainIntake, ElementConsumer};
+use self::element::{ChannelCloseReason, ChannelItem, Element, ReadPurpose};
+pub(crate) use self::intake::{ChainConsumer, ElementConsumer};
 use self::overtaking::UnalignedSnapshot;
 use crate::engine::alignment::{Alignment, InFlightRole};
-use crate::engine::pieces::Pieces;
-use crate::engine::read_order::{PollResult, ReadOrder};
+use crate::engine::pieces::AdaptiveChunkSize;
+use crate::engine::read_order::{ChannelReadOrder, PollResult};
 use crate::engine::width::ChannelCount;
-use crate::figures::Activity;
-use crate::network::doorbell::{Doorbell, WakeCondition};
+use crate::figures::ThreadActivity;
+use crate::network::doorbell::{InputGateWakeup, WakeCondition};
 use crate::network::wiring::ReceivingHalf;
 use crate::network::{ChannelId, WireElement};
-use crate::push::Stopped;
-use crate::record::{Control, END_OF_TIME};
+use crate::push::TaskStopped;
+use crate::record::{ControlElement, END_OF_TIME};
 use crate::support::any_batch::{AnyBatch, StreamElement};
 use crate::support::clock::Stopwatch;
 use crate::support::progress::WatermarkReport;
-use crate::task::{TakeTurns, Task, TaskContext, TaskSetup};
+use crate::task::{ChainHead, Task, TaskContext, TaskSetup};
 
 /// Name of the state that holds the highest event time reached on any channel. It belongs to the chain's first
 /// operator. A producer that finished before a restart does not resend that time.
@@ -53,9 +53,9 @@ pub struct InputGate {
     overtaking: Option<UnalignedSnapshot>,
     /// Splits batches so that a slow task can take an unaligned snapshot mid-batch. `None` without unaligned
     /// checkpoints.
-    pieces: Option<Pieces>,
-    order: ReadOrder,
-    bell: Doorbell,
+    pieces: Option<AdaptiveChunkSize>,
+    order: ChannelReadOrder,
+    bell: InputGateWakeup,
     /// Whether an element has arrived since the last pause.
     is_fed: bool,
     /// The number of elements since the first control signal that is not yet merged and reported.
@@ -71,7 +71,8 @@ impl InputGate {
         let context = setup.context().clone();
         let mut channels = Vec::new();
         let edges = || context.plan().input_edges(context.attempt().vertex.vertex);
-        let bell = Doorbell::new(edges().map(|edge| context.plan().producers(edge, context.subtask()).len()).sum());
+        let bell =
+            InputGateWakeup::new(edges().map(|edge| context.plan().producers(edge, context.subtask()).len()).sum());
         for edge in edges() {
             let mut restored = setup.restored_in_flight(edge, record_type)?;
             for from in context.plan().producers(edge, context.subtask()) {
@@ -92,11 +93,11 @@ impl InputGate {
             }
         }
         alignment.merge();
-        let pieces = context.takes_unaligned_checkpoints().then(Pieces::default);
+        let pieces = context.takes_unaligned_checkpoints().then(AdaptiveChunkSize::default);
         let report = context.watermark_report(channels.iter().map(|channel| channel.id));
         report.iter().for_each(|report| report.set(alignment.watermarks()));
         Ok(Self {
-            order: ReadOrder::new(channels.len()),
+            order: ChannelReadOrder::new(channels.len()),
             channels,
             record_type,
             alignment,
@@ -137,12 +138,12 @@ impl InputGate {
     /// operator is due or an unaligned snapshot is in progress.
     ///
     /// A wide gate first pauses, so that one wake-up serves many producers.
-    fn take(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, Stopped> {
+    fn take(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, TaskStopped> {
         loop {
             let pause = ChannelCount(self.channels.len()).gate_pause().filter(|_| self.is_fed);
             let (rest, due) = (pause.map_or(WakeCondition::Sleep, |_| WakeCondition::Pause), self.context.until_due());
             let wait = |woken: &_| self.context.wait_for_signal(woken, due.into_iter().chain(pause).min());
-            let woken = self.context.meter().during(Activity::Idle, || self.bell.rest(rest, wait)).transpose()?;
+            let woken = self.context.meter().during(ThreadActivity::Idle, || self.bell.rest(rest, wait)).transpose()?;
             self.is_fed = false;
             let is_due = woken == Some(false) && pause.is_none_or(|pause| due.is_some_and(|due| due <= pause));
             if is_due || self.overtaking.is_some() {
@@ -155,7 +156,7 @@ impl InputGate {
     }
 
     /// Takes the next element, blocking if necessary.
-    fn next(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, Stopped> {
+    fn next(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, TaskStopped> {
         match self.try_take(turn) {
             Some(taken) => Ok(Some(taken)),
             None => self.take(turn),
@@ -175,7 +176,7 @@ impl InputGate {
 
     /// Reads ahead on channels whose barrier is missing. Submits the snapshot once all barriers have arrived.
     #[cold]
-    fn go_on_overtaking(&mut self) -> Result<(), Stopped> {
+    fn go_on_overtaking(&mut self) -> Result<(), TaskStopped> {
         self.bell.collect(&mut self.order.ready);
         for index in 0..self.channels.len() {
             while self.alignment.is_in_flight(index) && self.channels[index].has_room() {
@@ -196,7 +197,7 @@ impl InputGate {
         Ok(())
     }
 
-    fn arrived(&mut self, index: usize, taken: ChannelItem) -> Result<(), Stopped> {
+    fn arrived(&mut self, index: usize, taken: ChannelItem) -> Result<(), TaskStopped> {
         let element = taken.map_err(|lost| self.lost(lost))?;
         let channel = &mut self.channels[index];
         let waits = self.overtaking.as_mut().is_none_or(|overtaking| {
@@ -212,12 +213,12 @@ impl InputGate {
     }
 
     #[cold]
-    fn lost(&self, lost: ChannelLoss) -> Stopped {
+    fn lost(&self, lost: ChannelCloseReason) -> TaskStopped {
         let context = &self.context;
         match lost {
-            ChannelLoss::Abandoned => context.abandoned(),
-            ChannelLoss::Connection(lost) => context.fail(context.connection_failure(&lost)),
-            ChannelLoss::Closed => {
+            ChannelCloseReason::Abandoned => context.abandoned(),
+            ChannelCloseReason::Connection(lost) => context.fail(context.connection_failure(&lost)),
+            ChannelCloseReason::Closed => {
                 let message = "the data connection was closed before the end of input".to_owned();
                 context.fail(context.failure(FailureKind::ConnectionLost, None, message))
             }
@@ -276,7 +277,7 @@ impl InputTask {
     }
 
     /// Discards elements until every channel has ended. Returns the number of discarded batches.
-    pub(crate) fn drain(&mut self) -> Result<usize, Stopped> {
+    pub(crate) fn drain(&mut self) -> Result<usize, TaskStopped> {
         let mut batches = 0;
         while !self.ended() {
             let Some((channel, taken)) = self.gate.next(ReadPurpose::Come)? else { continue };
@@ -290,7 +291,7 @@ impl InputTask {
 
     /// Pushes an available element and returns whether there was one. A batch counts against the channel's capacity
     /// until it is [released](Self::release).
-    pub(crate) fn try_step_early(&mut self) -> Result<bool, Stopped> {
+    pub(crate) fn try_step_early(&mut self) -> Result<bool, TaskStopped> {
         match self.gate.try_take(ReadPurpose::Early) {
             Some((channel, taken)) => self.element(channel, taken).map(|()| true),
             None => Ok(false),
@@ -298,7 +299,7 @@ impl InputTask {
     }
 
     /// Blocks for an element and pushes it like `try_step_early`. Returns early when an operator is due.
-    pub(crate) fn step_early(&mut self) -> Result<(), Stopped> {
+    pub(crate) fn step_early(&mut self) -> Result<(), TaskStopped> {
         match self.gate.next(ReadPurpose::Early)? {
             Some((channel, taken)) => self.element(channel, taken),
             None => Ok(()),
@@ -310,7 +311,7 @@ impl InputTask {
         self.gate.channels.iter().for_each(|channel| channel.half.release());
     }
 
-    fn element(&mut self, channel: usize, taken: ChannelItem) -> Result<(), Stopped> {
+    fn element(&mut self, channel: usize, taken: ChannelItem) -> Result<(), TaskStopped> {
         match taken {
             Ok(Element::Local(StreamElement::Batch(batch))) => self.batch(channel, batch, None),
             Ok(Element::Encoded(WireElement::Batch(bytes))) => {
@@ -331,7 +332,7 @@ impl InputTask {
         channel: usize,
         mut batch: Box<dyn AnyBatch>,
         encoded_bytes: Option<usize>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         let InputGate { pieces, channels, context, unmerged, .. } = &mut self.gate;
         // A busy gate must not wait long for further watermarks.
         *unmerged += usize::from(*unmerged > 0);
@@ -363,13 +364,13 @@ impl InputTask {
         Ok(())
     }
 
-    fn control(&mut self, channel: usize, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, channel: usize, control: ControlElement) -> Result<(), TaskStopped> {
         if self.gate.context.mode() == RuntimeMode::Batch || self.gate.context.is_draining() {
             self.gate.alignment.expect_end();
         }
         let gate = &mut self.gate;
         let may_wait = gate.unmerged + 1 < ChannelCount(gate.channels.len()).controls_per_merge();
-        if let Control::Watermark(time) = control
+        if let ControlElement::Watermark(time) = control
             && time != END_OF_TIME
             && may_wait
         {
@@ -379,8 +380,8 @@ impl InputTask {
         }
         let forward = gate.alignment.step(channel, control);
         // A blocked channel would stay ready, and be asked at each wake-up.
-        let is_barrier = matches!(control, Control::Barrier(_));
-        if control == Control::EndOfInput || is_barrier && gate.channels[channel].is_drained() {
+        let is_barrier = matches!(control, ControlElement::Barrier(_));
+        if control == ControlElement::EndOfInput || is_barrier && gate.channels[channel].is_drained() {
             gate.order.ready.remove(channel);
         }
         if is_barrier && forward.is_empty() {
@@ -395,10 +396,10 @@ impl InputTask {
     }
 
     /// Forwards the result of a merge.
-    fn forward(&mut self, controls: Vec<Control>) -> Result<(), Stopped> {
+    fn forward(&mut self, controls: Vec<ControlElement>) -> Result<(), TaskStopped> {
         self.gate.unmerged = 0;
         for control in controls {
-            if let Control::Barrier(checkpoint) = control {
+            if let ControlElement::Barrier(checkpoint) = control {
                 self.gate.keep_time();
                 self.reached = Some(checkpoint);
             }
@@ -410,9 +411,9 @@ impl InputTask {
 }
 
 impl Task for InputTask {
-    fn run(&mut self) -> Result<(), Stopped> {
+    fn run(&mut self) -> Result<(), TaskStopped> {
         if self.gate.context.had_finished() && self.has_nothing_more()? {
-            return self.next.control(Control::FinishedBefore);
+            return self.next.control(ControlElement::FinishedBefore);
         }
         while !self.ended() {
             self.gate.context.poll()?;

@@ -5,23 +5,25 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidemill_model::execution::{Failure, FailureKind};
 
-use crate::codec::{Purpose, TypeEncoding, carrier};
+use crate::codec::{EncodingPurpose, TypeEncoding, carrier};
 use crate::engine::channel_set::ChannelSet;
 use crate::engine::throughput_estimate::ThroughputEstimate;
-use crate::engine::width::BatchBytes;
+use crate::engine::width::BatchByteLimits;
 use crate::exchange::sending::{send_local, send_remote, travels};
-use crate::figures::Meter;
+use crate::figures::SubtaskMeter;
 use crate::id::OutputPort;
 use crate::network::wiring::SendingHalf;
 use crate::network::{ChannelId, WireElement};
-use crate::push::Stopped;
-use crate::record::{Batch, Control, Data, Error, Timestamp, encode_batch_for, encoded_length, learned_capacity};
+use crate::push::TaskStopped;
+use crate::record::{
+    Batch, ControlElement, Data, Error, Timestamp, encode_batch_for, encoded_length, learned_capacity,
+};
 use crate::support::any_batch::{SizeEstimate, StreamElement};
 use crate::support::clock::Stopwatch;
 use crate::task::{OutputEdge, TaskContext, TaskSetup};
 
 /// The output channels of one edge.
-pub(crate) struct Consumers<T> {
+pub(crate) struct OutputChannels<T> {
     channels: Vec<OutputChannel<T>>,
     /// Invariant: contains each channel whose open batch has records.
     begun: ChannelSet,
@@ -34,7 +36,7 @@ pub(crate) struct Consumers<T> {
     context: TaskContext,
 }
 
-impl<T> Consumers<T> {
+impl<T> OutputChannels<T> {
     pub(crate) fn new(edge: OutputEdge, context: &TaskContext) -> Self {
         let OutputEdge { halves, width, batch_bytes, routed, timed, .. } = edge;
         let begun = ChannelSet::none(halves.len());
@@ -60,9 +62,9 @@ impl<T> Consumers<T> {
     }
 }
 
-impl<T: Data> Consumers<T> {
+impl<T: Data> OutputChannels<T> {
     #[inline(always)]
-    pub(crate) fn push(&mut self, consumer: usize, record: T, time: Timestamp) -> Result<(), Stopped> {
+    pub(crate) fn push(&mut self, consumer: usize, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         if self.add(consumer, record, time) { self.send(consumer) } else { Ok(()) }
     }
 
@@ -76,7 +78,7 @@ impl<T: Data> Consumers<T> {
         channel.add(record, time)
     }
 
-    pub(crate) fn send(&mut self, consumer: usize) -> Result<(), Stopped> {
+    pub(crate) fn send(&mut self, consumer: usize) -> Result<(), TaskStopped> {
         self.begun.remove(consumer);
         self.channels[consumer].flush(&self.context)
     }
@@ -87,11 +89,11 @@ impl<T: Data> Consumers<T> {
     }
 
     /// Returns the records that a consumer's next batch holds so far, and the subtask's meter.
-    pub(crate) fn unsent(&self, consumer: usize) -> (&[T], &Meter) {
+    pub(crate) fn unsent(&self, consumer: usize) -> (&[T], &SubtaskMeter) {
         (&self.channels[consumer].batch.records, self.context.meter())
     }
 
-    pub(crate) fn push_to_all(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    pub(crate) fn push_to_all(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let Some(last) = self.channels.len().checked_sub(1) else { return Ok(()) };
         for consumer in 0..last {
             self.push(consumer, record.clone(), time)?;
@@ -100,11 +102,11 @@ impl<T: Data> Consumers<T> {
     }
 
     /// Sends a control signal to each consumer, after its buffered records.
-    pub(crate) fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    pub(crate) fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         (0..self.channels.len()).try_for_each(|consumer| self.control_one(consumer, control))
     }
 
-    pub(crate) fn control_one(&mut self, consumer: usize, control: Control) -> Result<(), Stopped> {
+    pub(crate) fn control_one(&mut self, consumer: usize, control: ControlElement) -> Result<(), TaskStopped> {
         if travels(control) {
             self.send(consumer)?;
             let channel = &mut self.channels[consumer];
@@ -144,7 +146,7 @@ impl<T: Data> Consumers<T> {
     }
 
     /// Sends all partly filled batches, if that is due.
-    pub(crate) fn flush(&mut self) -> Result<(), Stopped> {
+    pub(crate) fn flush(&mut self) -> Result<(), TaskStopped> {
         if !self.begin_flush() {
             return Ok(());
         }
@@ -165,7 +167,7 @@ struct OutputChannel<T> {
     capacity: usize,
     /// Upper bound for `capacity`, from the estimated record size including heap data.
     fit: usize,
-    limit: BatchBytes,
+    limit: BatchByteLimits,
     /// Whether a downstream operator needs the records' event times.
     timed: bool,
     /// The record encoding; `None` until the first batch is sent.
@@ -178,7 +180,7 @@ struct OutputChannel<T> {
 }
 
 impl<T> OutputChannel<T> {
-    fn new(id: ChannelId, half: SendingHalf, limit: BatchBytes, timed: bool) -> Self {
+    fn new(id: ChannelId, half: SendingHalf, limit: BatchByteLimits, timed: bool) -> Self {
         // Records that own heap memory are sized from the first record. For other records, the type gives the size.
         let fit = if std::mem::needs_drop::<T>() { 1 } else { learned_capacity::<T>(limit, 0) };
         let flight = ThroughputEstimate::new(half.room());
@@ -220,7 +222,7 @@ impl<T: Data> OutputChannel<T> {
 
     #[cold]
     #[inline(never)]
-    fn flush(&mut self, context: &TaskContext) -> Result<(), Stopped> {
+    fn flush(&mut self, context: &TaskContext) -> Result<(), TaskStopped> {
         let records = self.batch.records.len();
         if records == 0 {
             return Ok(());
@@ -238,7 +240,7 @@ impl<T: Data> OutputChannel<T> {
                     && (self.fit < learned_capacity::<T>(self.limit, 0) || waiting >= sender.room())
                     && let Some(record) = self.batch.records.last()
                 {
-                    let length = encoded_length(record, carrier, Purpose::Sent);
+                    let length = encoded_length(record, carrier, EncodingPurpose::Sent);
                     self.fit = learned_capacity::<T>(self.limit, length.unwrap_or(0));
                 }
                 context.meter().sent(records, self.size.bytes(&self.batch));
@@ -252,7 +254,7 @@ impl<T: Data> OutputChannel<T> {
                 self.sent(records, waited);
             }
             SendingHalf::Remote(sender) => {
-                let parts = encode_batch_for(&self.batch, carrier, Purpose::Sent)
+                let parts = encode_batch_for(&self.batch, carrier, EncodingPurpose::Sent)
                     .map_err(|error| unsendable(&error, self.id, context))?;
                 let encoded_bytes: usize = parts.iter().map(Bytes::len).sum();
                 self.fit = learned_capacity::<T>(self.limit, encoded_bytes / records);
@@ -271,13 +273,13 @@ impl<T: Data> OutputChannel<T> {
 
     /// Returns the record encoding. The first record must round-trip even on a local channel, so a program that works
     /// locally also works in a cluster.
-    fn carrier(&mut self, context: &TaskContext) -> Result<TypeEncoding, Stopped> {
+    fn carrier(&mut self, context: &TaskContext) -> Result<TypeEncoding, TaskStopped> {
         if let Some(known) = self.carrier.filter(|known| *known != TypeEncoding::TriedPosition) {
             return Ok(known);
         }
         let found = carrier(self.batch.records.iter()).and_then(|found| {
             let first = self.batch.records.first().filter(|_| self.carrier.is_none());
-            first.map_or(Ok(0), |first| encoded_length(first, found, Purpose::Kept)).map(|_| found)
+            first.map_or(Ok(0), |first| encoded_length(first, found, EncodingPurpose::Kept)).map(|_| found)
         });
         let found = found.map_err(|error| unsendable(&error, self.id, context))?;
         self.carrier = Some(found);
@@ -286,7 +288,7 @@ impl<T: Data> OutputChannel<T> {
 }
 
 #[cold]
-fn unsendable(error: &Error, channel: ChannelId, context: &TaskContext) -> Stopped {
+fn unsendable(error: &Error, channel: ChannelId, context: &TaskContext) -> TaskStopped {
     let message = format!("{error}; on channel {}", context.describe(channel));
     context.fail(context.failure(FailureKind::InvalidInput, None, message))
 }

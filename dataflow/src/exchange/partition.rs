@@ -6,14 +6,14 @@ use tidemill_model::execution::Failure;
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
-use crate::exchange::output::Consumers;
+use crate::exchange::output::OutputChannels;
 use crate::exchange::sending::travels;
-use crate::figures::KeyStride;
+use crate::figures::SamplingStride;
 use crate::id::OutputPort;
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame_key, blame_on};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped, blame_key, blame_on};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::record_text::record_text;
 use crate::task::{TaskContext, TaskSetup};
 
@@ -36,9 +36,9 @@ pub enum UnkeyedPartitioning {
 
 /// Partitions records by key group.
 pub(crate) struct HashPartitioner<T, S> {
-    consumers: Consumers<T>,
+    consumers: OutputChannels<T>,
     routes: KeyRoutes,
-    stride: KeyStride,
+    stride: SamplingStride,
     selector: S,
     operator: OperatorName,
 }
@@ -71,26 +71,26 @@ impl KeyRoutes {
 impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
     /// Creates the partitioner. A panic in the selector is attributed to `operator`.
     pub(crate) fn new(selector: S, operator: OperatorName, setup: &TaskSetup) -> Result<Self, Failure> {
-        let (consumers, max_parallelism) = Consumers::of_only_edge(setup)?;
+        let (consumers, max_parallelism) = OutputChannels::of_only_edge(setup)?;
         let routes = KeyRoutes::new(consumers.count(), max_parallelism);
-        Ok(Self { routes, stride: KeyStride::default(), consumers, selector, operator })
+        Ok(Self { routes, stride: SamplingStride::default(), consumers, selector, operator })
     }
 
     /// Sends a record with a precomputed key hash.
     #[inline(always)]
-    pub(crate) fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp) -> Result<(), Stopped> {
+    pub(crate) fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.push_to(self.routes.consumer(hash) as usize, record, time)
     }
 
     #[inline(always)]
-    fn push_to(&mut self, consumer: usize, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push_to(&mut self, consumer: usize, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         if self.consumers.add(consumer, record, time) { self.send(consumer) } else { Ok(()) }
     }
 
     /// Samples the keys of a consumer's batch, and sends it.
     #[cold]
     #[inline(never)]
-    fn send(&mut self, consumer: usize) -> Result<(), Stopped> {
+    fn send(&mut self, consumer: usize) -> Result<(), TaskStopped> {
         let Self { consumers, stride, selector, operator, .. } = self;
         let (records, meter) = consumers.unsent(consumer);
         stride.choose(records.len(), &meter.keys, |position| {
@@ -104,7 +104,7 @@ impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
 
 impl<T: Data, S: KeySelector<T>> Push<T> for HashPartitioner<T, S> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         if self.consumers.count() == 1 {
             return self.push_to(0, record, time);
         }
@@ -114,7 +114,7 @@ impl<T: Data, S: KeySelector<T>> Push<T> for HashPartitioner<T, S> {
         self.push_hashed(hash, record, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         if !travels(control) {
             return Ok(());
         }
@@ -124,7 +124,7 @@ impl<T: Data, S: KeySelector<T>> Push<T> for HashPartitioner<T, S> {
         })
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         if !self.consumers.begin_flush() {
             return Ok(());
         }
@@ -187,7 +187,7 @@ enum Route {
 /// Partitions records without inspecting them. One type covers all unkeyed partitionings, so the preceding chain is
 /// compiled once.
 pub(crate) struct UnkeyedPartitioner<T> {
-    consumers: Consumers<T>,
+    consumers: OutputChannels<T>,
     route: Route,
 }
 
@@ -201,13 +201,13 @@ impl<T: Data> UnkeyedPartitioner<T> {
             UnkeyedPartitioning::Global => Route::First,
             UnkeyedPartitioning::Broadcast => Route::All,
         };
-        Ok(Self { consumers: Consumers::of_only_edge(setup)?.0, route })
+        Ok(Self { consumers: OutputChannels::of_only_edge(setup)?.0, route })
     }
 }
 
 impl<T: Data> Push<T> for UnkeyedPartitioner<T> {
     #[inline]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let count = self.consumers.count();
         let chosen = match &mut self.route {
             Route::RoundRobin(route) => route.consumer(count),
@@ -218,31 +218,31 @@ impl<T: Data> Push<T> for UnkeyedPartitioner<T> {
         self.consumers.push(chosen, record, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.consumers.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.consumers.flush()
     }
 }
 
 /// Partitions records with a user function. A panic in the function is attributed to `operator`.
 pub(crate) struct CustomPartitioner<T, F> {
-    consumers: Consumers<T>,
+    consumers: OutputChannels<T>,
     function: F,
     operator: OperatorName,
 }
 
 impl<T: Data, F: FnMut(&T, usize) -> usize> CustomPartitioner<T, F> {
     pub(crate) fn new(function: F, operator: OperatorName, setup: &TaskSetup) -> Result<Self, Failure> {
-        Ok(Self { consumers: Consumers::of_only_edge(setup)?.0, function, operator })
+        Ok(Self { consumers: OutputChannels::of_only_edge(setup)?.0, function, operator })
     }
 }
 
 impl<T: Data, F: FnMut(&T, usize) -> usize> Push<T> for CustomPartitioner<T, F> {
     #[inline]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         let consumers = self.consumers.count();
         let chosen = blame_on(&self.operator, &record, || {
@@ -253,11 +253,11 @@ impl<T: Data, F: FnMut(&T, usize) -> usize> Push<T> for CustomPartitioner<T, F> 
         self.consumers.push(chosen, record, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.consumers.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.consumers.flush()
     }
 }
@@ -266,7 +266,7 @@ impl<T: Data, F: FnMut(&T, usize) -> usize> Push<T> for CustomPartitioner<T, F> 
 ///
 /// A port without edges discards records.
 pub(crate) struct PortPartitioner<T> {
-    edges: Vec<(Consumers<T>, RoundRobin)>,
+    edges: Vec<(OutputChannels<T>, RoundRobin)>,
 }
 
 impl<T: Data> PortPartitioner<T> {
@@ -274,7 +274,7 @@ impl<T: Data> PortPartitioner<T> {
         let edges = setup.outputs(port)?.into_iter();
         Ok(Self {
             edges: edges
-                .map(|edge| (Consumers::new(edge, setup.context()), RoundRobin::new(setup.context())))
+                .map(|edge| (OutputChannels::new(edge, setup.context()), RoundRobin::new(setup.context())))
                 .collect(),
         })
     }
@@ -282,7 +282,7 @@ impl<T: Data> PortPartitioner<T> {
 
 impl<T: Data> Push<T> for PortPartitioner<T> {
     #[inline]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let Some(((consumers, route), others)) = self.edges.split_last_mut() else { return Ok(()) };
         for (consumers, route) in others {
             let chosen = route.consumer(consumers.count());
@@ -292,11 +292,11 @@ impl<T: Data> Push<T> for PortPartitioner<T> {
         consumers.push(chosen, record, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.edges.iter_mut().try_for_each(|(consumers, _)| consumers.control(control))
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.edges.iter_mut().try_for_each(|(consumers, _)| consumers.flush())
     }
 }

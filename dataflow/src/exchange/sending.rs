@@ -6,16 +6,19 @@ use crate::engine::credit::{CREDITS_PER_CHANNEL, CREDITS_PER_FRAME};
 use crate::network::local_channel::LocalSender;
 use crate::network::wiring::SendingHalf;
 use crate::network::{RemoteSender, WireElement};
-use crate::push::Stopped;
-use crate::record::{Control, END_OF_TIME};
+use crate::push::TaskStopped;
+use crate::record::{ControlElement, END_OF_TIME};
 use crate::support::any_batch::StreamElement;
 use crate::task::TaskContext;
 
 /// Returns whether a control signal propagates beyond its chain.
-pub(crate) fn travels(control: Control) -> bool {
+pub(crate) fn travels(control: ControlElement) -> bool {
     !matches!(
         control,
-        Control::ProcessingTime(_) | Control::SplitBegins | Control::SplitsWait(_) | Control::Completed(_)
+        ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Completed(_)
     )
 }
 
@@ -41,23 +44,26 @@ impl SendingHalf {
     }
 
     /// Sends a control signal that [travels](travels). Returns whether sending had to wait for capacity.
-    pub(crate) fn control(&mut self, control: Control, context: &TaskContext) -> Result<bool, Stopped> {
+    pub(crate) fn control(&mut self, control: ControlElement, context: &TaskContext) -> Result<bool, TaskStopped> {
         let element = match control {
-            Control::Watermark(time) => WireElement::Watermark(time),
-            Control::Barrier(checkpoint) => WireElement::Barrier(checkpoint),
-            Control::Idle => WireElement::Idle,
-            Control::Vacant => WireElement::Vacant,
-            Control::Active => WireElement::Active,
-            Control::Round(round) => WireElement::Round(round),
-            Control::Ending => WireElement::Ending,
-            Control::EndOfInput => WireElement::EndOfInput,
-            Control::FinishedBefore => {
+            ControlElement::Watermark(time) => WireElement::Watermark(time),
+            ControlElement::Barrier(checkpoint) => WireElement::Barrier(checkpoint),
+            ControlElement::Idle => WireElement::Idle,
+            ControlElement::Vacant => WireElement::Vacant,
+            ControlElement::Active => WireElement::Active,
+            ControlElement::Round(round) => WireElement::Round(round),
+            ControlElement::Ending => WireElement::Ending,
+            ControlElement::EndOfInput => WireElement::EndOfInput,
+            ControlElement::FinishedBefore => {
                 // This subtask finished before the restored checkpoint, so the channel ends immediately.
-                self.control(Control::Ending, context)?;
-                self.control(Control::Watermark(END_OF_TIME), context)?;
-                return self.control(Control::EndOfInput, context);
+                self.control(ControlElement::Ending, context)?;
+                self.control(ControlElement::Watermark(END_OF_TIME), context)?;
+                return self.control(ControlElement::EndOfInput, context);
             }
-            Control::ProcessingTime(_) | Control::SplitBegins | Control::SplitsWait(_) | Control::Completed(_) => {
+            ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Completed(_) => {
                 return Ok(false);
             }
         };
@@ -73,7 +79,7 @@ pub(crate) fn send_local(
     sender: &LocalSender,
     mut element: StreamElement,
     context: &TaskContext,
-) -> Result<bool, Stopped> {
+) -> Result<bool, TaskStopped> {
     let mut waited = false;
     loop {
         element = match sender.try_send(element) {
@@ -91,7 +97,7 @@ pub(crate) fn send_remote(
     sender: &mut RemoteSender,
     element: WireElement,
     context: &TaskContext,
-) -> Result<bool, Stopped> {
+) -> Result<bool, TaskStopped> {
     let waits = sender.credits().is_empty();
     loop {
         let mut select = Select::new();

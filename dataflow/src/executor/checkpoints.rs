@@ -10,7 +10,7 @@ use tidemill_model::job_graph::JobVertex;
 use tidemill_model::protocol::ExecutorEvent;
 
 use super::{Executor, checkpoint_failure};
-use crate::checkpoint::{EarlierState, Message, Origin, SavepointSource, SnapshotWriter, TaskCheckpoints};
+use crate::checkpoint::{Message, Origin, PreviousSubtaskSnapshot, SavepointSource, SnapshotWriter, TaskCheckpoints};
 use crate::task::RestoreSource;
 
 impl Executor {
@@ -27,7 +27,7 @@ impl Executor {
             let Some(state) = restore.states.get(&attempt.vertex).cloned() else { return Ok(None) };
             let subtask = attempt.vertex.subtask.0;
             let parallelism = vertex.parallelism;
-            let earlier = vec![EarlierState { subtask, parallelism, state }];
+            let earlier = vec![PreviousSubtaskSnapshot { subtask, parallelism, state }];
             let machine = deployment.schedule.task_managers.get(&self.task_manager).map(|here| here.name.0.clone());
             let storage = checkpointing.storage.clone().on_machine(machine);
             return Ok(Some(RestoreSource { earlier, storage, origin: Origin::Checkpoint }));

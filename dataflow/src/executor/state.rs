@@ -6,7 +6,7 @@ use tidemill_model::job::StateBackend;
 use tidemill_model::job_graph::Partitioning;
 
 use super::Executor;
-use crate::task::StatePlace;
+use crate::task::KeyedStateLocation;
 
 /// Minimum memory that RocksDB needs for a subtask's store.
 const STORE_BYTES_MIN: u64 = 1024 * 1024;
@@ -16,13 +16,13 @@ const STORE_BYTES_EMBEDDED: u64 = 64 * 1024 * 1024;
 
 impl Executor {
     /// Returns the state location for a new attempt.
-    pub(super) fn state_place(&self, attempt: ExecutionAttemptId, schedule: &Schedule) -> StatePlace {
-        let StateBackend::RocksDb { slot_memory_bytes } = self.state else { return StatePlace::Heap };
+    pub(super) fn state_place(&self, attempt: ExecutionAttemptId, schedule: &Schedule) -> KeyedStateLocation {
+        let StateBackend::RocksDb { slot_memory_bytes } = self.state else { return KeyedStateLocation::Heap };
         let ExecutionAttemptId { vertex, attempt: number, .. } = attempt;
         let folder =
             self.state_folder.join(format!("state-{}-{}-{}-{number}", self.job, vertex.vertex, vertex.subtask));
         let memory = self.store_bytes(slot_memory_bytes, schedule).max(STORE_BYTES_MIN);
-        StatePlace::RocksDb { folder, memory_bytes: usize::try_from(memory).unwrap_or(usize::MAX) }
+        KeyedStateLocation::RocksDb { folder, memory_bytes: usize::try_from(memory).unwrap_or(usize::MAX) }
     }
 
     /// Divides the memory of this process, or of its slots, evenly among the local keyed subtasks.

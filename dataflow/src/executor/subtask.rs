@@ -4,15 +4,20 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 
-use super::Reporter;
-use crate::figures::Activity;
+use super::AttemptStateReporter;
+use crate::figures::ThreadActivity;
 use crate::flow::Flow;
-use crate::push::{Stopped, take_blamed};
+use crate::push::{TaskStopped, take_blamed};
 use crate::task::{StopReason, Task, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 use crate::user_error::panic_message;
 
 /// Runs a subtask and reports each of its state changes.
-pub(super) fn run_subtask(flow: &Flow, environment: TaskEnvironment, resources: TaskResources, reporter: &Reporter) {
+pub(super) fn run_subtask(
+    flow: &Flow,
+    environment: TaskEnvironment,
+    resources: TaskResources,
+    reporter: &AttemptStateReporter,
+) {
     reporter.report(ExecutionState::Initializing, Vec::new());
     let context = TaskContext::new(environment);
     let mut task: Option<Box<dyn Task>> = None;
@@ -20,18 +25,18 @@ pub(super) fn run_subtask(flow: &Flow, environment: TaskEnvironment, resources: 
         let opened = TaskSetup::open(&context, resources).and_then(|setup| flow.task(&setup));
         let task = task.insert(opened.map_err(|failure| context.fail(failure))?);
         reporter.report(ExecutionState::Running, Vec::new());
-        context.meter().enter(Activity::Busy);
+        context.meter().enter(ThreadActivity::Busy);
         task.run()
     };
     let ended = catch_unwind(AssertUnwindSafe(run));
-    context.meter().enter(Activity::Stopped);
+    context.meter().enter(ThreadActivity::Stopped);
     let end = match ended.map(|ended| ended.and_then(|()| context.last_snapshot())) {
         Ok(Ok(state)) => {
             let accumulators = flow.counters().take(context.attempt());
             let collected = Vec::new();
             TerminalState::Finished { accumulators, collected, state }
         }
-        Ok(Err(Stopped)) => match context.take_stop_reason() {
+        Ok(Err(TaskStopped)) => match context.take_stop_reason() {
             Some(StopReason::Failed(failure)) => TerminalState::Failed(failure),
             Some(StopReason::Canceled) | None => TerminalState::Canceled,
         },

@@ -19,7 +19,7 @@ use crate::format::TextFormat;
 use crate::key_selector::ComputedKey;
 use crate::network::NoNetwork;
 use crate::operator::{Map, ReduceFunction, Rolling};
-use crate::push::Stopped;
+use crate::push::TaskStopped;
 use crate::sink::DiscardSink;
 use crate::source::{FromSource, SequenceSource};
 use crate::support::counter::Counters;

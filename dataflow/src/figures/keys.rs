@@ -67,13 +67,13 @@ impl KeySamples {
 
 /// Chooses records at random distances, so that neither batch sizes nor periodic keys bias the samples.
 #[derive(Debug, Default)]
-pub(crate) struct KeyStride {
+pub(crate) struct SamplingStride {
     /// Records to pass before the next sample.
     skip: u64,
     draws: u64,
 }
 
-impl KeyStride {
+impl SamplingStride {
     /// Calls `sample` with the positions of the records to sample in a batch of `length`.
     pub(crate) fn choose(&mut self, length: usize, samples: &KeySamples, mut sample: impl FnMut(usize)) {
         let stride = samples.stride.load(Ordering::Relaxed);
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn hot_key_estimate_is_weighted_by_record_count() {
-        let (samples, mut stride) = (KeySamples::default(), KeyStride::default());
+        let (samples, mut stride) = (KeySamples::default(), SamplingStride::default());
         samples.pace(400);
         for round in 0..100 {
             stride.choose(80, &samples, |_| samples.add("hot".to_owned(), 1));

@@ -13,7 +13,7 @@ use crate::support::clock::Stopwatch;
 
 /// What a subtask's thread does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Activity {
+pub(crate) enum ThreadActivity {
     /// Before the first record and after the last. This time is not counted.
     #[default]
     Stopped,
@@ -26,7 +26,7 @@ pub(crate) enum Activity {
 
 /// What only a source's own thread can find out.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SourceFigures {
+pub(crate) struct SourceMetrics {
     pub(crate) backlog_records: Option<u64>,
     pub(crate) backlog_splits: Option<u64>,
     pub(crate) slowest_split: Option<SplitFigures>,
@@ -35,7 +35,7 @@ pub(crate) struct SourceFigures {
 #[derive(Debug)]
 struct ActivityTimes {
     watch: Stopwatch,
-    activity: Activity,
+    activity: ThreadActivity,
     since: Duration,
     /// Indexed by activity.
     totals: [Duration; 5],
@@ -45,7 +45,7 @@ impl Default for ActivityTimes {
     fn default() -> Self {
         Self {
             watch: Stopwatch::start(),
-            activity: Activity::Stopped,
+            activity: ThreadActivity::Stopped,
             since: Duration::ZERO,
             totals: Default::default(),
         }
@@ -58,13 +58,13 @@ impl ActivityTimes {
         self.totals[self.activity as usize] += now.saturating_sub(std::mem::replace(&mut self.since, now));
     }
 
-    fn millis(&self, activity: Activity) -> u64 {
+    fn millis(&self, activity: ThreadActivity) -> u64 {
         u64::try_from(self.totals[activity as usize].as_millis()).unwrap_or(u64::MAX)
     }
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Meter {
+pub(crate) struct SubtaskMeter {
     times: Mutex<ActivityTimes>,
     records_received: AtomicU64,
     records_sent: AtomicU64,
@@ -73,7 +73,7 @@ pub(crate) struct Meter {
     /// By position in the chain.
     operators: Mutex<BTreeMap<u32, OperatorName>>,
     is_source_asked: AtomicBool,
-    source: Mutex<SourceFigures>,
+    source: Mutex<SourceMetrics>,
     unwritten_bytes: Mutex<Option<u64>>,
     pub(crate) keys: KeySamples,
 }
@@ -82,18 +82,18 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Meter {
-    pub(crate) fn enter(&self, activity: Activity) {
+impl SubtaskMeter {
+    pub(crate) fn enter(&self, activity: ThreadActivity) {
         let mut times = lock(&self.times);
         times.settle();
         times.activity = activity;
     }
 
     /// Counts the time of `wait` as `activity`.
-    pub(crate) fn during<R>(&self, activity: Activity, wait: impl FnOnce() -> R) -> R {
+    pub(crate) fn during<R>(&self, activity: ThreadActivity, wait: impl FnOnce() -> R) -> R {
         self.enter(activity);
         let result = wait();
-        self.enter(Activity::Busy);
+        self.enter(ThreadActivity::Busy);
         result
     }
 
@@ -118,7 +118,7 @@ impl Meter {
         self.is_source_asked.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_source(&self, figures: SourceFigures) {
+    pub(crate) fn set_source(&self, figures: SourceMetrics) {
         self.is_source_asked.store(false, Ordering::Relaxed);
         *lock(&self.source) = figures;
     }
@@ -138,7 +138,7 @@ impl Meter {
     /// Returns `None` unless the subtask is busy, and `Some(None)` outside its operators' functions. Operators call
     /// those after them, so the last one with a mark is running.
     pub(super) fn busy_operator(&self) -> Option<Option<u32>> {
-        let is_busy = matches!(lock(&self.times).activity, Activity::Busy | Activity::Waiting);
+        let is_busy = matches!(lock(&self.times).activity, ThreadActivity::Busy | ThreadActivity::Waiting);
         is_busy
             .then(|| lock(&self.operators).iter().rfind(|(_, name)| name.is_running()).map(|(position, _)| *position))
     }
@@ -152,18 +152,18 @@ impl Meter {
             records_out: self.records_sent(),
             bytes_in: self.bytes_received.load(Ordering::Relaxed),
             bytes_out: self.bytes_sent.load(Ordering::Relaxed),
-            busy_ms: times.millis(Activity::Busy) + times.millis(Activity::Waiting),
-            idle_ms: times.millis(Activity::Idle),
-            back_pressured_ms: times.millis(Activity::BackPressured),
-            waiting_ms: times.millis(Activity::Waiting),
+            busy_ms: times.millis(ThreadActivity::Busy) + times.millis(ThreadActivity::Waiting),
+            idle_ms: times.millis(ThreadActivity::Idle),
+            back_pressured_ms: times.millis(ThreadActivity::BackPressured),
+            waiting_ms: times.millis(ThreadActivity::Waiting),
             late_records: 0,
         };
-        let has_ended = times.activity == Activity::Stopped && total.period_ms() > 0;
+        let has_ended = times.activity == ThreadActivity::Stopped && total.period_ms() > 0;
         drop(times);
         if has_ended {
             return SubtaskFigures { total, ..SubtaskFigures::default() };
         }
-        let SourceFigures { backlog_records, backlog_splits, slowest_split } = lock(&self.source).clone();
+        let SourceMetrics { backlog_records, backlog_splits, slowest_split } = lock(&self.source).clone();
         SubtaskFigures {
             total,
             backlog_records,

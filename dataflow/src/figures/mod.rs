@@ -7,6 +7,6 @@ mod meter;
 mod process;
 mod sampler;
 
-pub(crate) use keys::KeyStride;
-pub(crate) use meter::{Activity, Meter, SourceFigures};
-pub(crate) use sampler::Sampler;
+pub(crate) use keys::SamplingStride;
+pub(crate) use meter::{SourceMetrics, SubtaskMeter, ThreadActivity};
+pub(crate) use sampler::MetricsSampler;

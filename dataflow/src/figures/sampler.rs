@@ -31,7 +31,7 @@ struct History {
     watermarks: Vec<(u32, Option<i64>, Duration)>,
 }
 
-pub(crate) struct Sampler {
+pub(crate) struct MetricsSampler {
     counters: Counters,
     watch: Stopwatch,
     tasks: BTreeMap<ExecutionAttemptId, History>,
@@ -40,7 +40,7 @@ pub(crate) struct Sampler {
     has_warned: bool,
 }
 
-impl Sampler {
+impl MetricsSampler {
     pub(crate) fn new(counters: Counters) -> Self {
         let last = (Duration::ZERO, process::measure().cpu_ms);
         Self { counters, watch: Stopwatch::start(), tasks: BTreeMap::new(), last, has_warned: false }

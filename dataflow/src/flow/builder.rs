@@ -32,7 +32,7 @@ pub struct VertexIndex {
 
 /// An operator's use of event time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct TimeUse {
+pub(super) struct EventTimeUsage {
     /// Whether the operator assigns event times to records.
     pub(super) assigns: bool,
     /// Whether the operator's behavior depends on event times.
@@ -54,7 +54,7 @@ pub(super) struct OperatorPlan {
     pub(super) is_stateless: bool,
     /// Record types and the parameters that affect the operator's behavior.
     pub(super) details: Vec<String>,
-    pub(super) time: TimeUse,
+    pub(super) time: EventTimeUsage,
     /// Whether the operator can emit to side outputs.
     pub(super) has_side_outputs: bool,
 }
@@ -81,7 +81,7 @@ pub(super) enum CoLocatedOperator {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum LinkSource {
+pub(super) enum ChainEdgeSource {
     /// The end of a chain.
     Chain(VertexIndex),
     /// A side output, regardless of its operator's vertex.
@@ -90,8 +90,8 @@ pub(super) enum LinkSource {
 
 /// A link between two chains.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Link {
-    pub(super) source: LinkSource,
+pub(super) struct ChainEdge {
+    pub(super) source: ChainEdgeSource,
     pub(super) target: VertexIndex,
     pub(super) partitioning: Partitioning,
 }
@@ -101,7 +101,7 @@ pub struct FlowBuilder {
     program: u64,
     pub(super) operators: Vec<OperatorPlan>,
     pub(super) vertices: Vec<VertexPlan>,
-    pub(super) links: Vec<Link>,
+    pub(super) links: Vec<ChainEdge>,
     pub(super) side_outputs: Vec<SideOutput>,
     pub(super) co_located: Vec<[CoLocatedOperator; 2]>,
     pub(super) outputs: Vec<(FileOutput, VertexIndex)>,
@@ -203,7 +203,7 @@ impl FlowBuilder {
     /// Appends an operator to a chain. `details` lists the record types and parameters that distinguish the operator.
     pub fn add_operator(&mut self, vertex: VertexIndex, name: &str, details: Vec<String>) -> OperatorIndex {
         let name = name.to_owned();
-        let time = TimeUse::default();
+        let time = EventTimeUsage::default();
         self.operators.push(OperatorPlan {
             name,
             uid: None,

@@ -6,7 +6,7 @@ use tidemill_model::execution::Failure;
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::Partitioning;
 
-use super::builder::{Link, LinkSource};
+use super::builder::{ChainEdge, ChainEdgeSource};
 use super::factory::{TaskFactory, TerminatedChain, exchanging};
 use super::{FlowBuilder, VertexIndex};
 use crate::ending::ChainEnd;
@@ -24,7 +24,7 @@ impl FlowBuilder {
     /// Connects the output of the chain `source` to `target`.
     pub fn link(&mut self, source: VertexIndex, target: VertexIndex, partitioning: Partitioning) {
         self.check(source);
-        self.links.push(Link { source: LinkSource::Chain(source), target, partitioning });
+        self.links.push(ChainEdge { source: ChainEdgeSource::Chain(source), target, partitioning });
     }
 
     /// Records an error unless `T` can be decoded after encoding. Keys, state values and side output records require
@@ -64,7 +64,7 @@ impl FlowBuilder {
                 port
             }
         };
-        self.links.push(Link { source: LinkSource::SideOutput { operator, port }, target, partitioning });
+        self.links.push(ChainEdge { source: ChainEdgeSource::SideOutput { operator, port }, target, partitioning });
     }
 
     /// Ends a chain in the partitioner that `end` creates, which sends records to `target`.

@@ -15,7 +15,7 @@ use crate::sink::Sink;
 use crate::task::{Task, TaskSetup};
 
 /// Creates a subtask's chain on the subtask's thread.
-pub(crate) trait MakeTask: Send + Sync {
+pub(crate) trait SubtaskFactory: Send + Sync {
     /// Opens the subtask's chain with its initial state.
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure>;
 
@@ -26,7 +26,7 @@ pub(crate) trait MakeTask: Send + Sync {
     fn check_records(&self) -> Result<(), record::Error>;
 }
 
-pub(crate) type TaskFactory = Arc<dyn MakeTask>;
+pub(crate) type TaskFactory = Arc<dyn SubtaskFactory>;
 
 /// A chain and the function that opens its end.
 pub(super) struct TerminatedChain<P, E> {
@@ -34,7 +34,7 @@ pub(super) struct TerminatedChain<P, E> {
     pub(super) end: E,
 }
 
-impl<P, E, N> MakeTask for TerminatedChain<P, E>
+impl<P, E, N> SubtaskFactory for TerminatedChain<P, E>
 where
     P: Pipe,
     N: Push<P::Out> + 'static,
@@ -65,7 +65,7 @@ struct WithSink<P, K> {
     is_parted: bool,
 }
 
-impl<P: Pipe, K: Sink<P::Out>> MakeTask for WithSink<P, K> {
+impl<P: Pipe, K: Sink<P::Out>> SubtaskFactory for WithSink<P, K> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let (pipe, sink) = &*self.chain;
         let exchange = || UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup);
@@ -97,7 +97,7 @@ struct SinkOnlyChain<K, T> {
     records: PhantomData<fn(T)>,
 }
 
-impl<T: Data, K: Sink<T>> MakeTask for SinkOnlyChain<K, T> {
+impl<T: Data, K: Sink<T>> SubtaskFactory for SinkOnlyChain<K, T> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         Input::<T>::new().fuse(self.sink.open(setup)?, setup)
     }

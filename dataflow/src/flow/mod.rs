@@ -19,7 +19,7 @@ use tidemill_model::id::{ExecutionVertexId, JobId, JobVertexId, SubtaskIndex};
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::{JobGraph, JobVertex};
 
-use crate::files::sink::Claim;
+use crate::files::sink::OutputOwnership;
 use crate::plan::Plan;
 use crate::record::Timestamp;
 use crate::sink::{Committer, FileOutput};
@@ -31,7 +31,7 @@ pub use crate::exchange::partition::UnkeyedPartitioning;
 pub use crate::id::{OperatorIndex, OutputIndex, OutputPort};
 pub use builder::{FlowBuilder, VertexIndex};
 pub use error::Error;
-pub(crate) use factory::{MakeTask, TaskFactory, exchanging};
+pub(crate) use factory::{SubtaskFactory, TaskFactory, exchanging};
 pub use source::add_source;
 
 /// A limit on how far a source may run ahead of other sources.
@@ -121,7 +121,7 @@ impl Flow {
 
     /// Claims a job's outputs for this process, the only one that can publish them.
     #[must_use]
-    pub fn claim_outputs(&self, job: JobId) -> Vec<Claim> {
+    pub fn claim_outputs(&self, job: JobId) -> Vec<OutputOwnership> {
         self.plan.outputs.iter().filter_map(|(output, _)| output.claim(job)).collect()
     }
 
@@ -184,7 +184,7 @@ impl Flow {
         self.factory(setup).check_state(setup)
     }
 
-    fn factory(&self, setup: &TaskSetup) -> &dyn MakeTask {
+    fn factory(&self, setup: &TaskSetup) -> &dyn SubtaskFactory {
         &*self.factories[usize::try_from(setup.context().attempt().vertex.vertex.0).expect("a u32 fits")]
     }
 }

@@ -10,17 +10,17 @@ use tidemill_model::job_graph::{
 };
 use tidemill_model::key_group::max_parallelism;
 
-use super::builder::{CoLocatedOperator, Link, LinkSource};
+use super::builder::{ChainEdge, ChainEdgeSource, CoLocatedOperator};
 use super::{Error, Flow, FlowBuilder, VertexIndex};
 use crate::files::sink::staged::resolve_links;
 use crate::id::{OperatorIndex, OutputPort};
 use crate::plan::{EdgePlan, Plan};
 
 impl FlowBuilder {
-    pub(super) fn source(&self, link: &Link) -> VertexIndex {
+    pub(super) fn source(&self, link: &ChainEdge) -> VertexIndex {
         match link.source {
-            LinkSource::Chain(vertex) => vertex,
-            LinkSource::SideOutput { operator, .. } => self.vertex_of(operator),
+            ChainEdgeSource::Chain(vertex) => vertex,
+            ChainEdgeSource::SideOutput { operator, .. } => self.vertex_of(operator),
         }
     }
 
@@ -30,7 +30,7 @@ impl FlowBuilder {
     }
 
     /// Returns the effective partitioning: forward becomes rebalance if the parallelism differs.
-    pub(super) fn partitioning(&self, link: &Link) -> Partitioning {
+    pub(super) fn partitioning(&self, link: &ChainEdge) -> Partitioning {
         let differs = self.parallelism(self.source(link)) != self.parallelism(link.target);
         if link.partitioning == Partitioning::Forward && differs { Partitioning::Rebalance } else { link.partitioning }
     }
@@ -146,7 +146,7 @@ impl FlowBuilder {
         let mut chain = self.plan(vertex).operators.iter().skip_while(|other| **other != operator).skip(1);
         let mut next = chain.next().copied();
         while next.is_none() {
-            vertex = self.links.iter().find(|link| link.source == LinkSource::Chain(vertex))?.target;
+            vertex = self.links.iter().find(|link| link.source == ChainEdgeSource::Chain(vertex))?.target;
             next = self.plan(vertex).operators.first().copied();
         }
         next
@@ -272,8 +272,8 @@ impl FlowBuilder {
     }
 
     /// Rejects side outputs of operators that do not support them. Such a stream would never end.
-    fn check_side_output(&self, link: &Link) -> Result<(), Error> {
-        let LinkSource::SideOutput { operator, port } = link.source else { return Ok(()) };
+    fn check_side_output(&self, link: &ChainEdge) -> Result<(), Error> {
+        let ChainEdgeSource::SideOutput { operator, port } = link.source else { return Ok(()) };
         let plan = &self.operators[operator.0];
         if plan.has_side_outputs {
             return Ok(());
@@ -284,7 +284,7 @@ impl FlowBuilder {
     }
 
     /// Returns the error for a link from a pruned vertex to a live vertex.
-    fn dangling(&self, link: &Link) -> Error {
+    fn dangling(&self, link: &ChainEdge) -> Error {
         let side = self.side_outputs.iter().find(|side| link.port() == side.port);
         let operator = side.map(|side| self.operators[side.operator.0].name.clone()).unwrap_or_default();
         Error::DanglingMainOutput { tag: side.map(|side| side.tag.clone()).unwrap_or_default(), operator }
@@ -368,11 +368,11 @@ impl FlowBuilder {
     }
 }
 
-impl Link {
+impl ChainEdge {
     fn port(&self) -> OutputPort {
         match self.source {
-            LinkSource::Chain(_) => OutputPort::MAIN,
-            LinkSource::SideOutput { port, .. } => port,
+            ChainEdgeSource::Chain(_) => OutputPort::MAIN,
+            ChainEdgeSource::SideOutput { port, .. } => port,
         }
     }
 }

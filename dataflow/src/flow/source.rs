@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tidemill_model::execution::Failure;
 use tidemill_model::job_graph::Partitioning;
 
-use super::{FlowBuilder, MakeTask, VertexIndex};
+use super::{FlowBuilder, SubtaskFactory, VertexIndex};
 use crate::id::OperatorIndex;
-use crate::pipe::{Pipe, Placement};
+use crate::pipe::{OperatorPlacement, Pipe};
 use crate::push::Push;
 use crate::record;
 use crate::source::{
@@ -49,7 +49,7 @@ struct EnumeratorFactory<S> {
     operator: OperatorIndex,
 }
 
-impl<S: Source> MakeTask for EnumeratorFactory<S> {
+impl<S: Source> SubtaskFactory for EnumeratorFactory<S> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let attempt = setup.context().attempt();
         let submitted = attempt.job.unix_ms().filter(|_| attempt.attempt.0 > 0);
@@ -85,7 +85,7 @@ impl<S: Source, W: Times<S::Out>> Pipe for FromSplits<S, W> {
         self.check_position(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
@@ -103,7 +103,7 @@ impl<S: PlainSource> Pipe for FromSource<S> {
         self.check_position(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }

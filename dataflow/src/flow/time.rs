@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 
 use tidemill_model::job_graph::Partitioning;
 
-use super::builder::{Link, OperatorPlan};
+use super::builder::{ChainEdge, OperatorPlan};
 use super::{Error, FlowBuilder, VertexIndex};
 use crate::id::OperatorIndex;
 
 impl FlowBuilder {
     /// Returns the operators of `from`, and of all vertices reachable from it. `step` gives each link's direction.
-    fn reachable(&self, from: VertexIndex, step: impl Fn(&Link) -> (VertexIndex, VertexIndex)) -> Vec<OperatorIndex> {
+    fn reachable(
+        &self,
+        from: VertexIndex,
+        step: impl Fn(&ChainEdge) -> (VertexIndex, VertexIndex),
+    ) -> Vec<OperatorIndex> {
         let mut seen = BTreeSet::from([from]);
         let mut open = vec![from];
         while let Some(vertex) = open.pop() {
@@ -20,25 +24,25 @@ impl FlowBuilder {
         seen.into_iter().flat_map(|vertex| self.plan(vertex).operators.iter().copied()).collect()
     }
 
-    fn upstream(&self, link: &Link) -> Vec<OperatorIndex> {
+    fn upstream(&self, link: &ChainEdge) -> Vec<OperatorIndex> {
         self.reachable(self.source(link), |link| (link.target, self.source(link)))
     }
 
     /// Returns whether records on this link carry event times: an upstream operator assigns them and a downstream
     /// operator needs them.
-    pub(super) fn is_timed(&self, link: &Link) -> bool {
+    pub(super) fn is_timed(&self, link: &ChainEdge) -> bool {
         let downstream = self.reachable(link.target, |link| (self.source(link), link.target));
         self.upstream(link).iter().any(|operator| self.operators[operator.0].time.assigns)
             && downstream.iter().any(|operator| self.operators[operator.0].time.needs)
     }
 
-    pub(super) fn has_watermarks(&self, link: &Link) -> bool {
+    pub(super) fn has_watermarks(&self, link: &ChainEdge) -> bool {
         self.upstream(link).iter().any(|operator| self.operators[operator.0].time.has_watermarks)
     }
 
     /// Returns whether a link broadcasts an endless stream without watermarks, beside an input that has some.
     /// Event time would stand still for ever.
-    pub(super) fn ignores_time(&self, link: &Link) -> bool {
+    pub(super) fn ignores_time(&self, link: &ChainEdge) -> bool {
         link.partitioning == Partitioning::Broadcast
             && !self.has_watermarks(link)
             && self.upstream(link).iter().any(|operator| self.unbounded.contains(operator))
@@ -49,8 +53,8 @@ impl FlowBuilder {
     ///
     /// A subtask without splits yields to its siblings. Where its stream meets another, the gate must see those
     /// siblings, or it would take the whole source for empty and wait.
-    pub(super) fn shares_watermarks(&self, link: &Link) -> bool {
-        let has_time = |other: &&Link| other.target == link.target && self.has_watermarks(other);
+    pub(super) fn shares_watermarks(&self, link: &ChainEdge) -> bool {
+        let has_time = |other: &&ChainEdge| other.target == link.target && self.has_watermarks(other);
         self.partitioning(link) == Partitioning::Forward
             && self.parallelism(link.target) > 1
             && self.is_timed(link)
@@ -61,8 +65,9 @@ impl FlowBuilder {
 
     /// Returns whether subtasks of a vertex see only some of the readers of an endless source with splits.
     fn follows_endless_splits(&self, vertex: VertexIndex) -> bool {
-        let is_partial = |link: &Link| matches!(self.partitioning(link), Partitioning::Forward | Partitioning::Rescale);
-        let step = |link: &Link| (link.target, if is_partial(link) { self.source(link) } else { link.target });
+        let is_partial =
+            |link: &ChainEdge| matches!(self.partitioning(link), Partitioning::Forward | Partitioning::Rescale);
+        let step = |link: &ChainEdge| (link.target, if is_partial(link) { self.source(link) } else { link.target });
         let mut endless = self.reachable(vertex, step).into_iter().filter(|operator| self.unbounded.contains(operator));
         endless.any(|source| self.vertices.iter().any(|plan| plan.hidden_for == Some(self.vertex_of(source))))
     }

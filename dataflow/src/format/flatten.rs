@@ -48,9 +48,9 @@ pub(crate) trait Row {
 }
 
 /// Hands the fields of a record to a row.
-pub(crate) struct Fields<R>(pub(crate) R);
+pub(crate) struct FlatteningSerializer<R>(pub(crate) R);
 
-impl<R: Row> Fields<R> {
+impl<R: Row> FlatteningSerializer<R> {
     #[inline]
     fn number(&mut self, mut number: u128, negative: bool) -> Result<(), Error> {
         let mut digits = [0u8; 40];
@@ -112,7 +112,7 @@ macro_rules! signed {
     )*};
 }
 
-impl<R: Row> Serializer for &mut Fields<R> {
+impl<R: Row> Serializer for &mut FlatteningSerializer<R> {
     type Ok = ();
     type Error = Error;
     type SerializeSeq = Self;
@@ -225,7 +225,7 @@ impl<R: Row> Serializer for &mut Fields<R> {
 
 macro_rules! compound {
     ($($trait:ident: $method:ident $(($key:ident))?),* $(,)?) => {$(
-        impl<R: Row> ser::$trait for &mut Fields<R> {
+        impl<R: Row> ser::$trait for &mut FlatteningSerializer<R> {
             type Ok = ();
             type Error = Error;
 
@@ -252,7 +252,7 @@ compound!(
     SerializeStructVariant: serialize_field (name),
 );
 
-impl<R: Row> ser::SerializeMap for &mut Fields<R> {
+impl<R: Row> ser::SerializeMap for &mut FlatteningSerializer<R> {
     type Ok = ();
     type Error = Error;
 
@@ -261,7 +261,7 @@ impl<R: Row> ser::SerializeMap for &mut Fields<R> {
             self.0.part(None);
             return key.serialize(&mut **self);
         }
-        let mut name = Fields(KeyNameSerializer(Vec::new()));
+        let mut name = FlatteningSerializer(KeyNameSerializer(Vec::new()));
         key.serialize(&mut name)?;
         self.0.part(Some(&String::from_utf8_lossy(&name.0.0)));
         Ok(())
@@ -296,9 +296,9 @@ impl Row for KeyNameSerializer {
 
 /// Tells whether all floats in a record are finite.
 pub(super) fn is_finite(record: &impl Serialize) -> bool {
-    struct Finite(bool);
+    struct FiniteFloatCheck(bool);
 
-    impl Row for Finite {
+    impl Row for FiniteFloatCheck {
         fn text(&mut self, _text: &[u8]) -> Result<(), Error> {
             Ok(())
         }
@@ -313,6 +313,6 @@ pub(super) fn is_finite(record: &impl Serialize) -> bool {
         }
     }
 
-    let mut fields = Fields(Finite(true));
+    let mut fields = FlatteningSerializer(FiniteFloatCheck(true));
     record.serialize(&mut fields).is_err() || fields.0.0
 }

@@ -158,12 +158,12 @@ impl<'a> Reader<'a> {
 
     /// Reads the members of an object or a list, whose opening bracket was taken.
     #[inline(always)]
-    fn nested<V>(&mut self, closing: u8, read: impl FnOnce(Members<'_, 'a>) -> Result<V>) -> Result<V> {
+    fn nested<V>(&mut self, closing: u8, read: impl FnOnce(JsonMemberAccess<'_, 'a>) -> Result<V>) -> Result<V> {
         if self.depth == DEPTH_MAX {
             return Err(self.fail());
         }
         self.depth += 1;
-        let result = read(Members { reader: self, closing, is_first: true });
+        let result = read(JsonMemberAccess { reader: self, closing, is_first: true });
         self.depth -= 1;
         if result.is_err() || self.takes(closing) { self.noting(result) } else { Err(self.fail()) }
     }
@@ -285,13 +285,13 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 }
 
-struct Members<'r, 'a> {
+struct JsonMemberAccess<'r, 'a> {
     reader: &'r mut Reader<'a>,
     closing: u8,
     is_first: bool,
 }
 
-impl Members<'_, '_> {
+impl JsonMemberAccess<'_, '_> {
     /// Takes the comma before the next member. Returns false at the end, where the caller expects the bracket.
     #[inline(always)]
     fn has_next(&mut self) -> bool {
@@ -303,7 +303,7 @@ impl Members<'_, '_> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Members<'_, 'de> {
+impl<'de> SeqAccess<'de> for JsonMemberAccess<'_, 'de> {
     type Error = Error;
 
     #[inline]
@@ -312,7 +312,7 @@ impl<'de> SeqAccess<'de> for Members<'_, 'de> {
     }
 }
 
-impl<'de> MapAccess<'de> for Members<'_, 'de> {
+impl<'de> MapAccess<'de> for JsonMemberAccess<'_, 'de> {
     type Error = Error;
 
     #[inline(always)]

@@ -4,11 +4,11 @@ use std::marker::PhantomData;
 
 use serde::de::{DeserializeOwned, Error as _};
 
-use crate::erased::{Error, Format, Item, PendingValue, RequestedKind, Seed, Visit};
+use crate::erased::{ErasedSeed, ErasedVisitor, Error, Format, Item, PendingValue, RequestedKind};
 
 /// A type's outermost structure, ignoring options and newtypes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum TypeShape {
     /// Struct field names, including aliases.
     Fields(&'static [&'static str]),
     /// Any number of elements.
@@ -17,18 +17,18 @@ pub(crate) enum Shape {
     Other,
 }
 
-pub(crate) fn shape<T: DeserializeOwned>() -> Shape {
-    let mut asked = RequestRecorder(Shape::Other);
+pub(crate) fn shape<T: DeserializeOwned>() -> TypeShape {
+    let mut asked = TypeShapeProbe(TypeShape::Other);
     // The probe supplies no value, so an error is expected.
     let _ = PendingValue::new(PhantomData::<T>).read(&mut asked);
     asked.0
 }
 
 /// A format that records the request and then fails.
-struct RequestRecorder(Shape);
+struct TypeShapeProbe(TypeShape);
 
-impl Format<'static> for RequestRecorder {
-    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'static>) -> Result<(), Error> {
+impl Format<'static> for TypeShapeProbe {
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         if let RequestedKind::Option = wanted {
             return into.visit(Item::Some(self));
         }
@@ -36,9 +36,9 @@ impl Format<'static> for RequestRecorder {
             return into.visit(Item::Newtype(self));
         }
         if let RequestedKind::Struct(_, fields) = wanted {
-            self.0 = Shape::Fields(fields);
+            self.0 = TypeShape::Fields(fields);
         } else if let RequestedKind::Seq = wanted {
-            self.0 = Shape::List;
+            self.0 = TypeShape::List;
         }
         Err(Error::custom("only the question matters"))
     }
@@ -70,9 +70,9 @@ mod tests {
 
     #[test]
     fn field_names_are_found_through_wrapper_types() {
-        let fields = Shape::Fields(&["Item", "what", "count"]);
+        let fields = TypeShape::Fields(&["Item", "what", "count"]);
         assert_eq!((shape::<Order>(), shape::<Wrapped>()), (fields, fields));
-        assert_eq!((shape::<Vec<String>>(), shape::<(u8, u8)>()), (Shape::List, Shape::Other));
-        assert_eq!(shape::<BTreeMap<String, String>>(), Shape::Other);
+        assert_eq!((shape::<Vec<String>>(), shape::<(u8, u8)>()), (TypeShape::List, TypeShape::Other));
+        assert_eq!(shape::<BTreeMap<String, String>>(), TypeShape::Other);
     }
 }

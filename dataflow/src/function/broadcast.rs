@@ -240,9 +240,9 @@ struct BothKept {
 
 /// Selects the key of a main stream record. Used by the keyed exchange, which carries no broadcast records.
 #[derive(Clone)]
-pub struct LeftKey<S>(pub S);
+pub struct MainStreamKeySelector<S>(pub S);
 
-impl<T: 'static, R: 'static, S: KeySelector<T>> KeySelector<Either<T, R>> for LeftKey<S> {
+impl<T: 'static, R: 'static, S: KeySelector<T>> KeySelector<Either<T, R>> for MainStreamKeySelector<S> {
     type Key = S::Key;
     type Found<'a> = S::Found<'a>;
 

@@ -1,6 +1,6 @@
 //! Buffers a user function's output until the function returns.
 
-use crate::push::{Push, Stopped};
+use crate::push::{Push, TaskStopped};
 use crate::record::Timestamp;
 
 /// Collects the records that a function emits.
@@ -42,7 +42,7 @@ impl<T> Collector<T> {
     }
 
     #[inline]
-    pub(crate) fn drain_into<N: Push<T>>(&mut self, next: &mut N) -> Result<(), Stopped> {
+    pub(crate) fn drain_into<N: Push<T>>(&mut self, next: &mut N) -> Result<(), TaskStopped> {
         self.records.drain(..).try_for_each(|(record, time)| next.push(record, time))
     }
 }

@@ -10,9 +10,9 @@ use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timers::{TimeDomain, TimerQueue};
 use crate::function::StateStore;
 use crate::id::{OperatorIndex, Subtask};
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::state::{FrozenTimers, decode_entries};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Data, END_OF_TIME, NO_TIME, Timestamp};
+use crate::state::{TimersSnapshot, decode_entries};
 use crate::support::counter::Counter;
 pub use crate::support::counter::LATE_RECORDS_DROPPED;
 use crate::task::{OperatorUid, TaskContext, TaskSetup};
@@ -206,24 +206,24 @@ impl<K: Key> KeyedRuntime<K> {
     ///
     /// At the end of time or of input, only existing timers fire. Otherwise a function that always sets another timer
     /// would never finish.
-    pub(crate) fn due(&mut self, control: Control) -> DueTimers<K> {
+    pub(crate) fn due(&mut self, control: ControlElement) -> DueTimers<K> {
         let (domain, now) = match control {
-            Control::Watermark(time) => (TimeDomain::Event, self.advance(time)),
-            Control::ProcessingTime(time) => (TimeDomain::Processing, time),
-            Control::EndOfInput => {
+            ControlElement::Watermark(time) => (TimeDomain::Event, self.advance(time)),
+            ControlElement::ProcessingTime(time) => (TimeDomain::Processing, time),
+            ControlElement::EndOfInput => {
                 self.ended = true;
                 (TimeDomain::Processing, END_OF_TIME)
             }
-            Control::Barrier(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending
-            | Control::Completed(_)
-            | Control::FinishedBefore => return DueTimers::none(),
+            ControlElement::Barrier(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => return DueTimers::none(),
         };
         let left = if now == END_OF_TIME { Some(self.queue(domain).len()) } else { None };
         DueTimers { domain, now, left, key: std::marker::PhantomData }
@@ -242,7 +242,7 @@ impl<K: Key> KeyedRuntime<K> {
         tag: Option<&OutputTag<T>>,
         record: T,
         time: Timestamp,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         self.note_late(tag, record, time);
         self.sides.check()
     }
@@ -296,7 +296,7 @@ impl<K: Key> KeyedRuntime<K> {
         for (name, queue) in [(EVENT_TIMERS, &mut self.event_timers), (PROCESSING_TIMERS, &mut self.processing_timers)]
         {
             let frozen =
-                FrozenTimers::new(queue, self.timers_kept, self.task.key_groups().0, self.task.max_parallelism());
+                TimersSnapshot::new(queue, self.timers_kept, self.task.key_groups().0, self.task.max_parallelism());
             let of = StateType { types: &timer_types::<K>(), shape: Some(&timers) };
             self.task.keep_keyed(self.uid.state(name), of, Box::new(frozen));
         }
@@ -328,7 +328,7 @@ impl<K: Key> KeyedRuntime<K> {
     }
 
     /// Forwards a handled control element to all outputs, and schedules a wake-up for the next processing-time timer.
-    pub(crate) fn forward<T>(&mut self, control: Control, next: &mut impl Push<T>) -> Result<(), Stopped> {
+    pub(crate) fn forward<T>(&mut self, control: ControlElement, next: &mut impl Push<T>) -> Result<(), TaskStopped> {
         if let Some(time) = self.processing_timers.next_time() {
             self.task.wake_at(time);
         }

@@ -7,10 +7,10 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use crate::exchange::partition::PortPartitioner;
 use crate::id::{OperatorIndex, OutputPort};
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::support::counter::Counter;
-use crate::task::{SidePort, TaskContext, TaskSetup};
+use crate::task::{SideOutputSender, TaskContext, TaskSetup};
 
 /// Name of the counter of records sent to side outputs that the program does not read.
 pub const UNREAD_RECORDS_DROPPED: &str = "unread-side-output-records";
@@ -42,12 +42,12 @@ impl<T> Clone for OutputTag<T> {
     }
 }
 
-impl<T: Data> SidePort for PortPartitioner<T> {
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+impl<T: Data> SideOutputSender for PortPartitioner<T> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         Push::control(self, control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         Push::flush(self)
     }
 
@@ -56,16 +56,19 @@ impl<T: Data> SidePort for PortPartitioner<T> {
     }
 }
 
-pub(crate) fn open_side_port<T: Data>(port: OutputPort, setup: &TaskSetup) -> Result<Box<dyn SidePort>, Failure> {
+pub(crate) fn open_side_port<T: Data>(
+    port: OutputPort,
+    setup: &TaskSetup,
+) -> Result<Box<dyn SideOutputSender>, Failure> {
     Ok(Box::new(PortPartitioner::<T>::new(port, setup)?))
 }
 
 /// An operator's connected side outputs.
 pub(crate) struct SideOutputs {
-    ports: Vec<(String, Box<dyn SidePort>)>,
+    ports: Vec<(String, Box<dyn SideOutputSender>)>,
     operator: OperatorIndex,
     /// Set when a send fails. The operator stops once the user function returns.
-    stopped: Option<Stopped>,
+    stopped: Option<TaskStopped>,
     /// `None` until a record goes to a side output that is not connected.
     unread: Option<Counter>,
     context: TaskContext,
@@ -104,7 +107,7 @@ impl SideOutputs {
     }
 
     #[cold]
-    fn mismatch(&self, tag: &str, given: &str) -> Stopped {
+    fn mismatch(&self, tag: &str, given: &str) -> TaskStopped {
         let message = format!(
             "cannot emit to side output {tag:?}: a record of type {given}, but side_output() was called with a tag of \
              another type"
@@ -114,15 +117,15 @@ impl SideOutputs {
     }
 
     /// Returns and clears the error of a failed send.
-    pub(crate) fn check(&mut self) -> Result<(), Stopped> {
+    pub(crate) fn check(&mut self) -> Result<(), TaskStopped> {
         self.stopped.take().map_or(Ok(()), Err)
     }
 
-    pub(crate) fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    pub(crate) fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.ports.iter_mut().try_for_each(|(_, port)| port.control(control))
     }
 
-    pub(crate) fn flush(&mut self) -> Result<(), Stopped> {
+    pub(crate) fn flush(&mut self) -> Result<(), TaskStopped> {
         self.ports.iter_mut().try_for_each(|(_, port)| port.flush())
     }
 }

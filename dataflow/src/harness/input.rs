@@ -5,38 +5,38 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use super::Error;
 use crate::operator::SENT_WATERMARK;
-use crate::pipe::{Pipe, Placement};
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Data, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskContext, TaskSetup};
 
 /// Inbox capacity. Each call feeds at most two elements and a mark, then waits until they are consumed.
 const INBOX_ELEMENTS: usize = 8;
 
-pub(super) enum FedElement<T> {
+pub(super) enum TestInputElement<T> {
     Record(T, Timestamp),
-    Control(Control),
+    Control(ControlElement),
 }
 
 /// A type-erased feeder.
-pub(super) trait AnyFeeder: Send {
-    fn control(&self, control: Control) -> Result<(), Error>;
+pub(super) trait AnyTestInputSender: Send {
+    fn control(&self, control: ControlElement) -> Result<(), Error>;
 }
 
 /// The feeding end of an input.
 #[derive(Debug)]
-pub struct Feeder<T> {
-    pub(super) elements: Sender<FedElement<T>>,
+pub struct TestInputSender<T> {
+    pub(super) elements: Sender<TestInputElement<T>>,
 }
 
-impl<T> Clone for Feeder<T> {
+impl<T> Clone for TestInputSender<T> {
     fn clone(&self) -> Self {
         Self { elements: self.elements.clone() }
     }
 }
 
-impl<T> Feeder<T> {
-    pub(super) fn feed(&self, element: FedElement<T>) -> Result<(), Error> {
+impl<T> TestInputSender<T> {
+    pub(super) fn feed(&self, element: TestInputElement<T>) -> Result<(), Error> {
         self.elements.try_send(element).map_err(|_| Error::Stuck)
     }
 
@@ -45,23 +45,23 @@ impl<T> Feeder<T> {
     }
 }
 
-impl<T: Send> AnyFeeder for Feeder<T> {
-    fn control(&self, control: Control) -> Result<(), Error> {
-        self.feed(FedElement::Control(control))
+impl<T: Send> AnyTestInputSender for TestInputSender<T> {
+    fn control(&self, control: ControlElement) -> Result<(), Error> {
+        self.feed(TestInputElement::Control(control))
     }
 }
 
 /// The records that a test feeds.
 pub struct FromTest<T> {
-    elements: Receiver<FedElement<T>>,
+    elements: Receiver<TestInputElement<T>>,
 }
 
 impl<T> FromTest<T> {
     /// Creates the pipe and its feeder.
     #[must_use]
-    pub fn new() -> (Self, Feeder<T>) {
+    pub fn new() -> (Self, TestInputSender<T>) {
         let (feeder, elements) = bounded(INBOX_ELEMENTS);
-        (Self { elements }, Feeder { elements: feeder })
+        (Self { elements }, TestInputSender { elements: feeder })
     }
 }
 
@@ -80,31 +80,31 @@ impl<T: Data> Pipe for FromTest<T> {
             return Err(context.failure(FailureKind::InvalidInput, None, message));
         }
         let watermark = setup.sent_watermark(&context.first_uid().state(SENT_WATERMARK))?;
-        Ok(Box::new(FedTask { elements: self.elements.clone(), watermark, next, context: context.clone() }))
+        Ok(Box::new(TestInputTask { elements: self.elements.clone(), watermark, next, context: context.clone() }))
     }
 
     fn check_state(&self, _setup: &TaskSetup) -> Result<(), Failure> {
         Ok(())
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
 }
 
 /// A chain that a test feeds.
-struct FedTask<T, N> {
-    elements: Receiver<FedElement<T>>,
+struct TestInputTask<T, N> {
+    elements: Receiver<TestInputElement<T>>,
     /// The highest watermark that was fed.
     watermark: Timestamp,
     next: N,
     context: TaskContext,
 }
 
-impl<T, N: Push<T>> FedTask<T, N> {
+impl<T, N: Push<T>> TestInputTask<T, N> {
     /// Waits for the next element. Returns `None` if mail arrives or an operator's wake-up is due first.
-    fn take(&mut self) -> Result<Option<FedElement<T>>, Stopped> {
+    fn take(&mut self) -> Result<Option<TestInputElement<T>>, TaskStopped> {
         match self.elements.try_recv() {
             Ok(element) => return Ok(Some(element)),
             Err(TryRecvError::Empty) => self.next.flush()?,
@@ -132,29 +132,29 @@ impl<T, N: Push<T>> FedTask<T, N> {
     }
 }
 
-impl<T, N: Push<T>> Task for FedTask<T, N> {
-    fn run(&mut self) -> Result<(), Stopped> {
+impl<T, N: Push<T>> Task for TestInputTask<T, N> {
+    fn run(&mut self) -> Result<(), TaskStopped> {
         if self.watermark > Timestamp::MIN {
-            self.next.control(Control::Watermark(self.watermark))?;
+            self.next.control(ControlElement::Watermark(self.watermark))?;
         }
         loop {
             self.context.poll()?;
             let element = self.take()?;
             if let Some(now) = self.context.take_due() {
-                self.next.control(Control::ProcessingTime(now))?;
+                self.next.control(ControlElement::ProcessingTime(now))?;
             }
             match element {
-                Some(FedElement::Record(record, time)) => self.next.push(record, time)?,
-                Some(FedElement::Control(control)) => {
+                Some(TestInputElement::Record(record, time)) => self.next.push(record, time)?,
+                Some(TestInputElement::Control(control)) => {
                     self.next.control(control)?;
-                    if let Control::Watermark(time) = control {
+                    if let ControlElement::Watermark(time) = control {
                         self.watermark = self.watermark.max(time);
                     }
-                    if let Control::Barrier(checkpoint) = control {
+                    if let ControlElement::Barrier(checkpoint) = control {
                         self.context.keep_value(self.context.first_uid().state(SENT_WATERMARK), self.watermark);
                         self.context.barrier_passed(checkpoint);
                     }
-                    if control == Control::EndOfInput {
+                    if control == ControlElement::EndOfInput {
                         return Ok(());
                     }
                 }

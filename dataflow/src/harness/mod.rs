@@ -25,16 +25,16 @@ use tidemill_model::protocol::ExecutorEvent;
 use tidemill_model::slot::SlotId;
 use uuid::Uuid;
 
-use self::input::{AnyFeeder, FedElement};
+use self::input::{AnyTestInputSender, TestInputElement};
 use self::output::{OutputProgress, OutputSubtask, Report};
 use crate::executor::Executor;
 use crate::flow::Flow;
 use crate::network::NoNetwork;
-use crate::record::{Control, END_OF_TIME, NO_TIME, Timestamp};
+use crate::record::{ControlElement, END_OF_TIME, NO_TIME, Timestamp};
 use crate::support::clock::ProcessingClock;
 
-pub use input::{Feeder, FromTest};
-pub use output::{Observations, TestEvent, TestWriter, ToTest};
+pub use input::{FromTest, TestInputSender};
+pub use output::{RecordedEvents, TestEvent, TestOutputSink, TestWriter};
 
 /// Timeout for processing one element. Long enough that only a stuck flow exceeds it.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -80,8 +80,8 @@ pub struct TestEndpoints {
 }
 
 struct Input {
-    feed: Box<dyn AnyFeeder>,
-    /// Identifies the input that a `Feeder` belongs to.
+    feed: Box<dyn AnyTestInputSender>,
+    /// Identifies the input that a `TestInputSender` belongs to.
     feeder: Box<dyn std::any::Any + Send>,
     open: bool,
 }
@@ -94,7 +94,7 @@ impl Default for TestEndpoints {
 
 impl TestEndpoints {
     /// Adds an input.
-    pub fn input<T: Send + 'static>(&mut self) -> (FromTest<T>, Feeder<T>) {
+    pub fn input<T: Send + 'static>(&mut self) -> (FromTest<T>, TestInputSender<T>) {
         let (pipe, feeder) = FromTest::new();
         let input = Input { feed: Box::new(feeder.clone()), feeder: Box::new(feeder.clone()), open: true };
         self.inputs.push(input);
@@ -102,11 +102,11 @@ impl TestEndpoints {
     }
 
     /// Adds an output with the given parallelism.
-    pub fn output<T>(&mut self, parallelism: u32) -> (ToTest<T>, Observations<T>) {
+    pub fn output<T>(&mut self, parallelism: u32) -> (TestOutputSink<T>, RecordedEvents<T>) {
         let number = u32::try_from(self.outputs.len()).unwrap_or(u32::MAX);
-        let observations = Observations::new();
+        let observations = RecordedEvents::new();
         self.outputs.push(parallelism);
-        (ToTest::new(number, observations.clone(), self.progress.0.clone()), observations)
+        (TestOutputSink::new(number, observations.clone(), self.progress.0.clone()), observations)
     }
 }
 
@@ -143,7 +143,7 @@ pub struct Harness {
     saved: BTreeMap<ExecutionVertexId, SubtaskState>,
     /// Must follow everything that tasks may block on, which has to be dropped first.
     threads: Threads,
-    folder: saving::Folder,
+    folder: saving::TempFolder,
 }
 
 impl Harness {
@@ -151,7 +151,7 @@ impl Harness {
     /// the state storage and the savepoint to restore. Checkpoints are taken when a test [saves](Self::save).
     #[must_use]
     pub fn start(flow: impl Into<Arc<Flow>>, bench: TestEndpoints, settings: &JobSettings) -> Self {
-        let (flow, folder, clock) = (flow.into(), saving::Folder::new(), Arc::new(AtomicI64::new(0)));
+        let (flow, folder, clock) = (flow.into(), saving::TempFolder::new(), Arc::new(AtomicI64::new(0)));
         let (mut settings, skips_checkpoints) = (settings.clone(), settings.checkpointing.is_none());
         settings.checkpointing.get_or_insert_with(|| CheckpointSettings {
             directory: folder.path("checkpoints"),
@@ -209,18 +209,23 @@ impl Harness {
     }
 
     /// Feeds a record with its event time, and waits until it is fully processed.
-    pub fn push<T: 'static>(&mut self, feeder: &Feeder<T>, record: T, time: Option<Timestamp>) -> Result<(), Error> {
+    pub fn push<T: 'static>(
+        &mut self,
+        feeder: &TestInputSender<T>,
+        record: T,
+        time: Option<Timestamp>,
+    ) -> Result<(), Error> {
         self.open_input(feeder)?;
-        feeder.feed(FedElement::Record(record, time.unwrap_or(NO_TIME)))?;
+        feeder.feed(TestInputElement::Record(record, time.unwrap_or(NO_TIME)))?;
         self.settle()
     }
 
     /// Feeds a control event and waits like [`push`](Self::push). The final watermark is sent before the end of input.
-    pub fn control<T: 'static>(&mut self, feeder: &Feeder<T>, control: Control) -> Result<(), Error> {
+    pub fn control<T: 'static>(&mut self, feeder: &TestInputSender<T>, control: ControlElement) -> Result<(), Error> {
         let index = self.open_input(feeder)?;
-        if control == Control::EndOfInput {
-            self.inputs[index].feed.control(Control::Ending)?;
-            self.inputs[index].feed.control(Control::Watermark(END_OF_TIME))?;
+        if control == ControlElement::EndOfInput {
+            self.inputs[index].feed.control(ControlElement::Ending)?;
+            self.inputs[index].feed.control(ControlElement::Watermark(END_OF_TIME))?;
             self.inputs[index].open = false;
         }
         self.inputs[index].feed.control(control)?;
@@ -233,9 +238,10 @@ impl Harness {
         self.settle()
     }
 
-    fn open_input<T: 'static>(&mut self, feeder: &Feeder<T>) -> Result<usize, Error> {
+    fn open_input<T: 'static>(&mut self, feeder: &TestInputSender<T>) -> Result<usize, Error> {
         self.check()?;
-        let is_it = |input: &Input| input.feeder.downcast_ref::<Feeder<T>>().is_some_and(|own| own.is_same(feeder));
+        let is_it =
+            |input: &Input| input.feeder.downcast_ref::<TestInputSender<T>>().is_some_and(|own| own.is_same(feeder));
         let index = self.inputs.iter().position(is_it).ok_or(Error::Foreign)?;
         if self.inputs[index].open { Ok(index) } else { Err(Error::Ended) }
     }
@@ -250,7 +256,7 @@ impl Harness {
         self.check()?;
         self.mark += 1;
         for input in self.inputs.iter().filter(|input| input.open) {
-            input.feed.control(Control::Barrier(self.mark))?;
+            input.feed.control(ControlElement::Barrier(self.mark))?;
         }
         let all_ended = self.inputs.iter().all(|input| !input.open);
         while !self.is_settled(all_ended) {

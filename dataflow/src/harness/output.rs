@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crossbeam_channel::Sender;
 use tidemill_model::execution::Failure;
 
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Data, NO_TIME, Timestamp};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Data, NO_TIME, Timestamp};
 use crate::sink::Sink;
 use crate::task::TaskSetup;
 
@@ -43,17 +43,17 @@ pub(super) type Report = (OutputSubtask, OutputProgress);
 
 /// A stream's recorded events, shared between clones.
 #[derive(Debug)]
-pub struct Observations<T> {
+pub struct RecordedEvents<T> {
     events: Arc<Mutex<Vec<TestEvent<T>>>>,
 }
 
-impl<T> Clone for Observations<T> {
+impl<T> Clone for RecordedEvents<T> {
     fn clone(&self) -> Self {
         Self { events: Arc::clone(&self.events) }
     }
 }
 
-impl<T> Observations<T> {
+impl<T> RecordedEvents<T> {
     pub(super) fn new() -> Self {
         Self { events: Arc::default() }
     }
@@ -73,19 +73,19 @@ impl<T> Observations<T> {
 }
 
 /// A sink that records its input for a test.
-pub struct ToTest<T> {
+pub struct TestOutputSink<T> {
     output: u32,
-    observations: Observations<T>,
+    observations: RecordedEvents<T>,
     progress: Sender<Report>,
 }
 
-impl<T> ToTest<T> {
-    pub(super) fn new(output: u32, observations: Observations<T>, progress: Sender<Report>) -> Self {
+impl<T> TestOutputSink<T> {
+    pub(super) fn new(output: u32, observations: RecordedEvents<T>, progress: Sender<Report>) -> Self {
         Self { output, observations, progress }
     }
 }
 
-impl<T> Clone for ToTest<T> {
+impl<T> Clone for TestOutputSink<T> {
     fn clone(&self) -> Self {
         Self { output: self.output, observations: self.observations.clone(), progress: self.progress.clone() }
     }
@@ -94,11 +94,11 @@ impl<T> Clone for ToTest<T> {
 /// One subtask of a test sink.
 pub struct TestWriter<T> {
     place: OutputSubtask,
-    observations: Observations<T>,
+    observations: RecordedEvents<T>,
     progress: Sender<Report>,
 }
 
-impl<T: Data> Sink<T> for ToTest<T> {
+impl<T: Data> Sink<T> for TestOutputSink<T> {
     type Writer = TestWriter<T>;
 
     fn open(&self, setup: &TaskSetup) -> Result<TestWriter<T>, Failure> {
@@ -115,37 +115,37 @@ impl<T> TestWriter<T> {
 }
 
 impl<T: Data> Push<T> for TestWriter<T> {
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.observations.events().push(TestEvent::Record(record, (time != NO_TIME).then_some(time)));
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         let event = match control {
-            Control::Watermark(time) => TestEvent::Watermark(time),
-            Control::Idle | Control::Vacant => TestEvent::Idle,
-            Control::Active => TestEvent::Active,
-            Control::EndOfInput => TestEvent::EndOfInput,
-            Control::Barrier(mark) => {
+            ControlElement::Watermark(time) => TestEvent::Watermark(time),
+            ControlElement::Idle | ControlElement::Vacant => TestEvent::Idle,
+            ControlElement::Active => TestEvent::Active,
+            ControlElement::EndOfInput => TestEvent::EndOfInput,
+            ControlElement::Barrier(mark) => {
                 self.reach(OutputProgress::Mark(mark));
                 return Ok(());
             }
-            Control::ProcessingTime(_)
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending
-            | Control::Completed(_)
-            | Control::FinishedBefore => return Ok(()),
+            ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => return Ok(()),
         };
         self.observations.events().push(event);
-        if control == Control::EndOfInput {
+        if control == ControlElement::EndOfInput {
             self.reach(OutputProgress::End);
         }
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         Ok(())
     }
 }

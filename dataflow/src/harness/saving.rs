@@ -16,9 +16,9 @@ use crate::checkpoint::RestoredSnapshots;
 use crate::user_error::UserError;
 
 /// A temporary folder, which is created by its first file.
-pub(super) struct Folder(PathBuf);
+pub(super) struct TempFolder(PathBuf);
 
-impl Folder {
+impl TempFolder {
     pub(super) fn new() -> Self {
         Self(std::env::temp_dir().join(format!("tidemill-test-{}", Uuid::now_v7())))
     }
@@ -28,7 +28,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempFolder {
     fn drop(&mut self) {
         // Most tests never create it.
         let _ = std::fs::remove_dir_all(&self.0);

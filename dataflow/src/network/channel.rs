@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use crossbeam_channel::Receiver;
 
-use super::doorbell::ChannelRinger;
-use super::link::Link;
+use super::doorbell::ChannelNotifier;
+use super::link::PeerLink;
 use super::{ChannelId, ConnectionLost, WireElement};
 
 /// The sending half of a remote channel. Each element in flight consumes one credit.
 #[derive(Debug)]
 pub struct RemoteSender {
-    link: Arc<Link>,
+    link: Arc<PeerLink>,
     channel: ChannelId,
     credits: Receiver<()>,
 }
 
 impl RemoteSender {
-    pub(super) fn new(link: Arc<Link>, channel: ChannelId, credits: Receiver<()>) -> Self {
+    pub(super) fn new(link: Arc<PeerLink>, channel: ChannelId, credits: Receiver<()>) -> Self {
         Self { link, channel, credits }
     }
 
@@ -51,14 +51,14 @@ impl RemoteSender {
 /// The receiving half of a channel.
 #[derive(Debug)]
 pub struct RemoteReceiver {
-    link: Arc<Link>,
+    link: Arc<PeerLink>,
     channel: ChannelId,
     elements: Receiver<Result<WireElement, ConnectionLost>>,
 }
 
 impl RemoteReceiver {
     pub(super) fn new(
-        link: Arc<Link>,
+        link: Arc<PeerLink>,
         channel: ChannelId,
         elements: Receiver<Result<WireElement, ConnectionLost>>,
     ) -> Self {
@@ -78,7 +78,7 @@ impl RemoteReceiver {
     }
 
     /// Rings `button` for each later element, and when the channel closes.
-    pub(crate) fn attach(&self, button: ChannelRinger) {
+    pub(crate) fn attach(&self, button: ChannelNotifier) {
         self.link.attach(self.channel, button);
     }
 

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use bytes::Bytes;
 
-use super::link::{self, Link};
+use super::link::{self, PeerLink};
 use crate::engine::frame::{self, Frame, FrameDecoder, HEADER_BYTES};
 
 /// Read buffer size. A batch is about 32 KiB.
@@ -34,7 +34,7 @@ pub(super) enum Error {
 
 impl Error {
     /// Closes the link with this cause.
-    pub(super) fn end(&self, link: &Link) {
+    pub(super) fn end(&self, link: &PeerLink) {
         use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
         match self {
             Self::Read(error) | Self::Write(error)
@@ -74,7 +74,7 @@ pub(super) fn read_frames(mut stream: &TcpStream, mut take: impl FnMut(Frame) ->
 }
 
 /// Writes the link's queued frames until the link is lost.
-pub(super) fn write_frames(stream: &TcpStream, link: &Link) -> Result<(), Error> {
+pub(super) fn write_frames(stream: &TcpStream, link: &PeerLink) -> Result<(), Error> {
     while let Some(mut frames) = link.next_frames() {
         while !frames.is_empty() {
             write_some(stream, &mut frames)?;

@@ -19,7 +19,7 @@ pub(crate) enum WakeCondition {
 const AWAKE: u8 = 0;
 
 #[derive(Debug)]
-struct BellState {
+struct GateWakeupState {
     rung: Box<[AtomicU64]>,
     rest: AtomicU8,
     wake: Sender<()>,
@@ -27,27 +27,27 @@ struct BellState {
 
 /// The gate's side.
 #[derive(Debug)]
-pub(crate) struct Doorbell {
-    shared: Arc<BellState>,
+pub(crate) struct InputGateWakeup {
+    shared: Arc<GateWakeupState>,
     woken: Receiver<()>,
 }
 
 /// One channel's side. It also rings when it is dropped, so that the gate notices a closed channel.
 #[derive(Debug)]
-pub(crate) struct ChannelRinger {
-    shared: Arc<BellState>,
+pub(crate) struct ChannelNotifier {
+    shared: Arc<GateWakeupState>,
     channel: usize,
 }
 
-impl Doorbell {
+impl InputGateWakeup {
     pub(crate) fn new(channels: usize) -> Self {
         let (wake, woken) = bounded(1);
         let rung = (0..channels.div_ceil(WORD)).map(|_| AtomicU64::new(0)).collect();
-        Self { shared: Arc::new(BellState { rung, rest: AtomicU8::new(AWAKE), wake }), woken }
+        Self { shared: Arc::new(GateWakeupState { rung, rest: AtomicU8::new(AWAKE), wake }), woken }
     }
 
-    pub(crate) fn button(&self, channel: usize) -> ChannelRinger {
-        ChannelRinger { shared: Arc::clone(&self.shared), channel }
+    pub(crate) fn button(&self, channel: usize) -> ChannelNotifier {
+        ChannelNotifier { shared: Arc::clone(&self.shared), channel }
     }
 
     /// Adds the channels that have rung since the last call.
@@ -67,10 +67,10 @@ impl Doorbell {
     }
 }
 
-impl ChannelRinger {
+impl ChannelNotifier {
     /// Call it after the element is in the channel.
     pub(crate) fn ring(&self, is_nearly_full: bool) {
-        let BellState { rung, rest, wake } = &*self.shared;
+        let GateWakeupState { rung, rest, wake } = &*self.shared;
         rung[self.channel / WORD].fetch_or(1 << (self.channel % WORD), SeqCst);
         let least = if is_nearly_full { WakeCondition::Pause } else { WakeCondition::Sleep };
         if rest.load(SeqCst) >= least as u8 && rest.swap(AWAKE, SeqCst) != AWAKE {
@@ -80,7 +80,7 @@ impl ChannelRinger {
     }
 }
 
-impl Drop for ChannelRinger {
+impl Drop for ChannelNotifier {
     fn drop(&mut self) {
         self.ring(false);
     }
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn only_a_full_channel_wakes_a_paused_consumer() {
-        let bell = Doorbell::new(100);
+        let bell = InputGateWakeup::new(100);
         let button = bell.button(70);
         let wakes = |rest, is_full| {
             bell.collect(&mut ChannelSet::all(100));

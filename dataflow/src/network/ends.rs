@@ -2,21 +2,21 @@
 
 use crossbeam_channel::{Sender, TrySendError};
 
-use super::doorbell::ChannelRinger;
+use super::doorbell::ChannelNotifier;
 use super::{ChannelId, ConnectionLost, WireElement};
-use crate::engine::credit::{CREDITS_PER_FRAME, InboundAccount, OutboundAccount};
+use crate::engine::credit::{CREDITS_PER_FRAME, ReceiverCredits, SenderCredits};
 
 /// A channel to the peer.
 #[derive(Debug)]
-pub(super) struct Outbound {
-    pub(super) account: OutboundAccount,
+pub(super) struct OutboundChannel {
+    pub(super) account: SenderCredits,
     pub(super) credits: Sender<()>,
 }
 
 /// A channel from the peer.
 #[derive(Debug)]
-pub(super) struct Inbound {
-    pub(super) account: InboundAccount,
+pub(super) struct InboundChannel {
+    pub(super) account: ReceiverCredits,
     pub(super) consumer: Consumer,
 }
 
@@ -29,7 +29,7 @@ pub(super) enum Consumer {
     Awaited(Vec<Received>),
     /// The channel is open. Its queue has room for all credits and an error.
     /// The queue is dropped first, so that the button's last ring follows the close.
-    Present(Sender<Received>, Option<ChannelRinger>),
+    Present(Sender<Received>, Option<ChannelNotifier>),
 }
 
 impl Consumer {
@@ -47,7 +47,7 @@ impl Consumer {
     }
 }
 
-impl Outbound {
+impl OutboundChannel {
     /// Passes granted credits to the producer, unless it was dropped.
     pub(super) fn add_credits(&self, count: u32) {
         for _ in 0..count {
@@ -58,8 +58,8 @@ impl Outbound {
     }
 }
 
-impl Inbound {
+impl InboundChannel {
     pub(super) fn new(channel: ChannelId) -> Self {
-        Self { account: InboundAccount::new(channel), consumer: Consumer::Awaited(Vec::new()) }
+        Self { account: ReceiverCredits::new(channel), consumer: Consumer::Awaited(Vec::new()) }
     }
 }

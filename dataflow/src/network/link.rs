@@ -9,10 +9,10 @@ use crossbeam_channel::{Receiver, bounded};
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::TaskManagerId;
 
-use super::doorbell::ChannelRinger;
-use super::ends::{Consumer, Inbound, Outbound, Received};
+use super::doorbell::ChannelNotifier;
+use super::ends::{Consumer, InboundChannel, OutboundChannel, Received};
 use super::{ChannelId, ConnectionLost, WireElement};
-use crate::engine::credit::{self, CREDITS_PER_CHANNEL, InboundAccount, OutboundAccount};
+use crate::engine::credit::{self, CREDITS_PER_CHANNEL, ReceiverCredits, SenderCredits};
 use crate::engine::frame::{Frame, MAX_PAYLOAD_BYTES};
 use crate::engine::topology::Topology;
 
@@ -35,20 +35,20 @@ pub(super) enum Error {
 
 /// Identifies one accepted connection of a link, since a newer one may replace it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Generation(u64);
+pub(super) struct ConnectionEpoch(u64);
 
 /// The link's decision on an incoming connection.
 #[derive(Debug)]
 pub(super) enum AcceptState {
     /// Accepted. A newer connection may replace it until the dialler sends `Open`.
-    Answer(Generation),
+    Answer(ConnectionEpoch),
     /// Refused, with the reason.
     Refused(String),
 }
 
 /// The connection to one other executor, with all its channels.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct PeerLink {
     this: TaskManagerId,
     peer: TaskManagerLocation,
     topology: Arc<Topology>,
@@ -63,8 +63,8 @@ struct State {
     accepted: u64,
     /// Invariant: credits bound each channel's element and credit frames in this queue.
     outbox: VecDeque<Frame>,
-    outbound: BTreeMap<ChannelId, Outbound>,
-    inbound: BTreeMap<ChannelId, Inbound>,
+    outbound: BTreeMap<ChannelId, OutboundChannel>,
+    inbound: BTreeMap<ChannelId, InboundChannel>,
 }
 
 #[derive(Debug)]
@@ -74,14 +74,14 @@ enum Connection {
     /// A thread is dialling.
     Dialling,
     /// Accepted but unconfirmed. No data has been sent, so a newer connection may replace this connection.
-    Answered { generation: Generation, stream: TcpStream },
+    Answered { generation: ConnectionEpoch, stream: TcpStream },
     /// Confirmed and carrying elements.
     Open { stream: TcpStream },
     /// Permanently closed.
     Lost(ConnectionLost),
 }
 
-impl Link {
+impl PeerLink {
     pub(super) fn new(this: TaskManagerId, peer: TaskManagerLocation, topology: Arc<Topology>) -> Self {
         let state = State {
             connection: Connection::Idle,
@@ -115,7 +115,7 @@ impl Link {
             return Err(self.failure(format!("channel {channel} is open already")));
         }
         let (credits, taken) = bounded(usize::try_from(CREDITS_PER_CHANNEL).expect("a small number"));
-        let outbound = Outbound { account: OutboundAccount::new(channel), credits };
+        let outbound = OutboundChannel { account: SenderCredits::new(channel), credits };
         if let Connection::Open { .. } = &state.connection {
             outbound.add_credits(CREDITS_PER_CHANNEL);
         }
@@ -137,7 +137,7 @@ impl Link {
         let inbound = match (state.inbound.get_mut(&channel), lost) {
             (Some(inbound), _) => inbound,
             (None, Some(lost)) => return Err(lost),
-            (None, None) => state.inbound.entry(channel).or_insert_with(|| Inbound::new(channel)),
+            (None, None) => state.inbound.entry(channel).or_insert_with(|| InboundChannel::new(channel)),
         };
         let Consumer::Awaited(waiting) = &mut inbound.consumer else {
             return Err(self.failure(format!("channel {channel} is open already")));
@@ -151,8 +151,10 @@ impl Link {
     }
 
     /// Gives an open channel from the peer its button.
-    pub(super) fn attach(&self, channel: ChannelId, button: ChannelRinger) {
-        if let Some(Inbound { consumer: Consumer::Present(_, place), .. }) = self.lock().inbound.get_mut(&channel) {
+    pub(super) fn attach(&self, channel: ChannelId, button: ChannelNotifier) {
+        if let Some(InboundChannel { consumer: Consumer::Present(_, place), .. }) =
+            self.lock().inbound.get_mut(&channel)
+        {
             *place = Some(button);
         }
     }
@@ -180,15 +182,15 @@ impl Link {
 
     /// Records that the channel's consumer has consumed an element.
     pub(super) fn release(&self, channel: ChannelId) {
-        self.give_back(channel, InboundAccount::release);
+        self.give_back(channel, ReceiverCredits::release);
     }
 
     /// Lends the producer of a channel a credit, if it has none left.
     pub(super) fn lend(&self, channel: ChannelId) {
-        self.give_back(channel, InboundAccount::lend);
+        self.give_back(channel, ReceiverCredits::lend);
     }
 
-    fn give_back(&self, channel: ChannelId, credits: impl Fn(&mut InboundAccount) -> Option<(u64, u32)>) {
+    fn give_back(&self, channel: ChannelId, credits: impl Fn(&mut ReceiverCredits) -> Option<(u64, u32)>) {
         let mut state = self.lock();
         let Connection::Open { .. } = &state.connection else { return };
         let Some(inbound) = state.inbound.get_mut(&channel) else { return };
@@ -226,7 +228,7 @@ impl Link {
         if !state.inbound.contains_key(&channel) && !self.topology.has(channel, self.peer.id, self.this) {
             return Err(Error::UnknownChannel { channel });
         }
-        let inbound = state.inbound.entry(channel).or_insert_with(|| Inbound::new(channel));
+        let inbound = state.inbound.entry(channel).or_insert_with(|| InboundChannel::new(channel));
         inbound.account.receive(sequence, element == WireElement::EndOfInput)?;
         // Full only if the consumer released more than it took, which the account cannot see.
         inbound.consumer.take(Ok(element)).map_err(|_| credit::Error::WithoutCredit { channel }.into())
@@ -273,13 +275,13 @@ impl Link {
             Connection::Idle => {}
         }
         state.accepted += 1;
-        let generation = Generation(state.accepted);
+        let generation = ConnectionEpoch(state.accepted);
         state.connection = Connection::Answered { generation, stream };
         AcceptState::Answer(generation)
     }
 
     /// Opens the link after the dialler confirmed the accepted connection.
-    pub(super) fn confirmed(&self, generation: Generation, stream: TcpStream) -> Result<(), Error> {
+    pub(super) fn confirmed(&self, generation: ConnectionEpoch, stream: TcpStream) -> Result<(), Error> {
         let mut state = self.lock();
         if !state.connection.is_answered(generation) {
             return Err(Error::Superseded);
@@ -289,7 +291,7 @@ impl Link {
     }
 
     /// Discards an accepted connection that broke before confirmation. The peer will dial again.
-    pub(super) fn unconfirmed(&self, generation: Generation) {
+    pub(super) fn unconfirmed(&self, generation: ConnectionEpoch) {
         let mut state = self.lock();
         if state.connection.is_answered(generation) {
             state.connection = Connection::Idle;
@@ -369,7 +371,7 @@ impl Link {
 }
 
 impl Connection {
-    fn is_answered(&self, by: Generation) -> bool {
+    fn is_answered(&self, by: ConnectionEpoch) -> bool {
         matches!(self, Self::Answered { generation, .. } if *generation == by)
     }
 }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, TrySendError, bounded};
 
-use super::doorbell::ChannelRinger;
+use super::doorbell::ChannelNotifier;
 use crate::engine::width::ChannelCount;
 use crate::support::any_batch::{AnyBatch, StreamElement};
 
@@ -34,7 +34,7 @@ struct ChannelState {
     queue: Mutex<Queue>,
     /// Set before the first element.
     producer: OnceLock<Arc<Producer>>,
-    button: OnceLock<ChannelRinger>,
+    button: OnceLock<ChannelNotifier>,
 }
 
 #[derive(Default)]
@@ -70,7 +70,7 @@ impl LocalChannel {
         LocalSender { shared: self.0, producer: Arc::clone(producer) }
     }
 
-    pub(crate) fn receiver(self, button: ChannelRinger) -> LocalReceiver {
+    pub(crate) fn receiver(self, button: ChannelNotifier) -> LocalReceiver {
         self.0.button.get_or_init(|| button);
         LocalReceiver(self.0)
     }
@@ -210,17 +210,17 @@ impl Drop for LocalReceiver {
 mod tests {
     use super::*;
     use crate::engine::width::ROOM_MAX;
-    use crate::network::doorbell::Doorbell;
-    use crate::record::Control;
+    use crate::network::doorbell::InputGateWakeup;
+    use crate::record::ControlElement;
 
     fn channel() -> (LocalSender, LocalReceiver) {
         let channel = LocalChannel::default();
-        (channel.clone().sender(&Producer::new(ChannelCount(1))), channel.receiver(Doorbell::new(1).button(0)))
+        (channel.clone().sender(&Producer::new(ChannelCount(1))), channel.receiver(InputGateWakeup::new(1).button(0)))
     }
 
     /// Sends until the channel is full, and returns the count.
     fn fill(sender: &LocalSender) -> usize {
-        std::iter::from_fn(|| sender.try_send(StreamElement::Control(Control::Watermark(1))).ok()).count()
+        std::iter::from_fn(|| sender.try_send(StreamElement::Control(ControlElement::Watermark(1))).ok()).count()
     }
 
     /// Reads ahead all queued elements, and returns the count.
@@ -264,7 +264,9 @@ mod tests {
         fill(&sender);
         drop(receiver);
         assert!(sender.resumed().try_recv().is_ok());
-        assert!(sender.try_send(StreamElement::Control(Control::Idle)).is_err_and(|error| error.is_disconnected()));
+        assert!(
+            sender.try_send(StreamElement::Control(ControlElement::Idle)).is_err_and(|error| error.is_disconnected())
+        );
 
         let (sender, receiver) = channel();
         fill(&sender);

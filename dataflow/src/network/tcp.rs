@@ -14,7 +14,7 @@ use tidemill_proto::data_socket::{self, PEER_TIMEOUT_DEFAULT};
 
 use super::connection::{self, read_frames, write_frames};
 use super::handshake::{self, Answer, Handshake};
-use super::link::{self, AcceptState, Generation, Link};
+use super::link::{self, AcceptState, ConnectionEpoch, PeerLink};
 use super::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 use crate::engine::frame::Frame;
 use crate::engine::topology::Topology;
@@ -54,7 +54,7 @@ pub struct Identity {
 pub struct TcpNetwork {
     identity: Identity,
     peer_timeout: Duration,
-    links: BTreeMap<TaskManagerId, Arc<Link>>,
+    links: BTreeMap<TaskManagerId, Arc<PeerLink>>,
 }
 
 impl TcpNetwork {
@@ -64,7 +64,7 @@ impl TcpNetwork {
         let topology = Arc::new(Topology::new(graph, schedule));
         let peers = schedule.task_managers.values().filter(|peer| peer.id != identity.task_manager);
         let link = |peer: &TaskManagerLocation| {
-            (peer.id, Arc::new(Link::new(identity.task_manager, peer.clone(), Arc::clone(&topology))))
+            (peer.id, Arc::new(PeerLink::new(identity.task_manager, peer.clone(), Arc::clone(&topology))))
         };
         Self { identity, peer_timeout: PEER_TIMEOUT_DEFAULT, links: peers.map(link).collect() }
     }
@@ -109,7 +109,7 @@ impl TcpNetwork {
     }
 
     /// Returns the handshake's link, or the reason for refusing it.
-    fn check(&self, handshake: Handshake) -> Result<&Arc<Link>, String> {
+    fn check(&self, handshake: Handshake) -> Result<&Arc<PeerLink>, String> {
         let Identity { cluster, job, attempt, task_manager } = self.identity;
         let expected = Handshake { cluster, job, attempt, from: handshake.from, to: task_manager };
         if handshake != expected {
@@ -120,7 +120,7 @@ impl TcpNetwork {
     }
 
     /// Returns the link to a peer. On the dialling side, the first call starts dialling.
-    fn link(&self, peer: TaskManagerId) -> Result<&Arc<Link>, ConnectionLost> {
+    fn link(&self, peer: TaskManagerId) -> Result<&Arc<PeerLink>, ConnectionLost> {
         let link = self.links.get(&peer).ok_or_else(|| ConnectionLost {
             peer: peer.to_string(),
             reason: "the schedule does not name this task manager".into(),
@@ -190,7 +190,7 @@ fn is_closed(stream: &TcpStream) -> io::Result<bool> {
 }
 
 /// Dials the peer, then reads the connection on this thread.
-fn serve_dialled(link: &Arc<Link>, identity: Identity, peer_timeout: Duration) {
+fn serve_dialled(link: &Arc<PeerLink>, identity: Identity, peer_timeout: Duration) {
     let opened = dial(link, identity, peer_timeout).and_then(|stream| {
         link.dialled(stream.try_clone()?)?;
         Ok(stream)
@@ -203,7 +203,7 @@ fn serve_dialled(link: &Arc<Link>, identity: Identity, peer_timeout: Duration) {
 }
 
 /// Answers the handshake, then reads the connection on this thread.
-fn serve_accepted(link: &Arc<Link>, generation: Generation, stream: &TcpStream) {
+fn serve_accepted(link: &Arc<PeerLink>, generation: ConnectionEpoch, stream: &TcpStream) {
     if handshake::answer(stream, Answer::Accepted).is_err() {
         return link.unconfirmed(generation);
     }
@@ -211,7 +211,7 @@ fn serve_accepted(link: &Arc<Link>, generation: Generation, stream: &TcpStream) 
 }
 
 /// Reads and writes until the connection ends. With `awaiting`, the first frame must confirm the connection.
-fn serve(link: &Arc<Link>, stream: &TcpStream, mut awaiting: Option<Generation>) {
+fn serve(link: &Arc<PeerLink>, stream: &TcpStream, mut awaiting: Option<ConnectionEpoch>) {
     let _owner = PanicHook(|| link.lose("its reader has panicked".to_owned()));
     if awaiting.is_none()
         && let Err(error) = start_writer(link, stream)
@@ -233,7 +233,7 @@ fn serve(link: &Arc<Link>, stream: &TcpStream, mut awaiting: Option<Generation>)
     }
 }
 
-fn start_writer(link: &Arc<Link>, stream: &TcpStream) -> io::Result<()> {
+fn start_writer(link: &Arc<PeerLink>, stream: &TcpStream) -> io::Result<()> {
     let stream = stream.try_clone()?;
     let writing = Arc::clone(link);
     let name = format!("exchange {} writer", link.peer().name);
@@ -250,7 +250,7 @@ fn start_writer(link: &Arc<Link>, stream: &TcpStream) -> io::Result<()> {
 ///
 /// Waits indefinitely for a peer that answers `NotYet`, because its program may be slow to start the job. If the peer's
 /// process or task manager exits, the leader notices and cancels the waiting tasks.
-pub(super) fn dial(link: &Link, identity: Identity, peer_timeout: Duration) -> Result<TcpStream, Error> {
+pub(super) fn dial(link: &PeerLink, identity: Identity, peer_timeout: Duration) -> Result<TcpStream, Error> {
     let (mut unanswered, mut unreached) = (Stopwatch::start(), Stopwatch::start());
     let mut backoff = BACKOFF;
     loop {
@@ -278,7 +278,7 @@ pub(super) fn dial(link: &Link, identity: Identity, peer_timeout: Duration) -> R
     }
 }
 
-fn dial_once(link: &Link, identity: Identity, peer_timeout: Duration) -> Result<TcpStream, Error> {
+fn dial_once(link: &PeerLink, identity: Identity, peer_timeout: Duration) -> Result<TcpStream, Error> {
     let stream = connect(&link.peer().data_address)?;
     data_socket::prepare(&stream, peer_timeout)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;

@@ -92,13 +92,13 @@ fn network(index: u32, parallelism: u32, addresses: &[String]) -> Arc<TcpNetwork
 type Script = Vec<Answer>;
 
 /// Two executors with fake agents on their data ports.
-struct Pair {
+struct ExecutorPair {
     networks: [Arc<TcpNetwork>; 2],
     /// Every connection that was passed on, so that a test can break it.
     passed: Arc<Mutex<Vec<TcpStream>>>,
 }
 
-impl Pair {
+impl ExecutorPair {
     fn new(parallelism: u32) -> Self {
         Self::with_script(parallelism, Vec::new())
     }
@@ -180,7 +180,7 @@ fn loss_of_sender(sender: &RemoteSender) -> ConnectionLost {
 #[test]
 fn thousands_of_elements_arrive_in_order_in_both_directions() {
     const ELEMENTS: u32 = 5_000;
-    let pair = Pair::new(4);
+    let pair = ExecutorPair::new(4);
     let remote = (0..4).flat_map(|from| (0..4).map(move |to| channel(from, to))).filter(|c| c.from.0 % 2 != c.to.0 % 2);
     let element = |number: u32| match number % 10 {
         3 => WireElement::Watermark(i64::from(number)),
@@ -207,7 +207,7 @@ fn thousands_of_elements_arrive_in_order_in_both_directions() {
 
 #[test]
 fn a_stalled_channel_stops_its_own_producer_only() {
-    let pair = Pair::new(4);
+    let pair = ExecutorPair::new(4);
     let (mut stalled, stalled_receiver) = pair.open(channel(0, 1));
     let (mut flowing, flowing_receiver) = pair.open(channel(0, 3));
     for number in 0..CREDITS_PER_CHANNEL {
@@ -227,7 +227,7 @@ fn a_stalled_channel_stops_its_own_producer_only() {
 
 #[test]
 fn channel_on_an_open_connection_gets_credits_immediately() {
-    let pair = Pair::new(4);
+    let pair = ExecutorPair::new(4);
     let (mut first, first_receiver) = pair.open(channel(0, 1));
     send(&mut first, batch(1));
     assert_eq!(receive(&first_receiver), batch(1));
@@ -239,7 +239,7 @@ fn channel_on_an_open_connection_gets_credits_immediately() {
 
 #[test]
 fn sending_without_a_credit_is_refused_and_harms_nothing() {
-    let pair = Pair::new(2);
+    let pair = ExecutorPair::new(2);
     let (mut sender, receiver) = pair.open(channel(0, 1));
     for number in 0..CREDITS_PER_CHANNEL {
         send(&mut sender, batch(number));
@@ -253,7 +253,7 @@ fn sending_without_a_credit_is_refused_and_harms_nothing() {
 
 #[test]
 fn elements_that_come_before_the_consumer_opens_the_channel_wait_for_it() {
-    let pair = Pair::new(4);
+    let pair = ExecutorPair::new(4);
     let [first, second] = &pair.networks;
     let mut early = first.sender(task_manager(1), channel(0, 1)).expect("a channel");
     // The marker follows the early elements on the same connection, so its arrival implies theirs.
@@ -269,7 +269,7 @@ fn elements_that_come_before_the_consumer_opens_the_channel_wait_for_it() {
 
 #[test]
 fn a_broken_connection_ends_every_channel_on_both_sides() {
-    let pair = Pair::new(4);
+    let pair = ExecutorPair::new(4);
     let (mut there, there_receiver) = pair.open(channel(0, 1));
     let (mut back, back_receiver) = pair.open(channel(1, 0));
     let (mut ended, ended_receiver) = pair.open(channel(2, 1));
@@ -293,7 +293,7 @@ fn a_broken_connection_ends_every_channel_on_both_sides() {
 
 #[test]
 fn closing_one_network_ends_the_channels_of_the_other() {
-    let pair = Pair::new(2);
+    let pair = ExecutorPair::new(2);
     let (mut sender, receiver) = pair.open(channel(0, 1));
     send(&mut sender, batch(1));
     assert_eq!(receive(&receiver), batch(1));
@@ -306,7 +306,7 @@ fn closing_one_network_ends_the_channels_of_the_other() {
 #[test]
 fn a_dialler_tries_again_until_the_executor_is_there() {
     let script = vec![Answer::NotYet, Answer::Unspecified, Answer::NotYet, Answer::Unspecified];
-    let pair = Pair::with_script(2, script);
+    let pair = ExecutorPair::with_script(2, script);
     let (mut sender, receiver) = pair.open(channel(0, 1));
     send(&mut sender, batch(1));
     assert_eq!(receive(&receiver), batch(1));
@@ -315,7 +315,7 @@ fn a_dialler_tries_again_until_the_executor_is_there() {
 
 #[test]
 fn a_refused_dialler_fails_its_channels_at_once() {
-    let pair = Pair::with_script(2, vec![Answer::Refused]);
+    let pair = ExecutorPair::with_script(2, vec![Answer::Refused]);
     // The refusal may arrive before a channel is opened.
     let sender = pair.networks[0].sender(task_manager(1), channel(0, 1));
     let back = pair.networks[0].receiver(task_manager(1), channel(1, 0));
@@ -326,7 +326,7 @@ fn a_refused_dialler_fails_its_channels_at_once() {
 
 #[test]
 fn channels_that_the_job_does_not_have_are_refused() {
-    let pair = Pair::new(2);
+    let pair = ExecutorPair::new(2);
     let [first, _] = &pair.networks;
     let reason = |result: Result<RemoteSender, ConnectionLost>| result.expect_err("no such channel").reason;
     let open = |peer: u32, channel: ChannelId| reason(first.sender(task_manager(peer), channel));

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidemill_model::execution::Schedule;
 use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
 
-use crate::network::doorbell::ChannelRinger;
+use crate::network::doorbell::ChannelNotifier;
 use crate::network::local_channel::{LocalChannel, LocalReceiver, LocalSender, Producer};
 use crate::network::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 
 /// The channels of one job and attempt number on one task manager.
-pub(crate) struct Wiring {
+pub(crate) struct ChannelRegistry {
     task_manager: TaskManagerId,
     schedule: Schedule,
     network: Arc<dyn Network>,
@@ -31,7 +31,7 @@ pub(crate) enum ReceivingHalf {
     Remote(RemoteReceiver),
 }
 
-impl Wiring {
+impl ChannelRegistry {
     pub(crate) fn new(task_manager: TaskManagerId, schedule: Schedule, network: Arc<dyn Network>) -> Self {
         Self { task_manager, schedule, network, half_open: Mutex::default() }
     }
@@ -65,7 +65,7 @@ impl Wiring {
         &self,
         channel: ChannelId,
         producer: ExecutionVertexId,
-        button: ChannelRinger,
+        button: ChannelNotifier,
     ) -> Result<ReceivingHalf, ConnectionLost> {
         let Some(peer) = self.peer(producer) else {
             return Ok(ReceivingHalf::Local(self.local(channel).receiver(button)));

@@ -9,13 +9,13 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tokio::task::AbortHandle;
 
 use super::process::user_failure;
-use crate::engine::pending::{CallTicket, Output, PendingCalls};
+use crate::engine::pending::{AsyncCallId, PendingCalls, ReadyElement};
 use crate::function::{AsyncCall, AsyncOutcome};
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{Pipe, Placement, Upstream};
-use crate::push::{Push, Stopped, blame};
-use crate::record::{Control, Data, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::push::{Push, TaskStopped, blame};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::support::counter::on_behalf_of;
 use crate::task::{Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
@@ -65,7 +65,7 @@ where
         self.upstream.check_state(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
         AsyncFlatMap { upstream: placement.after(self.upstream), call: self.call, operator: self.operator }
     }
 }
@@ -74,8 +74,8 @@ struct AsyncOperator<T, F, I, N> {
     pending: PendingCalls<AsyncOutcome<I>>,
     call: Arc<AsyncCall<T, F, I>>,
     /// Has capacity for all pending calls, so sending a result never blocks.
-    results: Receiver<(CallTicket, AsyncOutcome<I>)>,
-    sender: Sender<(CallTicket, AsyncOutcome<I>)>,
+    results: Receiver<(AsyncCallId, AsyncOutcome<I>)>,
+    sender: Sender<(AsyncCallId, AsyncOutcome<I>)>,
     /// Calls to abort when the task stops. May include finished calls.
     running: Vec<AbortHandle>,
     operator: OperatorName,
@@ -100,20 +100,20 @@ where
     N: Push<U>,
 {
     /// Emits the results and control events that are ready.
-    fn advance(&mut self) -> Result<(), Stopped> {
+    fn advance(&mut self) -> Result<(), TaskStopped> {
         for (ticket, outcome) in self.results.try_iter() {
             self.pending.complete(ticket, outcome);
         }
         while let Some(output) = self.pending.pop() {
             match output {
-                Output::Result(outcome, time) => self.emit(outcome, time)?,
-                Output::Control(control) => self.next.control(control)?,
+                ReadyElement::Result(outcome, time) => self.emit(outcome, time)?,
+                ReadyElement::Control(control) => self.next.control(control)?,
             }
         }
         Ok(())
     }
 
-    fn emit(&mut self, outcome: AsyncOutcome<I>, time: Timestamp) -> Result<(), Stopped> {
+    fn emit(&mut self, outcome: AsyncOutcome<I>, time: Timestamp) -> Result<(), TaskStopped> {
         let (kind, message) = match outcome {
             AsyncOutcome::Done(records) => {
                 let next = &mut self.next;
@@ -132,7 +132,7 @@ where
     }
 
     /// Waits for a call to complete, then emits ready results. Consumes no input meanwhile.
-    fn wait(&mut self) -> Result<(), Stopped> {
+    fn wait(&mut self) -> Result<(), TaskStopped> {
         self.context.flushing_all(|| self.next.flush())?;
         // The task may have consumed a call's wake-up while it was blocked on output.
         if self.results.is_empty() {
@@ -141,7 +141,7 @@ where
         self.advance()
     }
 
-    fn wait_for_room(&mut self) -> Result<(), Stopped> {
+    fn wait_for_room(&mut self) -> Result<(), TaskStopped> {
         self.advance()?;
         while !self.pending.has_room() {
             self.wait()?;
@@ -149,7 +149,7 @@ where
         Ok(())
     }
 
-    fn begin(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn begin(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let ticket = self.pending.begin(time);
         let call = Arc::clone(&self.call);
         let sender = self.sender.clone();
@@ -182,43 +182,43 @@ where
     I: IntoIterator<Item = U> + Send + 'static,
     N: Push<U>,
 {
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.wait_for_room()?;
         self.begin(record, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         match control {
-            Control::Watermark(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending => {
+            ControlElement::Watermark(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending => {
                 self.wait_for_room()?;
                 self.pending.control(control);
                 self.advance()
             }
             // Either a call completed or a scheduled wake-up is due.
-            Control::ProcessingTime(_) => {
+            ControlElement::ProcessingTime(_) => {
                 self.advance()?;
                 self.next.control(control)
             }
             // Snapshots do not store pending calls, so wait for all results.
-            Control::Barrier(_) | Control::EndOfInput => {
+            ControlElement::Barrier(_) | ControlElement::EndOfInput => {
                 self.advance()?;
                 while !self.pending.is_empty() {
                     self.wait()?;
                 }
                 self.next.control(control)
             }
-            Control::Completed(_) | Control::FinishedBefore => self.next.control(control),
+            ControlElement::Completed(_) | ControlElement::FinishedBefore => self.next.control(control),
         }
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.advance()?;
         self.next.flush()
     }

@@ -5,13 +5,13 @@ use std::marker::PhantomData;
 use tidemill_model::execution::Failure;
 use tidemill_model::key::KeyHash;
 
-use super::keyed_process::{KeyedHost, check_states, hashed_key};
+use super::keyed_process::{KeyedFunctionRunner, check_states, hashed_key};
 use crate::function::{Either, KeyedBroadcastProcessFunction, PREPARED_TOGETHER};
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
-use crate::pipe::{Input, Pipe, Placement};
-use crate::push::{Push, Stopped, blame};
-use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
+use crate::pipe::{Input, OperatorPlacement, Pipe};
+use crate::push::{Push, TaskStopped, blame};
+use crate::record::{Batch, ControlElement, Data, NO_TIME, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// A keyed exchange and a broadcast exchange, followed by a process function.
@@ -40,7 +40,7 @@ where
     type Placed = Self;
 
     fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
-        let host = KeyedHost::open((self.function.clone(), F::open), self.operator, next, setup)?;
+        let host = KeyedFunctionRunner::open((self.function.clone(), F::open), self.operator, next, setup)?;
         // All subtasks had the same broadcast state.
         let restored = setup.union_values::<F::State>(&host.runtime.state(BROADCAST))?.pop();
         let operator = KeyedBroadcastOperator {
@@ -58,7 +58,7 @@ where
         setup.union_values::<F::State>(&setup.context().operator_uid(self.operator).state(BROADCAST)).map(|_| ())
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
@@ -74,7 +74,7 @@ where
 {
     selector: S,
     state: F::State,
-    host: KeyedHost<S::Key, F, F::Out, N>,
+    host: KeyedFunctionRunner<S::Key, F, F::Out, N>,
     /// Keys of the records being prefetched together. Broadcast records have no entry.
     keys: Vec<(KeyHash, S::Key)>,
     records: PhantomData<fn(T, R)>,
@@ -86,12 +86,12 @@ where
     F: KeyedBroadcastProcessFunction<S::Key, T, R>,
     N: Push<F::Out>,
 {
-    fn keyed(&mut self, (hash, key, time): (KeyHash, &S::Key, Timestamp), record: T) -> Result<(), Stopped> {
+    fn keyed(&mut self, (hash, key, time): (KeyHash, &S::Key, Timestamp), record: T) -> Result<(), TaskStopped> {
         let state = &self.state;
         self.host.call((hash, key, time), |function, context, out| function.process(record, state, context, out))
     }
 
-    fn broadcast(&mut self, record: R, time: Timestamp) -> Result<(), Stopped> {
+    fn broadcast(&mut self, record: R, time: Timestamp) -> Result<(), TaskStopped> {
         let state = &mut self.state;
         self.host.call_unkeyed(time, |function, context, out| function.process_broadcast(record, state, context, out))
     }
@@ -105,11 +105,11 @@ where
     F: KeyedBroadcastProcessFunction<S::Key, T, R>,
     N: Push<F::Out>,
 {
-    fn push(&mut self, record: Either<T, R>, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: Either<T, R>, time: Timestamp) -> Result<(), TaskStopped> {
         self.push_batch(&mut Batch::new(vec![record], vec![time]))
     }
 
-    fn push_batch(&mut self, batch: &mut Batch<Either<T, R>>) -> Result<(), Stopped> {
+    fn push_batch(&mut self, batch: &mut Batch<Either<T, R>>) -> Result<(), TaskStopped> {
         let count = batch.records.len();
         let mut index = 0;
         let mut keys = std::mem::take(&mut self.keys);
@@ -142,8 +142,8 @@ where
         self.host.settle(count)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        if matches!(control, Control::Barrier(_)) {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if matches!(control, ControlElement::Barrier(_)) {
             let runtime = &self.host.runtime;
             runtime.task.keep_value(runtime.state(BROADCAST), self.state.clone());
         }
@@ -153,7 +153,7 @@ where
         self.host.forward(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.host.flush()
     }
 }

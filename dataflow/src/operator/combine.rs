@@ -7,8 +7,8 @@ use tidemill_model::key::Key;
 use crate::exchange::partition::HashPartitioner;
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame, blame_on, showing};
-use crate::record::{Control, Data, NO_TIME, Timestamp};
+use crate::push::{Push, TaskStopped, blame, blame_on, showing};
+use crate::record::{ControlElement, Data, NO_TIME, Timestamp};
 use crate::state::Table;
 
 /// Maximum buffered keys. Within a process, 4, 8 and 32 Ki perform equally. Between processes, more keys reduce
@@ -68,7 +68,7 @@ impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Combine<T, S, F> {
 
     #[cold]
     #[inline(never)]
-    fn empty(&mut self) -> Result<(), Stopped> {
+    fn empty(&mut self) -> Result<(), TaskStopped> {
         if self.folded < RECORDS_PER_KEY_MIN * self.table.len() {
             self.bypassed = BYPASSED_RECORDS;
         }
@@ -82,7 +82,7 @@ impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Combine<T, S, F> {
 
 impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Push<T> for Combine<T, S, F> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         if self.bypassed > 0 {
             self.bypassed -= 1;
             return self.next.push(record, time);
@@ -92,14 +92,14 @@ impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Push<T> for Combine<T, S, 
         if self.table.len() >= KEYS_MAX { self.empty() } else { Ok(()) }
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        if matches!(control, Control::Barrier(_) | Control::EndOfInput) {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if matches!(control, ControlElement::Barrier(_) | ControlElement::EndOfInput) {
             self.empty()?;
         }
         self.next.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         Ok(())
     }
 }

@@ -4,9 +4,9 @@ use tidemill_model::execution::Failure;
 
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{Pipe, Placement, Upstream};
-use crate::push::{Push, Stopped, blame_on};
-use crate::record::{Control, Data, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::push::{Push, TaskStopped, blame_on};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// A pipe followed by a predicate.
@@ -39,7 +39,7 @@ where
         self.upstream.check_state(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
         Filter { upstream: placement.after(self.upstream), predicate: self.predicate, operator: self.operator }
     }
 }
@@ -52,16 +52,16 @@ struct FilterOperator<F, N> {
 
 impl<T: Data, F: FnMut(&T) -> bool, N: Push<T>> Push<T> for FilterOperator<F, N> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let predicate = &mut self.predicate;
         if blame_on(&self.operator, &record, || predicate(&record)) { self.next.push(record, time) } else { Ok(()) }
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.next.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.next.flush()
     }
 }

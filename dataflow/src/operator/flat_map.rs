@@ -6,9 +6,9 @@ use tidemill_model::execution::Failure;
 
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{Pipe, Placement, Upstream};
-use crate::push::{Push, Stopped, blame, showing};
-use crate::record::{Control, Data, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::push::{Push, TaskStopped, blame, showing};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// A pipe followed by a function that maps each record to an iterator.
@@ -43,7 +43,7 @@ where
         self.upstream.check_state(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
         FlatMap { upstream: placement.after(self.upstream), function: self.function, operator: self.operator }
     }
 }
@@ -56,7 +56,7 @@ struct FlatMapOperator<F, N> {
 
 impl<T: Data, I: IntoIterator, F: FnMut(T) -> I, N: Push<I::Item>> Push<T> for FlatMapOperator<F, N> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         let mut records = blame(&self.operator, || showing(record, function).into_iter());
         while let Some(record) = blame(&self.operator, || records.next()) {
@@ -65,11 +65,11 @@ impl<T: Data, I: IntoIterator, F: FnMut(T) -> I, N: Push<I::Item>> Push<T> for F
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.next.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.next.flush()
     }
 }
@@ -107,7 +107,7 @@ where
         self.upstream.check_state(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
         FlatMapInto::new(placement.after(self.upstream), self.function, self.operator)
     }
 }
@@ -121,7 +121,7 @@ struct FlatMapIntoOperator<U, F, N> {
 
 impl<T: Data, U, F: FnMut(T, &mut Vec<U>), N: Push<U>> Push<T> for FlatMapIntoOperator<U, F, N> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         let records = &mut self.records;
         blame(&self.operator, || showing(record, |record| function(record, records)));
@@ -131,11 +131,11 @@ impl<T: Data, U, F: FnMut(T, &mut Vec<U>), N: Push<U>> Push<T> for FlatMapIntoOp
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.next.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.next.flush()
     }
 }

@@ -9,7 +9,7 @@ use tidemill_model::job::RuntimeMode;
 use tidemill_model::key::{Key, KeyHash};
 
 use super::process::user_failure;
-use crate::engine::interval_join::{Bounds, Buffers, PartnerTimes};
+use crate::engine::interval_join::{Bounds, Buffers, JoinTimeRange};
 use crate::engine::snapshot::StateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timer_wheel::TimerWheel;
@@ -17,10 +17,10 @@ use crate::function::{Either, KeyedRuntime, OutputTag};
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
-use crate::pipe::{Input, Pipe, Placement};
-use crate::push::{Push, Stopped, blame_on};
-use crate::record::{Batch, BatchRecords, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::state::{JoinSlices, KeyedTable, PREFETCH_DISTANCE, PartnerSlices, SliceLimits, Table};
+use crate::pipe::{Input, OperatorPlacement, Pipe};
+use crate::push::{Push, TaskStopped, blame_on};
+use crate::record::{Batch, BatchRecords, ControlElement, Data, END_OF_TIME, NO_TIME, Timestamp};
+use crate::state::{CandidateJoinSlices, JoinSlices, KeyedTable, PREFETCH_DISTANCE, SliceLimits, Table};
 use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
@@ -76,7 +76,7 @@ where
         JoinState::<S::Key, L, R>::open(self.bounds, self.operator, setup).map(|_| ())
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
@@ -146,7 +146,7 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
     }
 
     /// Discards expired records; `due` is scratch space.
-    fn advance(&mut self, bounds: Bounds, watermark: Timestamp, due: &mut Vec<KeyHash>) -> Result<(), Stopped> {
+    fn advance(&mut self, bounds: Bounds, watermark: Timestamp, due: &mut Vec<KeyHash>) -> Result<(), TaskStopped> {
         let watermark = self.runtime.advance(watermark);
         self.slices.expire(watermark);
         while let Some(time) = self.timers.pop_due(watermark, due) {
@@ -169,12 +169,12 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
         Ok(())
     }
 
-    fn settle(&mut self) -> Result<(), Stopped> {
+    fn settle(&mut self) -> Result<(), TaskStopped> {
         self.table.settle().map_err(|error| self.fail(&error))
     }
 
     #[cold]
-    fn fail(&self, error: &UserError) -> Stopped {
+    fn fail(&self, error: &UserError) -> TaskStopped {
         let task = &self.runtime.task;
         task.fail(user_failure(task, &self.operator, error))
     }
@@ -183,12 +183,12 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
 /// Emits the pairs of a record with its partners in `buffers`.
 #[inline(always)]
 fn emit_pairs<L: Data, R: Data, O>(
-    (record, time, reach): (&Either<L, R>, Timestamp, PartnerTimes),
+    (record, time, reach): (&Either<L, R>, Timestamp, JoinTimeRange),
     buffers: &Buffers<L, R>,
     function: &mut impl FnMut(&L, &R) -> O,
     operator: &OperatorName,
     next: &mut impl Push<O>,
-) -> Result<(), Stopped> {
+) -> Result<(), TaskStopped> {
     match record {
         Either::Left(left) => {
             for (other, right) in buffers.right.within(reach) {
@@ -224,10 +224,10 @@ where
         records: &mut BatchRecords<'_, Either<L, R>>,
         (hashes, times): (&[KeyHash], &[Timestamp]),
         start: usize,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         let IntervalJoin { selector, bounds, function, .. } = &mut self.join;
         let JoinState { table, timers, slices, runtime, operator } = &mut self.state;
-        let PartnerSlices { records: count, needs_table, earlier, mut own, later } =
+        let CandidateJoinSlices { records: count, needs_table, earlier, mut own, later } =
             slices.start_run(&times[start..], runtime.watermark);
         let needs_timers = own.is_none();
         for (index, record) in (start..start + count).zip(records) {
@@ -285,7 +285,7 @@ where
 
     #[cold]
     #[inline(never)]
-    fn on_late(&mut self, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
+    fn on_late(&mut self, record: Either<L, R>, time: Timestamp) -> Result<(), TaskStopped> {
         if time == NO_TIME {
             let reason = "cannot join a record by its event time: the record has none; call assign_timestamps_and_watermarks first";
             return Err(self.state.fail(&reason.into()));
@@ -304,11 +304,11 @@ where
     F: FnMut(&L, &R) -> O,
     N: Push<O>,
 {
-    fn push(&mut self, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: Either<L, R>, time: Timestamp) -> Result<(), TaskStopped> {
         self.push_batch(&mut Batch::new(vec![record], vec![time]))
     }
 
-    fn push_batch(&mut self, batch: &mut Batch<Either<L, R>>) -> Result<(), Stopped> {
+    fn push_batch(&mut self, batch: &mut Batch<Either<L, R>>) -> Result<(), TaskStopped> {
         let mut hashes = std::mem::take(&mut self.hashes);
         hashes.clear();
         hashes.extend(batch.records.iter().map(|record| {
@@ -333,17 +333,17 @@ where
         self.state.settle()
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        if let Control::Watermark(time) = control {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if let ControlElement::Watermark(time) = control {
             self.state.advance(self.join.bounds, time, &mut self.hashes)?;
-        } else if matches!(control, Control::Barrier(_)) && self.state.runtime.task.takes_checkpoints() {
+        } else if matches!(control, ControlElement::Barrier(_)) && self.state.runtime.task.takes_checkpoints() {
             self.state.snapshot(self.join.bounds);
         }
         self.state.settle()?;
         self.state.runtime.forward(control, &mut self.next)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.state.runtime.sides.flush()?;
         self.next.flush()
     }

@@ -15,9 +15,9 @@ use crate::function::{
 };
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
-use crate::pipe::{Input, Pipe, Placement};
-use crate::push::{Push, Stopped, blame, blame_on, showing};
-use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
+use crate::pipe::{Input, OperatorPlacement, Pipe};
+use crate::push::{Push, TaskStopped, blame, blame_on, showing};
+use crate::record::{Batch, ControlElement, Data, NO_TIME, Timestamp};
 use crate::state::PREFETCH_DISTANCE;
 use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
@@ -49,7 +49,7 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> KeyedProces
         next: N,
         setup: &TaskSetup,
     ) -> Result<KeyedProcessOperator<T, S, F, N>, Failure> {
-        let mut host = KeyedHost::open((self.function.clone(), F::open), self.operator, next, setup)?;
+        let mut host = KeyedFunctionRunner::open((self.function.clone(), F::open), self.operator, next, setup)?;
         host.runtime.set_delay(host.function.watermark_delay().as_millis().try_into().unwrap_or(i64::MAX), setup)?;
         let keys = Vec::with_capacity(PREPARED_TOGETHER);
         Ok(KeyedProcessOperator { selector: self.selector.clone(), host, keys, records: PhantomData })
@@ -68,7 +68,7 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for Ke
         check_states((self.function.clone(), F::open), self.operator, setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
@@ -90,7 +90,7 @@ pub(super) fn check_states<K: Key, F>(
 }
 
 /// A keyed function with its runtime and output.
-pub(super) struct KeyedHost<K, F, O, N> {
+pub(super) struct KeyedFunctionRunner<K, F, O, N> {
     function: F,
     pub(super) operator: OperatorName,
     pub(super) runtime: KeyedRuntime<K>,
@@ -98,7 +98,7 @@ pub(super) struct KeyedHost<K, F, O, N> {
     pub(super) next: N,
 }
 
-impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
+impl<K: Key, F, O, N: Push<O>> KeyedFunctionRunner<K, F, O, N> {
     /// Opens the function and restores its state.
     pub(super) fn open(
         (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
@@ -120,7 +120,7 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         &mut self,
         (hash, key, time): (KeyHash, &K, Timestamp),
         call: impl FnOnce(&mut F, &mut KeyedContext<'_, K>, &mut Collector<O>) -> Result<(), UserError>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         self.out.set_time(time);
         let function = &mut self.function;
         let out = &mut self.out;
@@ -134,7 +134,7 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         &mut self,
         time: Timestamp,
         call: impl FnOnce(&mut F, &mut ProcessContext<'_>, &mut Collector<O>) -> Result<(), UserError>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         self.out.set_time(time);
         let function = &mut self.function;
         let out = &mut self.out;
@@ -154,29 +154,29 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
     }
 
     #[inline]
-    fn sent(&mut self, result: Result<(), UserError>) -> Result<(), Stopped> {
+    fn sent(&mut self, result: Result<(), UserError>) -> Result<(), TaskStopped> {
         result.map_err(|error| self.fail(&error))?;
         self.runtime.sides.check()?;
         self.out.drain_into(&mut self.next)
     }
 
     #[cold]
-    fn fail(&self, error: &UserError) -> Stopped {
+    fn fail(&self, error: &UserError) -> TaskStopped {
         let task = &self.runtime.task;
         task.fail(user_failure(task, &self.operator, error))
     }
 
     /// Writes back state and sweeps expired values after `records` processed records.
-    pub(super) fn settle(&mut self, records: usize) -> Result<(), Stopped> {
+    pub(super) fn settle(&mut self, records: usize) -> Result<(), TaskStopped> {
         self.runtime.states.settle(records).map_err(|error| self.fail(&error))
     }
 
     /// Fires the timers that `control` makes due.
     pub(super) fn fire_timers(
         &mut self,
-        control: Control,
+        control: ControlElement,
         on_timer: impl Fn(&mut F, Timer, &mut KeyedContext<'_, K>, &mut Collector<O>) -> Result<(), UserError>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         let mut due = self.runtime.due(control);
         let mut fired = 0;
         while let Some((timer, hash, key)) = due.next(&mut self.runtime) {
@@ -195,14 +195,14 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
     }
 
     /// Forwards `control`, after its timers have fired.
-    pub(super) fn forward(&mut self, control: Control) -> Result<(), Stopped> {
-        if matches!(control, Control::Barrier(_)) {
+    pub(super) fn forward(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if matches!(control, ControlElement::Barrier(_)) {
             self.runtime.keep();
         }
         self.runtime.forward(control, &mut self.next)
     }
 
-    pub(super) fn flush(&mut self) -> Result<(), Stopped> {
+    pub(super) fn flush(&mut self) -> Result<(), TaskStopped> {
         self.runtime.sides.flush()?;
         self.next.flush()
     }
@@ -210,7 +210,7 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
 
 pub(super) struct KeyedProcessOperator<T, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N> {
     selector: S,
-    pub(super) host: KeyedHost<S::Key, F, F::Out, N>,
+    pub(super) host: KeyedFunctionRunner<S::Key, F, F::Out, N>,
     /// Keys of the records being prefetched together.
     keys: Vec<(KeyHash, S::Key)>,
     records: PhantomData<fn(T)>,
@@ -219,11 +219,11 @@ pub(super) struct KeyedProcessOperator<T, S: KeySelector<T>, F: KeyedProcessFunc
 impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N: Push<F::Out>> Push<T>
     for KeyedProcessOperator<T, S, F, N>
 {
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.push_batch(&mut Batch::new(vec![record], vec![time]))
     }
 
-    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {
+    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), TaskStopped> {
         let count = batch.records.len();
         let mut index = 0;
         let mut keys = std::mem::take(&mut self.keys);
@@ -246,15 +246,15 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N: Push<F::
         self.host.settle(count)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.host.fire_timers(control, F::on_timer)?;
-        if control == Control::EndOfInput {
+        if control == ControlElement::EndOfInput {
             self.host.call_unkeyed(NO_TIME, F::finish)?;
         }
         self.host.forward(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.host.flush()
     }
 }

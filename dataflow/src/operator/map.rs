@@ -4,9 +4,9 @@ use tidemill_model::execution::Failure;
 
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{Pipe, Placement, Upstream};
-use crate::push::{Push, Stopped, blame, showing};
-use crate::record::{Control, Data, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::push::{Push, TaskStopped, blame, showing};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// A pipe followed by a function.
@@ -39,7 +39,7 @@ where
         self.upstream.check_state(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
         Map { upstream: placement.after(self.upstream), function: self.function, operator: self.operator }
     }
 }
@@ -52,17 +52,17 @@ struct MapOperator<F, N> {
 
 impl<T: Data, U, F: FnMut(T) -> U, N: Push<U>> Push<T> for MapOperator<F, N> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         let mapped = blame(&self.operator, || showing(record, function));
         self.next.push(mapped, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.next.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.next.flush()
     }
 }

@@ -11,9 +11,9 @@ use crate::function::{
 };
 use crate::id::{OperatorIndex, Subtask};
 use crate::operator_name::OperatorName;
-use crate::pipe::{Pipe, Placement, Upstream};
-use crate::push::{Push, Stopped, blame, showing};
-use crate::record::{Control, Data, NO_TIME, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::push::{Push, TaskStopped, blame, showing};
+use crate::record::{ControlElement, Data, NO_TIME, Timestamp};
 use crate::task::{OperatorUid, Task, TaskContext, TaskSetup};
 use crate::user_error::{UserError, failure_kind};
 
@@ -88,7 +88,7 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
         self.upstream.check_state(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
         Process { upstream: placement.after(self.upstream), function: self.function, operator: self.operator }
     }
 }
@@ -121,7 +121,7 @@ struct ProcessOperator<T, F: ProcessFunction<T>, N> {
 
 impl<T, F: ProcessFunction<T>, N: Push<F::Out>> ProcessOperator<T, F, N> {
     /// Adds the function's state to the current barrier's snapshot.
-    fn keep(&self) -> Result<(), Stopped> {
+    fn keep(&self) -> Result<(), TaskStopped> {
         if !self.context.takes_checkpoints() {
             return Ok(());
         }
@@ -144,7 +144,7 @@ impl<T, F: ProcessFunction<T>, N: Push<F::Out>> ProcessOperator<T, F, N> {
         &mut self,
         time: Timestamp,
         call: impl FnOnce(&mut F, &mut ProcessContext<'_>, &mut Collector<F::Out>) -> Result<(), UserError>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         self.out.set_time(time);
         let function = &mut self.function;
         let out = &mut self.out;
@@ -159,7 +159,7 @@ impl<T, F: ProcessFunction<T>, N: Push<F::Out>> ProcessOperator<T, F, N> {
         if self.output.hold == hold { Ok(()) } else { self.output.due().try_for_each(|control| self.send(control)) }
     }
 
-    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+    fn send(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.sides.control(control)?;
         self.next.control(control)
     }
@@ -167,30 +167,30 @@ impl<T, F: ProcessFunction<T>, N: Push<F::Out>> ProcessOperator<T, F, N> {
 
 impl<T: Data, F: ProcessFunction<T>, N: Push<F::Out>> Push<T> for ProcessOperator<T, F, N> {
     #[inline]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.call(time, |function, context, out| showing(record, |record| function.process(record, context, out)))
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         match control {
-            Control::Watermark(time) => self.watermark = self.watermark.max(time),
-            Control::EndOfInput => self.call(NO_TIME, F::finish)?,
-            Control::Barrier(_) => self.keep()?,
-            Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::ProcessingTime(_)
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending
-            | Control::Completed(_)
-            | Control::FinishedBefore => {}
+            ControlElement::Watermark(time) => self.watermark = self.watermark.max(time),
+            ControlElement::EndOfInput => self.call(NO_TIME, F::finish)?,
+            ControlElement::Barrier(_) => self.keep()?,
+            ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => {}
         }
         self.output.pass(control).try_for_each(|control| self.send(control))
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.sides.flush()?;
         self.next.flush()
     }

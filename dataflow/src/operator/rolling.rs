@@ -15,9 +15,9 @@ use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
 use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
-use crate::pipe::{Input, Pipe, Placement};
-use crate::push::{Push, Stopped, blame, blame_key, showing};
-use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
+use crate::pipe::{Input, OperatorPlacement, Pipe};
+use crate::push::{Push, TaskStopped, blame, blame_key, showing};
+use crate::record::{Batch, ControlElement, Data, NO_TIME, Timestamp};
 use crate::state::{KeyedTable, NO_GUESS};
 use crate::task::{Task, TaskContext, TaskSetup};
 
@@ -205,7 +205,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Pipe for Rolling
         self.open_table(setup).map(|_| ())
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
@@ -241,7 +241,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
     }
 
     #[inline(always)]
-    fn push_hashed(&mut self, hash: KeyHash, guess: u32, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push_hashed(&mut self, hash: KeyHash, guess: u32, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let selector = &mut self.selector;
         let function = &mut self.function;
         let updates = self.updates;
@@ -267,7 +267,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
     }
 
     /// Emits each key's result. Results have no event time, because they cover the whole input.
-    fn emit_results(&mut self) -> Result<(), Stopped> {
+    fn emit_results(&mut self) -> Result<(), TaskStopped> {
         let mut number = 0;
         let Self { table, context, function, operator, next, .. } = self;
         table.drain(|_, key, value| {
@@ -283,7 +283,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
 
     /// Fails the task if any state read or write has failed since the last call.
     #[inline]
-    fn settle(&mut self) -> Result<(), Stopped> {
+    fn settle(&mut self) -> Result<(), TaskStopped> {
         let settled = self.table.settle();
         settled.map_err(|error| self.context.fail(user_failure(&self.context, &self.operator, &error)))
     }
@@ -292,12 +292,12 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
 impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>> Push<T>
     for RollingOperator<T, S, R, N>
 {
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let hash = self.hash(&record);
         self.push_hashed(hash, NO_GUESS, record, time)
     }
 
-    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {
+    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), TaskStopped> {
         let mut hashes = std::mem::take(&mut self.hashes);
         hashes.clear();
         hashes.extend(batch.records.iter().map(|record| self.hash(record)));
@@ -312,8 +312,8 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         self.settle()
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        if matches!(control, Control::Barrier(_)) && self.context.takes_checkpoints() {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if matches!(control, ControlElement::Barrier(_)) && self.context.takes_checkpoints() {
             let frozen = self.table.freeze();
             self.settle()?;
             let of = StateType { types: &value_types::<S::Key, R::Value>(), shape: Some(&StateShape::of(R::KIND)) };
@@ -322,13 +322,13 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         if self.updates {
             return self.next.control(control);
         }
-        if control == Control::EndOfInput {
+        if control == ControlElement::EndOfInput {
             self.emit_results()?;
         }
         self.watermark.pass(control).try_for_each(|control| self.next.control(control))
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.next.flush()
     }
 }

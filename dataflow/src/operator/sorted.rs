@@ -6,9 +6,9 @@ use super::KeyedProcess;
 use super::keyed_process::KeyedProcessOperator;
 use crate::function::{KeyedProcessFunction, SortByTime};
 use crate::key_selector::KeySelector;
-use crate::pipe::{Pipe, Placement};
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Data, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// A keyed exchange followed by a sorter and a process function, in one chain.
@@ -36,7 +36,7 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for So
         self.sort.check_state(setup).and_then(|()| self.process.check_state(setup))
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
@@ -48,16 +48,16 @@ struct TimeOrderAdapter<T, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>
 impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N: Push<F::Out>> Push<T>
     for TimeOrderAdapter<T, S, F, N>
 {
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
-        self.0.host.fire_timers(Control::Watermark(time.saturating_sub(1)), F::on_timer)?;
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
+        self.0.host.fire_timers(ControlElement::Watermark(time.saturating_sub(1)), F::on_timer)?;
         self.0.push(record, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.0.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.0.flush()
     }
 }

@@ -2,9 +2,9 @@
 
 use tidemill_model::execution::Failure;
 
-use crate::pipe::{Pipe, Placement, Upstream};
-use crate::push::{Push, Stopped};
-use crate::record::{Control, END_OF_TIME, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, END_OF_TIME, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// A pipe whose watermark is the end of time from the start.
@@ -23,7 +23,7 @@ impl<P: Pipe> Pipe for WithoutEventTime<P> {
         self.0.check_state(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
         WithoutEventTime(placement.after(self.0))
     }
 }
@@ -35,19 +35,22 @@ struct UntimedOperator<N> {
 
 impl<T, N: Push<T>> Push<T> for UntimedOperator<N> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.next.push(record, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        if control != Control::FinishedBefore && !std::mem::replace(&mut self.has_told, true) {
-            self.next.control(Control::Watermark(END_OF_TIME))?;
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if control != ControlElement::FinishedBefore && !std::mem::replace(&mut self.has_told, true) {
+            self.next.control(ControlElement::Watermark(END_OF_TIME))?;
         }
-        let is_of_time = matches!(control, Control::Watermark(_) | Control::Idle | Control::Vacant | Control::Active);
+        let is_of_time = matches!(
+            control,
+            ControlElement::Watermark(_) | ControlElement::Idle | ControlElement::Vacant | ControlElement::Active
+        );
         if is_of_time { Ok(()) } else { self.next.control(control) }
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.next.flush()
     }
 }

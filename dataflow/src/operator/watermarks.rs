@@ -8,9 +8,9 @@ use crate::engine::watermark_clock::WatermarkClock;
 use crate::function::WatermarkGenerator;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{Pipe, Placement, Upstream};
-use crate::push::{Push, Stopped, blame, blame_on};
-use crate::record::{Control, Data, END_OF_TIME, NO_TIME, PendingSplits, Timestamp};
+use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::push::{Push, TaskStopped, blame, blame_on};
+use crate::record::{ControlElement, Data, END_OF_TIME, NO_TIME, PendingSplits, Timestamp};
 use crate::task::{Task, TaskContext, TaskSetup};
 
 /// A pipe that assigns event times and generates watermarks.
@@ -69,7 +69,7 @@ where
             next_look: Timestamp::MIN,
             overdue: false,
             busy_looks: 0,
-            activity: Control::Active,
+            activity: ControlElement::Active,
             // In batch mode nothing is to be late.
             timed: context.mode() == RuntimeMode::Streaming,
             operator: context.operator_name(self.operator),
@@ -89,7 +89,7 @@ where
         self.upstream.check_state(setup)
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
         let Self { upstream, assigner, generator, clock, awaits_splits, operator } = self;
         let upstream = placement.after(upstream);
         AssignTimestamps { upstream, assigner, generator, clock, awaits_splits, operator }
@@ -130,7 +130,7 @@ struct AssignTimestampsOperator<F, G, N> {
     /// Number of consecutive checks without a record, during which the task never ran out of input.
     busy_looks: i64,
     /// The last `Active`, `Vacant` or `Idle` that was sent.
-    activity: Control,
+    activity: ControlElement,
     /// Whether watermarks are sent before the end of input.
     timed: bool,
     operator: OperatorName,
@@ -144,7 +144,7 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
         self.context.wake_at(self.next_look);
     }
 
-    fn send<T>(&mut self, watermark: Timestamp) -> Result<(), Stopped>
+    fn send<T>(&mut self, watermark: Timestamp) -> Result<(), TaskStopped>
     where
         N: Push<T>,
     {
@@ -152,11 +152,11 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
             return Ok(());
         }
         self.sent = watermark;
-        self.next.control(Control::Watermark(watermark))
+        self.next.control(ControlElement::Watermark(watermark))
     }
 
     /// Records a generated watermark, and sends it unless watermarks are withheld.
-    fn reach<T>(&mut self, watermark: Timestamp) -> Result<(), Stopped>
+    fn reach<T>(&mut self, watermark: Timestamp) -> Result<(), TaskStopped>
     where
         N: Push<T>,
     {
@@ -165,7 +165,7 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
     }
 
     /// Polls the generator for its periodic watermark.
-    fn ask<T>(&mut self) -> Result<(), Stopped>
+    fn ask<T>(&mut self) -> Result<(), TaskStopped>
     where
         G: WatermarkGenerator<T>,
         N: Push<T>,
@@ -177,26 +177,30 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
     /// Marks the stream idle if the idle timeout has elapsed and no records are queued. That is only certain once the
     /// task runs out of input, because a stalled task may have a backlog. Records may also queue while a barrier is
     /// pending.
-    fn say_idle<T>(&mut self) -> Result<(), Stopped>
+    fn say_idle<T>(&mut self) -> Result<(), TaskStopped>
     where
         N: Push<T>,
     {
-        if !self.overdue || self.seen || self.activity == Control::Idle || self.context.wanted_trigger().is_some() {
+        if !self.overdue
+            || self.seen
+            || self.activity == ControlElement::Idle
+            || self.context.wanted_trigger().is_some()
+        {
             return Ok(());
         }
-        self.activity = Control::Idle;
-        self.next.control(Control::Idle)
+        self.activity = ControlElement::Idle;
+        self.next.control(ControlElement::Idle)
     }
 
     #[cold]
-    fn refuse(&self) -> Stopped {
+    fn refuse(&self) -> TaskStopped {
         let message =
             "cannot assign event time: i64::MIN stands for \"no time\"; give the record a later one".to_owned();
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
     }
 
     /// Runs the periodic check: sends the watermark and detects idleness.
-    fn on_interval<T>(&mut self, now: Timestamp) -> Result<(), Stopped>
+    fn on_interval<T>(&mut self, now: Timestamp) -> Result<(), TaskStopped>
     where
         G: WatermarkGenerator<T>,
         N: Push<T>,
@@ -230,7 +234,7 @@ where
     N: Push<T>,
 {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let assigner = &mut self.assigner;
         let generator = &mut self.generator;
         let (time, watermark) = blame_on(&self.operator, &record, || {
@@ -241,42 +245,45 @@ where
             return Err(self.refuse());
         }
         self.seen = true;
-        if self.activity != Control::Active {
-            self.activity = Control::Active;
-            self.next.control(Control::Active)?;
+        if self.activity != ControlElement::Active {
+            self.activity = ControlElement::Active;
+            self.next.control(ControlElement::Active)?;
         }
         self.next.push(record, time)?;
         watermark.map_or(Ok(()), |watermark| self.reach(watermark))
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         match control {
             // Upstream watermarks are ignored, except for the final watermark.
-            Control::Watermark(END_OF_TIME) => {
+            ControlElement::Watermark(END_OF_TIME) => {
                 self.ask()?;
                 self.send(self.latest)?;
                 self.send(END_OF_TIME)
             }
             // No split is left whose records could be earlier.
-            Control::Idle | Control::Vacant if self.timed => {
+            ControlElement::Idle | ControlElement::Vacant if self.timed => {
                 self.ask()?;
-                if self.latest > self.sent && std::mem::replace(&mut self.activity, Control::Active) != Control::Active
+                if self.latest > self.sent
+                    && std::mem::replace(&mut self.activity, ControlElement::Active) != ControlElement::Active
                 {
-                    self.next.control(Control::Active)?;
+                    self.next.control(ControlElement::Active)?;
                 }
                 self.send(self.latest)?;
-                if [control, Control::Idle].contains(&self.activity) {
+                if [control, ControlElement::Idle].contains(&self.activity) {
                     return Ok(());
                 }
                 self.activity = control;
                 self.next.control(control)
             }
-            Control::Active if self.activity != Control::Active => {
+            ControlElement::Active if self.activity != ControlElement::Active => {
                 (self.activity, self.overdue, self.seen) = (control, false, true);
                 self.next.control(control)
             }
-            Control::Watermark(_) | Control::Idle | Control::Vacant | Control::Active => Ok(()),
-            Control::ProcessingTime(now) => {
+            ControlElement::Watermark(_) | ControlElement::Idle | ControlElement::Vacant | ControlElement::Active => {
+                Ok(())
+            }
+            ControlElement::ProcessingTime(now) => {
                 self.send(self.resumed)?;
                 if self.timed && now >= self.next_look {
                     self.on_interval(now)?;
@@ -285,17 +292,17 @@ where
                 }
                 self.next.control(control)
             }
-            Control::SplitBegins => {
+            ControlElement::SplitBegins => {
                 self.ask()?;
                 self.generator.clone_from(&self.first_generator);
                 self.next.control(control)
             }
-            Control::SplitsWait(pending) => {
+            ControlElement::SplitsWait(pending) => {
                 self.splits_wait =
                     pending == PendingSplits::Mixed || pending == PendingSplits::AsDiscovered && self.awaits_splits;
                 self.next.control(control)
             }
-            Control::Barrier(_) => {
+            ControlElement::Barrier(_) => {
                 if self.context.takes_checkpoints() {
                     self.ask()?;
                     self.context.keep_value(self.state.clone(), self.latest);
@@ -306,15 +313,15 @@ where
                 }
                 self.next.control(control)
             }
-            Control::Round(_)
-            | Control::Ending
-            | Control::EndOfInput
-            | Control::Completed(_)
-            | Control::FinishedBefore => self.next.control(control),
+            ControlElement::Round(_)
+            | ControlElement::Ending
+            | ControlElement::EndOfInput
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => self.next.control(control),
         }
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.busy_looks = 0;
         self.say_idle()?;
         self.next.flush()

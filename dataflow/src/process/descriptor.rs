@@ -12,13 +12,13 @@ use crate::support::role;
 const CONTROL: RawFd = 3;
 const CONNECTIONS: RawFd = 4;
 
-pub(super) struct Descriptors {
+pub(super) struct InheritedSockets {
     pub(super) control: UnixStream,
     pub(super) connections: OwnedFd,
 }
 
 /// Takes ownership of the descriptors. Returns `None`, without side effects, if no agent passed them.
-pub(super) fn inherited() -> Result<Option<Descriptors>, Error> {
+pub(super) fn inherited() -> Result<Option<InheritedSockets>, Error> {
     if role::is_executor() {
         return Err(Error::Taken);
     }
@@ -38,7 +38,7 @@ pub(super) fn inherited() -> Result<Option<Descriptors>, Error> {
         rustix::io::ioctl_fionbio(descriptor, false)
             .map_err(|error| Error::set_up("make the descriptors blocking")(error.into()))?;
     }
-    Ok(Some(Descriptors { control: control.into(), connections }))
+    Ok(Some(InheritedSockets { control: control.into(), connections }))
 }
 
 fn is_socket(descriptor: RawFd) -> bool {

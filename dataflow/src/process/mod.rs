@@ -25,7 +25,7 @@ use tidemill_model::protocol::{ExecutorLaunch, ExecutorMessage};
 use tidemill_model::security::SecretValue;
 
 use self::control::ControlSocket;
-use self::descriptor::Descriptors;
+use self::descriptor::InheritedSockets;
 use crate::flow::Flow;
 use crate::network::message;
 
@@ -90,7 +90,7 @@ pub struct ExecutorRole {
 /// and environment variables. An executor dies with its task manager, runs at a lower priority and obeys the job's
 /// memory limit. The OOM killer prefers it to servers. Child processes do not inherit the descriptors.
 pub fn detect() -> Result<Option<ExecutorRole>, Error> {
-    let Some(Descriptors { control, connections }) = descriptor::inherited()? else { return Ok(None) };
+    let Some(InheritedSockets { control, connections }) = descriptor::inherited()? else { return Ok(None) };
     let role = ExecutorRole::new(control, connections)?;
     limits::die_with_parent()?;
     if role.control.is_closed()? {

@@ -19,7 +19,7 @@ use tidemill_model::status::ExecutorFigures;
 use super::control::ControlSocket;
 use super::{Error, ExecutorRole};
 use crate::executor::{Executor, ProgressWatch};
-use crate::figures::Sampler;
+use crate::figures::MetricsSampler;
 use crate::flow::Flow;
 use crate::network::{Handshake, Identity, NoNetwork, TcpNetwork};
 use crate::support::spawn::{TaskKind, spawn};
@@ -199,7 +199,7 @@ impl Service {
 fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver<ExecutorEvent>) -> Result<(), Error> {
     let ticks = tick(PROGRESS_INTERVAL);
     let mut told = Progress::default();
-    let mut sampler = Sampler::new(service.flow.counters().clone());
+    let mut sampler = MetricsSampler::new(service.flow.counters().clone());
     let mut tell_progress = |figures: Option<ExecutorFigures>| match service.progress.get().map(ProgressWatch::get) {
         Some(progress) if progress != told || figures.is_some() => {
             told = progress.clone();

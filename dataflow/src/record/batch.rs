@@ -3,7 +3,7 @@
 use std::mem::needs_drop;
 
 use super::{NO_TIME, Timestamp};
-use crate::engine::width::BatchBytes;
+use crate::engine::width::BatchByteLimits;
 
 const BATCH_RECORDS_MAX: usize = 2048;
 
@@ -134,7 +134,7 @@ pub const fn batch_capacity<T>() -> usize {
 }
 
 /// Returns the batch capacity of a channel, adapted to a record's measured encoded size.
-pub(crate) fn learned_capacity<T>(limit: BatchBytes, encoded_bytes: usize) -> usize {
+pub(crate) fn learned_capacity<T>(limit: BatchByteLimits, encoded_bytes: usize) -> usize {
     let heap_bytes = if needs_drop::<T>() { encoded_bytes } else { 0 };
     limit.records(size_of::<T>(), heap_bytes).min(batch_capacity::<T>())
 }

@@ -58,7 +58,7 @@ pub enum PendingSplits {
 
 /// A period in which a source's enumerator hands out new splits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Round {
+pub struct DiscoveryRound {
     /// The enumerator's vertex.
     pub source: u32,
     /// The number of earlier rounds in this attempt.
@@ -67,7 +67,7 @@ pub struct Round {
 
 /// An in-band control element between batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Control {
+pub enum ControlElement {
     /// No later record has an event time up to this one.
     Watermark(Timestamp),
     /// The mark between the records before and after this checkpoint.
@@ -85,7 +85,7 @@ pub enum Control {
     /// Which splits are pending. Local to an operator chain.
     SplitsWait(PendingSplits),
     /// A source has begun a round of discovery. Its idle subtasks may have got splits, until they send this too.
-    Round(Round),
+    Round(DiscoveryRound),
     /// The last record has passed. Only the final watermarks and the end of input follow.
     Ending,
     /// This checkpoint is committed, so transactions up to it are published. Local to an operator chain.

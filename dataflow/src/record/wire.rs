@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use super::{Batch, Data, Error, Timestamp};
-use crate::codec::{self, Purpose, TypeEncoding, carrier};
+use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier};
 use crate::engine::frame::MAX_PAYLOAD_BYTES;
 use crate::erased;
 
 /// Encodes records in the wire form, which never outlives the job.
 pub fn encode<T: Data>(records: &Vec<T>) -> Result<Bytes, Error> {
-    let bytes = codec::encode_list::<Vec<T>>(records, carrier(records.iter())?, Purpose::Kept);
+    let bytes = codec::encode_list::<Vec<T>>(records, carrier(records.iter())?, EncodingPurpose::Kept);
     bytes.map(Bytes::from).map_err(|error| not_encoded::<T>(&error))
 }
 
@@ -20,14 +20,14 @@ pub fn decode<T: Data>(bytes: &[u8]) -> Result<Vec<T>, Error> {
 
 /// Encodes a batch into parts that each fit a frame. The wire form never outlives the job.
 pub fn encode_batch<T: Data>(batch: &Batch<T>) -> Result<Vec<Bytes>, Error> {
-    encode_batch_for(batch, carrier(batch.records.iter())?, Purpose::Sent)
+    encode_batch_for(batch, carrier(batch.records.iter())?, EncodingPurpose::Sent)
 }
 
 /// Encodes a batch with a known carrier and purpose.
 pub(crate) fn encode_batch_for<T: Data>(
     batch: &Batch<T>,
     carrier: TypeEncoding,
-    purpose: Purpose,
+    purpose: EncodingPurpose,
 ) -> Result<Vec<Bytes>, Error> {
     let mut parts = Vec::with_capacity(1);
     encode_parts(&batch.records, &batch.times, ((carrier, purpose), MAX_PAYLOAD_BYTES), &mut parts)?;
@@ -37,7 +37,7 @@ pub(crate) fn encode_batch_for<T: Data>(
 fn encode_parts<T: Data>(
     records: &[T],
     times: &[Timestamp],
-    (how, bytes_max): ((TypeEncoding, Purpose), usize),
+    (how, bytes_max): ((TypeEncoding, EncodingPurpose), usize),
     parts: &mut Vec<Bytes>,
 ) -> Result<(), Error> {
     let bytes = codec::encode_list::<(Vec<T>, Vec<Timestamp>)>(&(records, times), how.0, how.1)
@@ -71,7 +71,11 @@ pub fn decode_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
 ///
 /// # Errors
 /// The record cannot be serialized or does not round-trip.
-pub(crate) fn encoded_length<T: Data>(record: &T, carrier: TypeEncoding, purpose: Purpose) -> Result<usize, Error> {
+pub(crate) fn encoded_length<T: Data>(
+    record: &T,
+    carrier: TypeEncoding,
+    purpose: EncodingPurpose,
+) -> Result<usize, Error> {
     let bytes = codec::encode_list::<Vec<T>>(&std::slice::from_ref(record), carrier, purpose);
     bytes.map(|bytes| bytes.len()).map_err(|error| not_encoded::<T>(&error))
 }
@@ -91,7 +95,7 @@ mod tests {
     use super::super::{END_OF_TIME, NO_TIME};
     use super::*;
 
-    const HOW: (TypeEncoding, Purpose) = (TypeEncoding::Position, Purpose::Sent);
+    const HOW: (TypeEncoding, EncodingPurpose) = (TypeEncoding::Position, EncodingPurpose::Sent);
 
     #[test]
     fn a_batch_survives_its_wire_form() {

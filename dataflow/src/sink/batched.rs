@@ -16,8 +16,8 @@ use self::retry::Retry;
 use super::Sink;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame, showing};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped, blame, showing};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{TaskContext, TaskSetup};
 use crate::user_error::{failure_kind, panic_message};
 
@@ -36,7 +36,7 @@ impl<F> BatchingSink<F> {
     }
 }
 
-struct RequestLane<F, I> {
+struct BatchRequestSlot<F, I> {
     items: Vec<I>,
     bytes: usize,
     /// The size of the request in flight, if any.
@@ -48,7 +48,7 @@ struct RequestLane<F, I> {
     request: Option<AbortHandle>,
 }
 
-impl<F, I> Drop for RequestLane<F, I> {
+impl<F, I> Drop for BatchRequestSlot<F, I> {
     fn drop(&mut self) {
         self.request.iter().for_each(AbortHandle::abort);
     }
@@ -62,7 +62,7 @@ pub struct BatchWriter<T, F: BatchSink<T>> {
     function: F,
     unused: Arc<F>,
     options: BatchOptions,
-    lanes: Vec<RequestLane<F, F::Item>>,
+    lanes: Vec<BatchRequestSlot<F, F::Item>>,
     /// The lane that takes items without a key, until it sends its batch.
     filling: usize,
     outcomes: (Sender<Outcome<F>>, Receiver<Outcome<F>>),
@@ -74,7 +74,7 @@ impl<T: Data, F: BatchSink<T>> Sink<T> for BatchingSink<F> {
     type Writer = BatchWriter<T, F>;
 
     fn open(&self, setup: &TaskSetup) -> Result<Self::Writer, Failure> {
-        let lane = |_| RequestLane {
+        let lane = |_| BatchRequestSlot {
             items: Vec::new(),
             bytes: 0,
             requested_bytes: 0,
@@ -97,12 +97,12 @@ impl<T: Data, F: BatchSink<T>> Sink<T> for BatchingSink<F> {
 
 impl<T: Data, F: BatchSink<T>> BatchWriter<T, F> {
     #[cold]
-    fn fail(&self, kind: FailureKind, message: String) -> Stopped {
+    fn fail(&self, kind: FailureKind, message: String) -> TaskStopped {
         self.context.fail(self.context.failure(kind, Some(&self.operator), message))
     }
 
     /// Frees the lanes whose requests have ended.
-    fn collect(&mut self) -> Result<(), Stopped> {
+    fn collect(&mut self) -> Result<(), TaskStopped> {
         while let Ok(outcome) = self.outcomes.1.try_recv() {
             let (index, sink, skipped) = outcome.map_err(|(kind, message)| self.fail(kind, message))?;
             self.lanes[index].sink = Some(sink);
@@ -115,7 +115,7 @@ impl<T: Data, F: BatchSink<T>> BatchWriter<T, F> {
     }
 
     /// Waits for the end of a lane's request, and takes the lane's sink.
-    fn take_sink(&mut self, index: usize) -> Result<F, Stopped> {
+    fn take_sink(&mut self, index: usize) -> Result<F, TaskStopped> {
         loop {
             self.collect()?;
             if let Some(sink) = self.lanes[index].sink.take() {
@@ -126,7 +126,7 @@ impl<T: Data, F: BatchSink<T>> BatchWriter<T, F> {
     }
 
     /// Starts the request for a lane's items, after the lane's previous request.
-    fn send(&mut self, index: usize) -> Result<(), Stopped> {
+    fn send(&mut self, index: usize) -> Result<(), TaskStopped> {
         if self.lanes[index].items.is_empty() {
             return Ok(());
         }
@@ -154,7 +154,7 @@ impl<T: Data, F: BatchSink<T>> BatchWriter<T, F> {
     }
 
     /// Sends the batches that have waited long enough. A busy lane wakes the task when its request ends.
-    fn send_due(&mut self, now: Timestamp) -> Result<(), Stopped> {
+    fn send_due(&mut self, now: Timestamp) -> Result<(), TaskStopped> {
         self.collect()?;
         for index in 0..self.lanes.len() {
             let lane = &self.lanes[index];
@@ -167,7 +167,7 @@ impl<T: Data, F: BatchSink<T>> BatchWriter<T, F> {
         Ok(())
     }
 
-    fn send_all_and_wait(&mut self) -> Result<(), Stopped> {
+    fn send_all_and_wait(&mut self) -> Result<(), TaskStopped> {
         (0..self.lanes.len()).try_for_each(|index| self.send(index))?;
         for index in 0..self.lanes.len() {
             self.lanes[index].sink = Some(self.take_sink(index)?);
@@ -177,7 +177,7 @@ impl<T: Data, F: BatchSink<T>> BatchWriter<T, F> {
 }
 
 impl<T: Data, F: BatchSink<T>> Push<T> for BatchWriter<T, F> {
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         let item = blame(&self.operator, || showing(record, |record| function.item(record, time)))
             .map_err(|error| self.fail(failure_kind(error.as_ref()), error.to_string()))?;
@@ -197,24 +197,24 @@ impl<T: Data, F: BatchSink<T>> Push<T> for BatchWriter<T, F> {
         if lane.items.len() >= self.options.items_max { self.send(index) } else { Ok(()) }
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         match control {
-            Control::Barrier(_) | Control::EndOfInput => self.send_all_and_wait(),
-            Control::ProcessingTime(now) => self.send_due(now),
-            Control::Watermark(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending
-            | Control::Completed(_)
-            | Control::FinishedBefore => Ok(()),
+            ControlElement::Barrier(_) | ControlElement::EndOfInput => self.send_all_and_wait(),
+            ControlElement::ProcessingTime(now) => self.send_due(now),
+            ControlElement::Watermark(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => Ok(()),
         }
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         Ok(())
     }
 }

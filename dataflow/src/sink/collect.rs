@@ -11,8 +11,8 @@ use super::Sink;
 use crate::engine::snapshot::StateId;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Data, Timestamp, batch_capacity, decode, encode};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Data, Timestamp, batch_capacity, decode, encode};
 use crate::task::{TaskContext, TaskSetup};
 
 /// Limit on one subtask's encoded records, which are held in memory and sent in one message.
@@ -92,12 +92,12 @@ impl<T: Data> Sink<T> for CollectSink<T> {
 }
 
 impl<T: Data> CollectWriter<T> {
-    fn fail(&self, message: String) -> Stopped {
+    fn fail(&self, message: String) -> TaskStopped {
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
     }
 
     #[cold]
-    fn encode(&mut self) -> Result<(), Stopped> {
+    fn encode(&mut self) -> Result<(), TaskStopped> {
         let encoded = encode(&self.batch).map_err(|error| self.fail(error.to_string()))?;
         self.context.count_out(u64::try_from(self.batch.len()).unwrap_or(u64::MAX));
         self.batch.clear();
@@ -116,14 +116,14 @@ impl<T: Data> CollectWriter<T> {
 
 impl<T: Data> Push<T> for CollectWriter<T> {
     #[inline]
-    fn push(&mut self, record: T, _time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, _time: Timestamp) -> Result<(), TaskStopped> {
         self.batch.push(record);
         if self.batch.len() >= batch_capacity::<T>() { self.encode() } else { Ok(()) }
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        let ends = matches!(control, Control::EndOfInput | Control::FinishedBefore);
-        if ends || (matches!(control, Control::Barrier(_)) && self.context.takes_checkpoints()) {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        let ends = matches!(control, ControlElement::EndOfInput | ControlElement::FinishedBefore);
+        if ends || (matches!(control, ControlElement::Barrier(_)) && self.context.takes_checkpoints()) {
             if !self.batch.is_empty() {
                 self.encode()?;
             }
@@ -138,7 +138,7 @@ impl<T: Data> Push<T> for CollectWriter<T> {
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         Ok(())
     }
 }

@@ -3,8 +3,8 @@
 use tidemill_model::execution::Failure;
 
 use super::Sink;
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Timestamp};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Timestamp};
 use crate::task::{TaskContext, TaskSetup};
 
 /// Discards every record.
@@ -27,16 +27,16 @@ impl<T> Sink<T> for DiscardSink {
 
 impl<T> Push<T> for DiscardWriter {
     #[inline(always)]
-    fn push(&mut self, _record: T, _time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, _record: T, _time: Timestamp) -> Result<(), TaskStopped> {
         self.taken += 1;
         if self.taken.is_multiple_of(16) { Push::<T>::flush(self) } else { Ok(()) }
     }
 
-    fn control(&mut self, _control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, _control: ControlElement) -> Result<(), TaskStopped> {
         Push::<T>::flush(self)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.context.count_out(std::mem::take(&mut self.taken));
         Ok(())
     }

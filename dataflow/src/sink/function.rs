@@ -5,8 +5,8 @@ use tidemill_model::execution::Failure;
 use super::Sink;
 use crate::id::{OperatorIndex, Subtask};
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame, showing};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped, blame, showing};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{TaskContext, TaskSetup};
 use crate::user_error::{UserError, failure_kind};
 
@@ -101,14 +101,14 @@ fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure 
 
 impl<F> FunctionWriter<F> {
     #[cold]
-    fn fail(&self, error: &UserError) -> Stopped {
+    fn fail(&self, error: &UserError) -> TaskStopped {
         self.context.fail(failure(&self.context, &self.operator, error))
     }
 }
 
 impl<T: Data, F: SinkFunction<T>> Push<T> for FunctionWriter<F> {
     #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         blame(&self.operator, || showing(record, |record| function.write(record, time)))
             .map_err(|error| self.fail(&error))?;
@@ -116,31 +116,31 @@ impl<T: Data, F: SinkFunction<T>> Push<T> for FunctionWriter<F> {
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         match control {
-            Control::EndOfInput => {
+            ControlElement::EndOfInput => {
                 let function = &mut self.function;
                 blame(&self.operator, || function.finish()).map_err(|error| self.fail(&error))
             }
-            Control::Barrier(_) => {
+            ControlElement::Barrier(_) => {
                 let function = &mut self.function;
                 blame(&self.operator, || function.flush()).map_err(|error| self.fail(&error))
             }
-            Control::Watermark(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::ProcessingTime(_)
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending
-            | Control::Completed(_)
-            | Control::FinishedBefore => Ok(()),
+            ControlElement::Watermark(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => Ok(()),
         }
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         blame(&self.operator, || function.idle()).map_err(|error| self.fail(&error))
     }

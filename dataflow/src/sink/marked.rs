@@ -19,7 +19,7 @@ use std::time::Duration;
 use tidemill_failpoint::FailPoint;
 use tidemill_model::execution::{Failure, FailureKind};
 
-use self::backlog::Backlog;
+use self::backlog::UnwrittenOutput;
 pub use self::contract::{Gathering, MarkedSink, SinkStart};
 use self::delivery::{DeliveryThread, Progress};
 pub(super) use self::recovery::UNWRITTEN;
@@ -29,8 +29,8 @@ use super::transactional::{Committer, OPEN, OpenTransactions, commit_failure_kin
 use crate::engine::snapshot::StateId;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame, showing};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped, blame, showing};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{TaskContext, TaskSetup};
 use crate::user_error::{UserError, permanent};
 
@@ -123,7 +123,7 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
         let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark).map(|()| writing.bookmark()));
         let staging = StagingState {
             staged: Vec::new(),
-            backlog: Backlog::new(setup.local_folder().to_owned()),
+            backlog: UnwrittenOutput::new(setup.local_folder().to_owned()),
             courier: DeliveryThread::start(write, context.waker()).map_err(failed)?,
             gathering: self.function.gathering(),
             written_at_seal: 0,
@@ -150,7 +150,7 @@ pub struct MarkWriter<F> {
 /// The part of a subtask's work that is independent of the record type.
 struct StagingState {
     staged: Vec<u8>,
-    backlog: Backlog,
+    backlog: UnwrittenOutput,
     courier: DeliveryThread,
     gathering: Gathering,
     /// The destination's mark when the previous piece was sealed.
@@ -164,12 +164,12 @@ struct StagingState {
 
 impl StagingState {
     #[cold]
-    fn fail(&self, kind: FailureKind, message: String) -> Stopped {
+    fn fail(&self, kind: FailureKind, message: String) -> TaskStopped {
         self.context.fail(self.context.failure(kind, Some(&self.operator), message))
     }
 
     /// Waits until the courier's progress is enough, and discards the written pieces.
-    fn follow(&mut self, is_enough: impl Fn(Progress) -> bool) -> Result<Progress, Stopped> {
+    fn follow(&mut self, is_enough: impl Fn(Progress) -> bool) -> Result<Progress, TaskStopped> {
         loop {
             let progress = self.courier.progress().map_err(|(kind, message)| self.fail(kind, message))?;
             self.backlog.written(progress.written);
@@ -192,7 +192,7 @@ impl StagingState {
     ///
     /// While the courier is behind, each new piece waits for one transaction. The backlog then cannot grow, and a
     /// barrier never waits for the whole backlog.
-    fn seal(&mut self) -> Result<(), Stopped> {
+    fn seal(&mut self) -> Result<(), TaskStopped> {
         if self.staged.is_empty() {
             return Ok(());
         }
@@ -218,16 +218,16 @@ impl StagingState {
         self.courier.send(self.backlog.release(checkpoint, gathering, self.context.processing_time()));
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.follow(|_| true)?;
         match control {
-            Control::Barrier(checkpoint) if self.context.takes_checkpoints() => {
+            ControlElement::Barrier(checkpoint) if self.context.takes_checkpoints() => {
                 self.seal()?;
                 self.backlog.barrier(checkpoint);
                 self.keep();
             }
-            Control::Completed(checkpoint) => self.release(checkpoint, self.gathering),
-            Control::EndOfInput | Control::FinishedBefore => {
+            ControlElement::Completed(checkpoint) => self.release(checkpoint, self.gathering),
+            ControlElement::EndOfInput | ControlElement::FinishedBefore => {
                 self.seal()?;
                 if !self.context.takes_checkpoints() {
                     self.backlog.barrier(u64::MAX);
@@ -236,16 +236,16 @@ impl StagingState {
                 self.follow(|progress| progress.waiting == 0)?;
                 self.keep();
             }
-            Control::Barrier(_)
-            | Control::Watermark(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::ProcessingTime(_)
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending => {}
+            ControlElement::Barrier(_)
+            | ControlElement::Watermark(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending => {}
         }
         Ok(())
     }
@@ -253,7 +253,7 @@ impl StagingState {
 
 impl<T: Data, F: MarkedSink<T>> Push<T> for MarkWriter<F> {
     #[inline]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let Self { function, staging } = self;
         let staged = &mut staging.staged;
         blame(&staging.operator, || showing(record, |record| function.stage(record, time, staged)))
@@ -262,11 +262,11 @@ impl<T: Data, F: MarkedSink<T>> Push<T> for MarkWriter<F> {
         if staging.staged.len() >= PIECE_BYTES { staging.seal() } else { Ok(()) }
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.staging.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.staging.publish_unwritten();
         Ok(())
     }

@@ -9,8 +9,8 @@ use tidemill_model::execution::{Failure, FailureKind};
 use super::Sink;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame_on};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped, blame_on};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::support::role::is_executor;
 use crate::task::{TaskContext, TaskSetup};
 
@@ -61,7 +61,7 @@ impl<T: Data + Debug> Sink<T> for PrintSink<T> {
 }
 
 impl PrintWriter {
-    fn print(&mut self) -> Result<(), Stopped> {
+    fn print(&mut self) -> Result<(), TaskStopped> {
         let mut output = std::io::stdout().lock();
         let printed = output.write_all(self.text.as_bytes()).and_then(|()| output.flush());
         self.text.clear();
@@ -85,7 +85,7 @@ fn failure(error: &io::Error, is_executor: bool) -> (FailureKind, String) {
 }
 
 impl<T: Data + Debug> Push<T> for PrintWriter {
-    fn push(&mut self, record: T, _time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, _time: Timestamp) -> Result<(), TaskStopped> {
         let text = &mut self.text;
         let prefix = &self.prefix;
         // Only the record's `Debug` implementation can fail here. Its partial output is retained.
@@ -94,11 +94,11 @@ impl<T: Data + Debug> Push<T> for PrintWriter {
         if self.text.len() >= TEXT_BYTES { self.print() } else { Ok(()) }
     }
 
-    fn control(&mut self, _control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, _control: ControlElement) -> Result<(), TaskStopped> {
         self.print()
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.print()
     }
 }

@@ -13,8 +13,8 @@ use crate::engine::snapshot::StateId;
 use crate::engine::transactions::Transactions;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame, showing};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped, blame, showing};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{TaskContext, TaskSetup};
 use crate::user_error::{UserError, failure_kind};
 
@@ -196,13 +196,13 @@ fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure 
 
 impl<T: Data, F: TransactionalSink<T>> TransactionWriter<T, F> {
     #[cold]
-    fn fail(&self, error: &UserError) -> Stopped {
+    fn fail(&self, error: &UserError) -> TaskStopped {
         self.context.fail(failure(&self.context, &self.operator, error))
     }
 
     /// Prepares the open transaction for a checkpoint, or for the end of the job (`None`). Adds all prepared
     /// transactions to the snapshot.
-    fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), Stopped> {
+    fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), TaskStopped> {
         if let Some(mut transaction) = self.open.take() {
             let function = &mut self.function;
             FailPoint::SinkPrecommitPre.hit();
@@ -225,7 +225,7 @@ impl<T: Data, F: TransactionalSink<T>> TransactionWriter<T, F> {
         Ok(())
     }
 
-    fn commit(&mut self, transactions: Vec<F::Transaction>) -> Result<(), Stopped> {
+    fn commit(&mut self, transactions: Vec<F::Transaction>) -> Result<(), TaskStopped> {
         for transaction in transactions {
             let function = &mut self.function;
             FailPoint::SinkCommitPre.hit();
@@ -238,7 +238,7 @@ impl<T: Data, F: TransactionalSink<T>> TransactionWriter<T, F> {
 
 impl<T: Data, F: TransactionalSink<T>> Push<T> for TransactionWriter<T, F> {
     #[inline]
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         let open = &mut self.open;
         let written = blame(&self.operator, || {
@@ -253,10 +253,10 @@ impl<T: Data, F: TransactionalSink<T>> Push<T> for TransactionWriter<T, F> {
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         match control {
-            Control::Barrier(checkpoint) if self.context.takes_checkpoints() => self.prepare(Some(checkpoint)),
-            Control::EndOfInput | Control::FinishedBefore => {
+            ControlElement::Barrier(checkpoint) if self.context.takes_checkpoints() => self.prepare(Some(checkpoint)),
+            ControlElement::EndOfInput | ControlElement::FinishedBefore => {
                 self.prepare(None)?;
                 if self.context.takes_checkpoints() {
                     return Ok(());
@@ -264,24 +264,24 @@ impl<T: Data, F: TransactionalSink<T>> Push<T> for TransactionWriter<T, F> {
                 let all = std::mem::take(&mut self.prepared).into_committed();
                 self.commit(all)
             }
-            Control::Completed(checkpoint) => {
+            ControlElement::Completed(checkpoint) => {
                 let committed = self.prepared.take_committed(checkpoint);
                 self.commit(committed)
             }
-            Control::Barrier(_)
-            | Control::Watermark(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::ProcessingTime(_)
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending => Ok(()),
+            ControlElement::Barrier(_)
+            | ControlElement::Watermark(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending => Ok(()),
         }
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use tidemill_model::execution::Failure;
 use super::sequence::share;
 use super::{PlainReader, PlainSource, Reading, StartPosition};
 use crate::engine::share::{Run, Share};
-use crate::push::{Push, Stopped};
+use crate::push::{Push, TaskStopped};
 use crate::record::{Data, NO_TIME, batch_capacity};
 use crate::task::TaskContext;
 
@@ -65,7 +65,7 @@ impl<T: Data> PlainReader<T> for CollectionReader<T> {
         self.share.count() == 0
     }
 
-    fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, TaskStopped> {
         let most = u64::try_from(batch_capacity::<T>()).unwrap_or(u64::MAX);
         let Some(run) = self.share.take(most) else { return Ok(Reading::Ended) };
         context.count_in(run.count());

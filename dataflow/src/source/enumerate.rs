@@ -8,13 +8,13 @@ use tidemill_model::execution::Failure;
 
 use super::upgrade::EnumeratorPosition;
 use super::{Discovery, Error, SplitEnumerator, StateUpgrade};
-use crate::exchange::output::Consumers;
+use crate::exchange::output::OutputChannels;
 use crate::id::{OperatorIndex, OutputPort};
 use crate::operator_name::OperatorName;
-use crate::push::{Stopped, blame};
-use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Round};
+use crate::push::{TaskStopped, blame};
+use crate::record::{ControlElement, Data, DiscoveryRound, END_OF_TIME, NO_TIME};
 use crate::support::clock::Stopwatch;
-use crate::task::{TakeTurns, Task, TaskContext, TaskSetup};
+use crate::task::{ChainHead, Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// Most splits queued per reader, in addition to its open splits. Keeps each reader busy without letting a slow reader
@@ -31,7 +31,7 @@ const POSITION: &str = "position";
 const DEALT: &str = "dealt";
 
 /// The first signal of an enumerator that had finished, and has new input. Readers that had finished then resume too.
-pub(super) const RESUMES: Control = Control::Watermark(0);
+pub(super) const RESUMES: ControlElement = ControlElement::Watermark(0);
 
 /// Name of the counter of splits whose records a drain has left unread.
 pub const SPLITS_UNREAD: &str = "splits-unread-at-drain";
@@ -57,7 +57,7 @@ pub(crate) struct EnumeratorTask<E: SplitEnumerator> {
     settled: bool,
     /// The number of the round that is announced next.
     round: u32,
-    consumers: Consumers<E::Split>,
+    consumers: OutputChannels<E::Split>,
     /// The next reader in round-robin order.
     next: usize,
     /// The number of splits that this job and its predecessors have handed out.
@@ -117,7 +117,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
             lacks_state,
             settled: false,
             round: 0,
-            consumers: Consumers::of_only_edge(setup)?.0,
+            consumers: OutputChannels::of_only_edge(setup)?.0,
             next: usize::try_from(dealt % u64::from(readers.max(1))).unwrap_or(0),
             evenly,
             operator,
@@ -136,7 +136,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     }
 
     /// Assigns one split to a reader. Returns false if there is no split or no capacity.
-    fn hand_out(&mut self) -> Result<bool, Stopped> {
+    fn hand_out(&mut self) -> Result<bool, TaskStopped> {
         let Some(consumer) = self.with_room() else { return Ok(false) };
         let Some(split) = self.found.pop_front() else { return Ok(false) };
         self.next = (consumer + 1) % self.consumers.count();
@@ -147,14 +147,14 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     }
 
     /// Runs one discovery. Returns the time to wait if no splits are available yet.
-    fn discover(&mut self) -> Result<Option<Duration>, Stopped> {
+    fn discover(&mut self) -> Result<Option<Duration>, TaskStopped> {
         let enumerator = &mut self.enumerator;
         let found = blame(&self.operator, || enumerator.discover())
             .map_err(|reason| self.context.fail(failure(&self.context, &self.operator, reason)))?;
         match found {
             Discovery::Splits(splits) => {
                 if std::mem::take(&mut self.settled) {
-                    self.send(Control::Active)?;
+                    self.send(ControlElement::Active)?;
                     self.announce_round()?;
                 }
                 self.found.extend(splits);
@@ -165,7 +165,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
                     if self.round == 0 {
                         self.announce_round()?;
                     }
-                    self.send(Control::Idle)?;
+                    self.send(ControlElement::Idle)?;
                 }
                 Ok(Some(time))
             }
@@ -176,10 +176,10 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         }
     }
 
-    fn announce_round(&mut self) -> Result<(), Stopped> {
-        let round = Round { source: self.context.attempt().vertex.vertex.0, number: self.round };
+    fn announce_round(&mut self) -> Result<(), TaskStopped> {
+        let round = DiscoveryRound { source: self.context.attempt().vertex.vertex.0, number: self.round };
         self.round = self.round.saturating_add(1);
-        self.send(Control::Round(round))
+        self.send(ControlElement::Round(round))
     }
 
     fn keep_position(&self) {
@@ -195,7 +195,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     }
 
     /// Waits for `time` while still handling checkpoints.
-    fn wait(&mut self, time: Duration) -> Result<(), Stopped> {
+    fn wait(&mut self, time: Duration) -> Result<(), TaskStopped> {
         let watch = Stopwatch::start();
         loop {
             let left = time.saturating_sub(watch.elapsed());
@@ -208,29 +208,29 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     }
 }
 
-impl<E: SplitEnumerator<Split: Data>> TakeTurns for EnumeratorTask<E> {
+impl<E: SplitEnumerator<Split: Data>> ChainHead for EnumeratorTask<E> {
     fn context(&self) -> &TaskContext {
         &self.context
     }
 
-    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+    fn send(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.consumers.control(control)
     }
 
-    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), TaskStopped> {
         self.keep_position();
-        self.send(Control::Barrier(checkpoint))?;
+        self.send(ControlElement::Barrier(checkpoint))?;
         self.context.barrier_passed(checkpoint);
         Ok(())
     }
 }
 
 impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
-    fn run(&mut self) -> Result<(), Stopped> {
+    fn run(&mut self) -> Result<(), TaskStopped> {
         if self.context.had_finished() {
             if self.lacks_state || !blame(&self.operator, || self.enumerator.has_new_input()) {
                 self.keep_position();
-                return self.send(Control::FinishedBefore);
+                return self.send(ControlElement::FinishedBefore);
             }
             self.send(RESUMES)?;
         }
@@ -251,7 +251,7 @@ impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
         }
         count_unread(&self.context, self.found.len());
         self.keep_position();
-        self.send(Control::Watermark(END_OF_TIME))?;
-        self.send(Control::EndOfInput)
+        self.send(ControlElement::Watermark(END_OF_TIME))?;
+        self.send(ControlElement::EndOfInput)
     }
 }

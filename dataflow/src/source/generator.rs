@@ -6,8 +6,8 @@ use super::{PlainReader, PlainSource, Reading, SequenceSource, StartPosition};
 use crate::engine::share::Share;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped, blame};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::TaskContext;
 
 /// Emits a function's result for each number of a sequence.
@@ -54,7 +54,7 @@ impl<T, R: PlainReader<u64>, F: FnMut(u64) -> T> PlainReader<T> for Generator<R,
         self.numbers.has_ended()
     }
 
-    fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, TaskStopped> {
         let Self { numbers, function, operator } = self;
         numbers.read(&mut GeneratorAdapter { function, operator, next }, context)
     }
@@ -69,17 +69,17 @@ struct GeneratorAdapter<'a, F, N> {
 
 impl<T, F: FnMut(u64) -> T, N: Push<T>> Push<u64> for GeneratorAdapter<'_, F, N> {
     #[inline(always)]
-    fn push(&mut self, number: u64, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, number: u64, time: Timestamp) -> Result<(), TaskStopped> {
         let function = &mut self.function;
         let record = blame(self.operator, || function(number));
         self.next.push(record, time)
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.next.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.next.flush()
     }
 }

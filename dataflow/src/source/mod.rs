@@ -22,16 +22,16 @@ pub use plain::FromSource;
 pub use read_splits::FromSplits;
 pub(crate) use read_splits::{Confirmer, confirmer};
 pub use sequence::SequenceSource;
-pub use socket::{Reconnect, SocketTextSource};
+pub use socket::{ReconnectPolicy, SocketTextSource};
 pub use split::{Boundedness, Discovery, Source, SourceOutput, SplitEnumerator, SplitReader, SplitStatus};
-pub use times::{AssignTime, NoTimes, SourceTime, SplitTimes, Times, WithTimes};
+pub use times::{AssignTime, NoTimes, SourceTime, SplitEventTimeTracker, Times, WithTimes};
 pub use upgrade::StateUpgrade;
 
 use std::time::Duration;
 
 use tidemill_model::execution::Failure;
 
-use crate::push::{Push, Stopped};
+use crate::push::{Push, TaskStopped};
 use crate::record::Data;
 use crate::task::TaskContext;
 
@@ -89,5 +89,5 @@ pub trait PlainReader<T> {
     ///
     /// # To ensure correctness
     /// This method must not block. Return [`Reading::Wait`] to make the task wait.
-    fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped>;
+    fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, TaskStopped>;
 }

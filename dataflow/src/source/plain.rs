@@ -5,9 +5,9 @@ use std::marker::PhantomData;
 use tidemill_model::execution::Failure;
 
 use super::{PlainReader, PlainSource, Reading, StartPosition};
-use crate::push::{Push, Stopped};
-use crate::record::{Control, END_OF_TIME};
-use crate::task::{TakeTurns, Task, TaskContext, TaskSetup};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, END_OF_TIME};
+use crate::task::{ChainHead, Task, TaskContext, TaskSetup};
 
 /// The records of a source without splits.
 pub struct FromSource<S> {
@@ -59,28 +59,28 @@ impl<T, R: PlainReader<T>, N: Push<T>> SourceTask<T, R, N> {
     }
 }
 
-impl<T, R: PlainReader<T>, N: Push<T>> TakeTurns for SourceTask<T, R, N> {
+impl<T, R: PlainReader<T>, N: Push<T>> ChainHead for SourceTask<T, R, N> {
     fn context(&self) -> &TaskContext {
         &self.context
     }
 
-    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+    fn send(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.next.control(control)
     }
 
-    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), TaskStopped> {
         self.keep_position();
-        self.send(Control::Barrier(checkpoint))?;
+        self.send(ControlElement::Barrier(checkpoint))?;
         self.context.barrier_passed(checkpoint);
         Ok(())
     }
 }
 
 impl<T, R: PlainReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
-    fn run(&mut self) -> Result<(), Stopped> {
+    fn run(&mut self) -> Result<(), TaskStopped> {
         if self.context.had_finished() && self.reader.has_ended() {
             self.keep_position();
-            return self.next.control(Control::FinishedBefore);
+            return self.next.control(ControlElement::FinishedBefore);
         }
         loop {
             self.take_turn()?;
@@ -102,8 +102,8 @@ impl<T, R: PlainReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
             }
         }
         self.keep_position();
-        self.next.control(Control::Ending)?;
-        self.next.control(Control::Watermark(END_OF_TIME))?;
-        self.next.control(Control::EndOfInput)
+        self.next.control(ControlElement::Ending)?;
+        self.next.control(ControlElement::Watermark(END_OF_TIME))?;
+        self.next.control(ControlElement::EndOfInput)
     }
 }

@@ -18,18 +18,18 @@ use self::event_time::{LATEST_TIME, MIXED, SPLIT_WATERMARKS};
 use self::open_split::OpenSplit;
 use self::waiting::WaitingSplits;
 use super::enumerate::count_unread;
-use super::split_output::{CloseReason, Output, Target};
-use super::upgrade::Scope;
+use super::split_output::{CloseReason, DownstreamOutputs, Output};
+use super::upgrade::UpgradeSubtaskScope;
 use super::{Error, Reading, Source, SplitReader, SplitStatus, StateUpgrade, Times};
 use crate::engine::split_watermarks::SplitWatermarks;
-use crate::exchange::gate::{ChainIntake, InputGate, InputTask};
+use crate::exchange::gate::{ChainConsumer, InputGate, InputTask};
 use crate::function::SideOutputs;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame};
-use crate::record::{Control, PendingSplits, Timestamp};
+use crate::push::{Push, TaskStopped, blame};
+use crate::record::{ControlElement, PendingSplits, Timestamp};
 use crate::support::watermark_group::AlignedSubtask;
-use crate::task::{TakeTurns, Task, TaskContext, TaskSetup};
+use crate::task::{ChainHead, Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// The records of a source whose splits arrive over an exchange.
@@ -60,10 +60,15 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
         let context = setup.context();
         let waiting = Rc::new(RefCell::new(self.restored_splits(setup)?));
         let gate = InputGate::open(std::any::type_name::<S::Split>(), setup)?;
-        let input = InputTask::new(gate, Box::new(ChainIntake::new(Rc::clone(&waiting))));
+        let input = InputTask::new(gate, Box::new(ChainConsumer::new(Rc::clone(&waiting))));
         let mut source = self.source.clone();
         source.set_job(&context.attempt().job.to_string());
-        let ended = StateUpgrade::splits(source.upgrade(), setup, &context.first_uid().state(ENDED), Scope::Inherited)?;
+        let ended = StateUpgrade::splits(
+            source.upgrade(),
+            setup,
+            &context.first_uid().state(ENDED),
+            UpgradeSubtaskScope::Inherited,
+        )?;
         let latest = setup.restored_latest(&context.first_uid().state(LATEST_TIME))?;
         Ok(Box::new(SplitTask {
             ended: source.confirms().then_some(ended),
@@ -83,7 +88,7 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
             begun: 0,
             said_waiting: None,
             next_interval: Timestamp::MIN,
-            target: Target {
+            target: DownstreamOutputs {
                 watermarks: SplitWatermarks::resuming(latest),
                 latest,
                 sides: SideOutputs::open(self.operator, setup)?,
@@ -97,13 +102,17 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
         let context = setup.context();
         let state = |name| context.first_uid().state(name);
         let is_rescaled = setup.other_parallelism(&state(SPLITS)).is_some();
-        let scope = if is_rescaled && self.source.deals_splits_evenly() { Scope::All } else { Scope::Inherited };
+        let scope = if is_rescaled && self.source.deals_splits_evenly() {
+            UpgradeSubtaskScope::All
+        } else {
+            UpgradeSubtaskScope::Inherited
+        };
         let mut splits = StateUpgrade::splits(self.source.upgrade(), setup, &state(SPLITS), scope)?;
         let mut watermarks = scope.read::<Vec<Timestamp>>(setup, &state(SPLIT_WATERMARKS))?.concat();
         if setup.ignores_watermarks() {
             watermarks.clear();
         }
-        if matches!(scope, Scope::All) {
+        if matches!(scope, UpgradeSubtaskScope::All) {
             // Every subtask sees all splits in the same order.
             let (first, step) = (context.subtask().0 as usize, context.parallelism() as usize);
             splits = splits.into_iter().skip(first).step_by(step).collect();
@@ -115,7 +124,7 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
 
     pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
         let state = setup.context().first_uid().state(SPLITS);
-        StateUpgrade::splits(self.source.upgrade(), setup, &state, Scope::Inherited).map(drop)
+        StateUpgrade::splits(self.source.upgrade(), setup, &state, UpgradeSubtaskScope::Inherited).map(drop)
     }
 }
 
@@ -156,19 +165,19 @@ struct SplitTask<S: Source, W: Times<S::Out>, N> {
     /// The last number of begun splits from [`Source::turn`].
     begun: u64,
     next_interval: Timestamp,
-    target: Target<N>,
+    target: DownstreamOutputs<N>,
     context: TaskContext,
 }
 
 impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     #[cold]
-    fn fail(&self, error: &Error) -> Stopped {
+    fn fail(&self, error: &Error) -> TaskStopped {
         self.context.fail(self.context.failure(error.kind(), Some(&self.operator), error.to_string()))
     }
 
     /// Takes all available input, then opens queued splits up to the limit. Input is taken even at the limit, so a long
     /// split cannot block the enumerator's broadcasts.
-    fn open_splits(&mut self) -> Result<(), Stopped> {
+    fn open_splits(&mut self) -> Result<(), TaskStopped> {
         while self.input.try_step_early()? {
             self.on_barrier()?;
         }
@@ -198,12 +207,12 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
 
     /// Takes a snapshot if the enumerator's barrier has arrived. At that point, exactly the splits before the barrier
     /// have been received.
-    fn on_barrier(&mut self) -> Result<(), Stopped> {
+    fn on_barrier(&mut self) -> Result<(), TaskStopped> {
         self.input.take_reached().map_or(Ok(()), |checkpoint| self.pass_barrier(checkpoint))
     }
 
     #[cold]
-    fn pass_barrier(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+    fn pass_barrier(&mut self, checkpoint: u64) -> Result<(), TaskStopped> {
         if self.context.takes_checkpoints() {
             let open = self.open.iter().map(|split| &split.reader);
             let mut splits: Vec<S::Split> = blame(&self.operator, || open.map(SplitReader::split).collect());
@@ -217,7 +226,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
             self.keep_ended();
             self.keep_time();
         }
-        self.target.say(vec![Control::Barrier(checkpoint)])?;
+        self.target.say(vec![ControlElement::Barrier(checkpoint)])?;
         self.context.barrier_passed(checkpoint);
         Ok(())
     }
@@ -229,7 +238,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     /// Returns whether a subtask that had finished gets new splits, because the program names further input.
-    fn resumes(&mut self) -> Result<bool, Stopped> {
+    fn resumes(&mut self) -> Result<bool, TaskStopped> {
         while !self.input.ended() && self.waiting.borrow().resumes.is_none() && self.input.take_reached().is_none() {
             self.input.step_early()?;
         }
@@ -237,7 +246,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     /// Tells the readers their positions in a completed checkpoint.
-    fn tell_completed(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+    fn tell_completed(&mut self, checkpoint: u64) -> Result<(), TaskStopped> {
         let mut positions = self.at_barriers.remove(&checkpoint).unwrap_or_default();
         self.at_barriers.retain(|id, _| *id > checkpoint);
         for index in 0..self.open.len() {
@@ -250,7 +259,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Ok(())
     }
 
-    fn open_split(&mut self, split: S::Split, watermark: Timestamp) -> Result<(), Stopped> {
+    fn open_split(&mut self, split: S::Split, watermark: Timestamp) -> Result<(), TaskStopped> {
         let name = format!("{split:?}");
         let source = &self.source;
         let reader = blame(&self.operator, || source.reader(split)).map_err(|reason| {
@@ -258,7 +267,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         })?;
         self.opened += 1;
         if self.reads_one_by_one() {
-            self.target.next.control(Control::SplitBegins)?;
+            self.target.next.control(ControlElement::SplitBegins)?;
         }
         if self.timed {
             let mut said = self.target.watermarks.open(self.opened);
@@ -312,7 +321,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     /// Reads some records from the front split.
-    fn read(&mut self) -> Result<(), Stopped> {
+    fn read(&mut self) -> Result<(), TaskStopped> {
         // The split stays in the queue during the read, so a panic report can name it.
         let Some(split) = self.open.front_mut() else { return Ok(()) };
         let mut out = Output {
@@ -367,20 +376,20 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     #[cold]
-    fn read_error(&self, split: &OpenSplit<S::Reader, W::Split>, reason: UserError) -> Stopped {
+    fn read_error(&self, split: &OpenSplit<S::Reader, W::Split>, reason: UserError) -> TaskStopped {
         let split = blame(&self.operator, || format!("{:?}", split.reader.split()));
         self.fail(&Error::Read { source_name: self.operator.as_ref().to_owned(), split, reason })
     }
 
     #[cold]
-    fn refuse_time(&self) -> Stopped {
+    fn refuse_time(&self) -> TaskStopped {
         let message =
             "cannot assign event time: i64::MIN stands for \"no time\"; give the record a later one".to_owned();
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
     }
 
     /// Waits for input from the enumerator, or until an open split's resume time.
-    fn wait(&mut self, until: Timestamp) -> Result<(), Stopped> {
+    fn wait(&mut self, until: Timestamp) -> Result<(), TaskStopped> {
         self.target.sides.flush()?;
         self.target.next.flush()?;
         if until < Timestamp::MAX {
@@ -391,20 +400,20 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 }
 
-impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> TakeTurns for SplitTask<S, W, N> {
+impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> ChainHead for SplitTask<S, W, N> {
     fn context(&self) -> &TaskContext {
         &self.context
     }
 
-    fn send(&mut self, control: Control) -> Result<(), Stopped> {
-        if let Control::Completed(checkpoint) = control {
+    fn send(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if let ControlElement::Completed(checkpoint) = control {
             self.tell_completed(checkpoint)?;
         }
         self.target.say(vec![control])
     }
 
     /// Does nothing: the barrier comes from the enumerator. After the enumerator finishes, `run` polls for triggers.
-    fn on_trigger(&mut self, _checkpoint: u64) -> Result<(), Stopped> {
+    fn on_trigger(&mut self, _checkpoint: u64) -> Result<(), TaskStopped> {
         Ok(())
     }
 
@@ -412,8 +421,8 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> TakeTurns for SplitTask<S, W,
         self.input.on_abort(checkpoint);
     }
 
-    fn on_time(&mut self, now: Timestamp) -> Result<(), Stopped> {
-        self.target.next.control(Control::ProcessingTime(now))?;
+    fn on_time(&mut self, now: Timestamp) -> Result<(), TaskStopped> {
+        self.target.next.control(ControlElement::ProcessingTime(now))?;
         if self.timed && now >= self.next_interval {
             self.on_interval(now)?;
         }
@@ -423,11 +432,11 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> TakeTurns for SplitTask<S, W,
 }
 
 impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
-    fn run(&mut self) -> Result<(), Stopped> {
+    fn run(&mut self) -> Result<(), TaskStopped> {
         if self.context.had_finished() && !self.resumes()? {
             self.input.drain()?;
             self.keep_ended();
-            return self.target.say(vec![Control::FinishedBefore]);
+            return self.target.say(vec![ControlElement::FinishedBefore]);
         }
         self.next_interval = self.context.processing_time().saturating_add(self.times.clock().interval_ms());
         self.sleep_until_interval();

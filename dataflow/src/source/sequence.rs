@@ -5,9 +5,9 @@ use std::ops::Range;
 use tidemill_model::execution::{Failure, FailureKind};
 
 use super::{PlainReader, PlainSource, Reading, StartPosition};
-use crate::engine::pace::Pace;
+use crate::engine::pace::SourceRateLimit;
 use crate::engine::share::Share;
-use crate::push::{Push, Stopped};
+use crate::push::{Push, TaskStopped};
 use crate::record::NO_TIME;
 use crate::support::clock::Stopwatch;
 use crate::task::TaskContext;
@@ -64,7 +64,7 @@ pub struct SequenceReader {
     share: Share,
     /// Numbers emitted by this attempt, for rate limiting.
     emitted: u64,
-    pace: Option<Pace>,
+    pace: Option<SourceRateLimit>,
     watch: Stopwatch,
 }
 
@@ -77,7 +77,7 @@ impl PlainSource for SequenceSource {
         Ok(SequenceReader {
             share: share(range, begin, context)?,
             emitted: 0,
-            pace: self.per_second.map(|per_second| Pace::new(per_second, context.parallelism())),
+            pace: self.per_second.map(|per_second| SourceRateLimit::new(per_second, context.parallelism())),
             watch: Stopwatch::start(),
         })
     }
@@ -94,7 +94,7 @@ impl PlainReader<u64> for SequenceReader {
         self.share.count() == 0
     }
 
-    fn read<N: Push<u64>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<u64>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, TaskStopped> {
         let due = self.pace.map_or(u64::MAX, |pace| pace.due(self.watch.elapsed()));
         let until = due.min(self.emitted + NUMBERS_PER_READ);
         if let (true, Some(pace)) = (until <= self.emitted, self.pace) {

@@ -10,7 +10,7 @@ use super::{PlainReader, PlainSource, Reading, StartPosition};
 use crate::files::source::LINE_BYTES_MAX;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped};
+use crate::push::{Push, TaskStopped};
 use crate::record::NO_TIME;
 use crate::task::TaskContext;
 
@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The retry policy for failed or closed connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Reconnect {
+pub struct ReconnectPolicy {
     /// Maximum consecutive retries. `None` means unlimited.
     pub attempts: Option<u32>,
     /// Delay before each retry.
@@ -36,14 +36,14 @@ pub struct Reconnect {
 pub struct SocketTextSource {
     host: String,
     port: u16,
-    reconnect: Reconnect,
+    reconnect: ReconnectPolicy,
     operator: OperatorIndex,
 }
 
 impl SocketTextSource {
     /// Creates a source that connects to `host:port`.
     #[must_use]
-    pub fn new(host: String, port: u16, reconnect: Reconnect, operator: OperatorIndex) -> Self {
+    pub fn new(host: String, port: u16, reconnect: ReconnectPolicy, operator: OperatorIndex) -> Self {
         Self { host, port, reconnect, operator }
     }
 
@@ -95,7 +95,7 @@ impl PlainSource for SocketTextSource {
 
 impl SocketReader {
     #[cold]
-    fn fail(&self, kind: FailureKind, action: &str, reason: &str, context: &TaskContext) -> Stopped {
+    fn fail(&self, kind: FailureKind, action: &str, reason: &str, context: &TaskContext) -> TaskStopped {
         let message = format!("cannot {action} {}:{}: {reason}", self.source.host, self.source.port);
         context.fail(context.failure(kind, Some(&self.operator), message))
     }
@@ -111,7 +111,7 @@ impl SocketReader {
     }
 
     /// Handles a closed connection: emits any partial line, then reconnects or ends the stream.
-    fn end<N: Push<String>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
+    fn end<N: Push<String>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, TaskStopped> {
         if !self.line.is_empty() {
             context.count_in(1);
             next.push(to_text(&std::mem::take(&mut self.line)), NO_TIME)?;
@@ -120,7 +120,7 @@ impl SocketReader {
     }
 
     /// Emits the lines that end within the first `length` bytes of the buffer, and keeps the rest.
-    fn emit<N: Push<String>>(&mut self, length: usize, next: &mut N, context: &TaskContext) -> Result<(), Stopped> {
+    fn emit<N: Push<String>>(&mut self, length: usize, next: &mut N, context: &TaskContext) -> Result<(), TaskStopped> {
         for part in self.buffer[..length].split_inclusive(|byte| *byte == b'\n') {
             if self.line.len().saturating_add(part.len()) > usize::try_from(LINE_BYTES_MAX).unwrap_or(usize::MAX) {
                 let reason = format!("a line is longer than {LINE_BYTES_MAX} bytes");
@@ -150,7 +150,7 @@ impl PlainReader<String> for SocketReader {
     /// A socket cannot be replayed, so data in flight at a failure is lost.
     fn position(&self) {}
 
-    fn read<N: Push<String>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<String>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, TaskStopped> {
         if self.spare {
             return Ok(Reading::Ended);
         }

@@ -1,17 +1,17 @@
 //! The output of split readers: assigns event times and watermarks, and feeds the chain and side outputs.
 
-use super::{SourceOutput, SplitTimes};
+use super::{SourceOutput, SplitEventTimeTracker};
 use crate::engine::split_watermarks::SplitWatermarks;
 use crate::function::{OutputTag, SideOutputs};
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Data, NO_TIME, Timestamp};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Data, NO_TIME, Timestamp};
 use crate::task::TaskContext;
 
 /// Records read between checks for an expected barrier.
 const RECORDS_PER_SMALL_STEP: u64 = 16;
 
 /// The destination of records and control signals.
-pub(super) struct Target<N> {
+pub(super) struct DownstreamOutputs<N> {
     pub(super) watermarks: SplitWatermarks,
     /// Highest event time reached in any split, if the source tracks event time.
     pub(super) latest: Timestamp,
@@ -19,14 +19,14 @@ pub(super) struct Target<N> {
     pub(super) next: N,
 }
 
-impl<N> Target<N> {
+impl<N> DownstreamOutputs<N> {
     /// Raises `latest` to `time`.
     pub(super) fn reach(&mut self, time: Option<Timestamp>) {
         self.latest = self.latest.max(time.unwrap_or(Timestamp::MIN));
     }
 
     /// Sends control signals to the side outputs and the chain.
-    pub(super) fn say<T>(&mut self, controls: Vec<Control>) -> Result<(), Stopped>
+    pub(super) fn say<T>(&mut self, controls: Vec<ControlElement>) -> Result<(), TaskStopped>
     where
         N: Push<T>,
     {
@@ -40,13 +40,13 @@ impl<N> Target<N> {
 /// The reason an output stopped accepting records.
 pub(super) enum CloseReason {
     None,
-    Stopped(Stopped),
+    Stopped(TaskStopped),
     NoTime,
 }
 
 /// The output for one `read` call.
 pub(super) struct Output<'a, N, C> {
-    pub(super) target: &'a mut Target<N>,
+    pub(super) target: &'a mut DownstreamOutputs<N>,
     pub(super) number: u64,
     pub(super) times: &'a mut C,
     pub(super) timed: bool,
@@ -61,7 +61,7 @@ impl<N, C> Output<'_, N, C> {
     fn push<T>(&mut self, record: T, time: Timestamp) -> Result<(), CloseReason>
     where
         N: Push<T>,
-        C: SplitTimes<T>,
+        C: SplitEventTimeTracker<T>,
     {
         let (time, watermark) = self.times.on_record(&record, time);
         if self.assigns && time == NO_TIME {
@@ -83,7 +83,7 @@ impl<N, C> Output<'_, N, C> {
     }
 }
 
-impl<T, N: Push<T>, C: SplitTimes<T>> SourceOutput<T> for Output<'_, N, C> {
+impl<T, N: Push<T>, C: SplitEventTimeTracker<T>> SourceOutput<T> for Output<'_, N, C> {
     #[inline(always)]
     fn emit(&mut self, record: T) {
         self.emit_at(record, NO_TIME);

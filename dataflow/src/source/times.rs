@@ -7,7 +7,7 @@ use crate::record::Timestamp;
 /// Assigns event times to each split's records.
 pub trait Times<T>: Clone + Send + Sync + 'static {
     /// The state for one split.
-    type Split: SplitTimes<T> + 'static;
+    type Split: SplitEventTimeTracker<T> + 'static;
 
     /// Whether timestamps are assigned. If not, the source sends no watermarks.
     const ASSIGNS: bool;
@@ -25,7 +25,7 @@ pub trait Times<T>: Clone + Send + Sync + 'static {
 }
 
 /// Tracks one split's event time.
-pub trait SplitTimes<T> {
+pub trait SplitEventTimeTracker<T> {
     /// Whether the time is the one that the source emitted.
     const FROM_SOURCE: bool = false;
 
@@ -54,7 +54,7 @@ impl<T> Times<T> for NoTimes {
     }
 }
 
-impl<T> SplitTimes<T> for NoTimes {
+impl<T> SplitEventTimeTracker<T> for NoTimes {
     #[inline(always)]
     fn on_record(&mut self, _record: &T, time: Timestamp) -> (Timestamp, Option<Timestamp>) {
         (time, None)
@@ -142,7 +142,7 @@ where
     }
 }
 
-impl<T, F: AssignTime<T>, G: WatermarkGenerator<T>> SplitTimes<T> for WithTimes<F, G> {
+impl<T, F: AssignTime<T>, G: WatermarkGenerator<T>> SplitEventTimeTracker<T> for WithTimes<F, G> {
     const FROM_SOURCE: bool = F::FROM_SOURCE;
 
     #[inline(always)]

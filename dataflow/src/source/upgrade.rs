@@ -10,16 +10,16 @@ use crate::task::TaskSetup;
 pub(super) type EnumeratorPosition<State, Split> = (State, Vec<Split>, bool);
 
 /// Reads a state's values. Returns `None` if they do not have the earlier type.
-type Read<T> = Box<dyn Fn(&TaskSetup, &StateId, Scope) -> Result<Option<Vec<T>>, Failure>>;
+type Read<T> = Box<dyn Fn(&TaskSetup, &StateId, UpgradeSubtaskScope) -> Result<Option<Vec<T>>, Failure>>;
 
 /// The earlier subtasks whose values are read.
 #[derive(Clone, Copy)]
-pub(super) enum Scope {
+pub(super) enum UpgradeSubtaskScope {
     Inherited,
     All,
 }
 
-impl Scope {
+impl UpgradeSubtaskScope {
     pub(super) fn read<T: Data>(self, setup: &TaskSetup, id: &StateId) -> Result<Vec<T>, Failure> {
         match self {
             Self::Inherited => setup.restored_values(id),
@@ -48,7 +48,7 @@ impl<Split: Data, State: Data> StateUpgrade<Split, State> {
         upgrade: Option<Self>,
         setup: &TaskSetup,
         id: &StateId,
-        scope: Scope,
+        scope: UpgradeSubtaskScope,
     ) -> Result<Vec<Split>, Failure> {
         Ok(restore(upgrade.map(|upgrade| upgrade.splits), setup, id, scope)?.into_iter().flatten().collect())
     }
@@ -59,7 +59,7 @@ impl<Split: Data, State: Data> StateUpgrade<Split, State> {
         setup: &TaskSetup,
         id: &StateId,
     ) -> Result<Option<EnumeratorPosition<State, Split>>, Failure> {
-        Ok(restore(upgrade.map(|upgrade| upgrade.position), setup, id, Scope::Inherited)?.pop())
+        Ok(restore(upgrade.map(|upgrade| upgrade.position), setup, id, UpgradeSubtaskScope::Inherited)?.pop())
     }
 }
 
@@ -70,7 +70,12 @@ fn converting<Old: Data, New>(convert: impl Fn(Old) -> New + 'static) -> Read<Ne
     })
 }
 
-fn restore<T: Data>(old: Option<Read<T>>, setup: &TaskSetup, id: &StateId, scope: Scope) -> Result<Vec<T>, Failure> {
+fn restore<T: Data>(
+    old: Option<Read<T>>,
+    setup: &TaskSetup,
+    id: &StateId,
+    scope: UpgradeSubtaskScope,
+) -> Result<Vec<T>, Failure> {
     let converted = old.map(|read| read(setup, id, scope)).transpose()?.flatten();
     converted.map_or_else(|| scope.read(setup, id), Ok)
 }

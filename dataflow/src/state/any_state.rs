@@ -6,10 +6,10 @@ use tidemill_model::key::{Key, KeyHash};
 #[cfg(test)]
 use tidemill_model::key_group::KeyGroupRange;
 
-use super::pages::Pages;
+use super::pages::PagedEntries;
 #[cfg(all(test, feature = "rocksdb"))]
 use super::rocks::tests::TestStore;
-use super::{FrozenState, KeyedTable, Section, StateBackend};
+use super::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable, StateBackend};
 use crate::engine::snapshot::StateId;
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
@@ -30,15 +30,15 @@ pub(crate) trait AnyState<K>: Any {
     fn settle(&mut self) -> Result<(), UserError>;
 
     /// Takes a snapshot of all values.
-    fn freeze(&mut self) -> Box<dyn FrozenState>;
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot>;
 
     /// Restores a snapshot section written with the time to live `was`. Adds or removes expiry times if the setting has
     /// changed.
-    fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error>;
+    fn restore(&mut self, section: &EncodedKeyGroup, was: Option<StoredTimeToLive>) -> Result<(), record::Error>;
 }
 
 /// Creates a state's table on any backend.
-pub(crate) enum Tables<'a> {
+pub(crate) enum StateTableFactory<'a> {
     /// A task's backend and the state's id.
     Of(&'a StateBackend, StateId),
     #[cfg(test)]
@@ -48,7 +48,7 @@ pub(crate) enum Tables<'a> {
     OnDisk(&'a TestStore, String),
 }
 
-impl Tables<'_> {
+impl StateTableFactory<'_> {
     pub(crate) fn open<K: Key, V: Data>(&self) -> KeyedTable<K, V> {
         match self {
             Self::Of(backend, id) => backend.table(id),
@@ -60,8 +60,8 @@ impl Tables<'_> {
     }
 
     /// Opens the second table of a map or list state on disk.
-    pub(super) fn open_pages<K: Key, U: Ord + Data, V: Data>(&self) -> Pages<K, U, V> {
-        Pages::new(match self {
+    pub(super) fn open_pages<K: Key, U: Ord + Data, V: Data>(&self) -> PagedEntries<K, U, V> {
+        PagedEntries::new(match self {
             Self::Of(backend, id) => backend.table(&id.pages()),
             #[cfg(test)]
             Self::InMemory(..) => self.open(),

@@ -1,4 +1,4 @@
-//! The cache of a disk-backed state. It tracks which entries are resident in the tables of [`Groups`].
+//! The cache of a disk-backed state. It tracks which entries are resident in the tables of [`KeyGroupTables`].
 //!
 //! All entries of a hash are loaded together, and hashes are loaded in batches. Dirty entries are written back when
 //! memory runs short, or handed to the snapshot writer in shared tables. Eviction approximates LRU with the
@@ -9,10 +9,10 @@ use std::rc::Rc;
 use tidemill_model::key::{Key, KeyHash};
 
 use self::memory::MemoryShare;
-use self::residency::Residency;
-use super::FrozenState;
-use super::dirty_entries::{DirtyEntries, Sizes};
-use super::groups::Groups;
+use self::residency::CacheEntryMetadata;
+use super::KeyedStateSnapshot;
+use super::dirty_entries::{DirtyEntries, EncodedSizes};
+use super::groups::KeyGroupTables;
 use super::table::Table;
 use super::table_cache::{EntryConsumer, EntryReviser, TableCache};
 use crate::record::Data;
@@ -41,7 +41,7 @@ const SLOTS_PER_SCAN: usize = 16;
 /// Tracks a state's resident entries, and owns the disk that holds the rest.
 pub(crate) struct Cache<K, V> {
     disk: Box<dyn Disk<K, V>>,
-    resident: Table<(), Residency>,
+    resident: Table<(), CacheEntryMetadata>,
     /// Number of snapshots taken, plus one. Invariant: changes from earlier epochs have been written back or handed
     /// over.
     epoch: u32,
@@ -50,7 +50,7 @@ pub(crate) struct Cache<K, V> {
     /// Hashes in `changed` that were written back on eviction.
     evicted: Vec<KeyHash>,
     /// Sizes of the handed-over entries, filled in by the snapshot writer.
-    sizes: Sizes,
+    sizes: EncodedSizes,
     /// Estimated memory of the resident hashes.
     bytes: usize,
     /// The part of `bytes` that is exempt from the limit because it belongs to large, active hashes. Includes 50%
@@ -76,10 +76,10 @@ impl<K: Key, V: Data> Cache<K, V> {
         Self {
             disk,
             resident: Table::new(),
-            epoch: Residency::UNCHANGED + 1,
+            epoch: CacheEntryMetadata::UNCHANGED + 1,
             changed: Vec::new(),
             evicted: Vec::new(),
-            sizes: Sizes::default(),
+            sizes: EncodedSizes::default(),
             bytes: 0,
             spared_bytes: 0,
             memory: MemoryShare::of(memory),
@@ -93,20 +93,20 @@ impl<K: Key, V: Data> Cache<K, V> {
     const ON_HEAP: bool = std::mem::needs_drop::<(K, V)>();
 
     /// Slot memory per hash. Tables have up to twice as many slots as entries, unless eviction keeps them full.
-    const SLOT_BYTES: usize =
-        (Table::<K, V>::slot_bytes() + Table::<(), Residency>::slot_bytes()) * if Self::ON_HEAP { 2 } else { 1 };
+    const SLOT_BYTES: usize = (Table::<K, V>::slot_bytes() + Table::<(), CacheEntryMetadata>::slot_bytes())
+        * if Self::ON_HEAP { 2 } else { 1 };
 
     fn heap_bytes(encoded: usize) -> u32 {
         if Self::ON_HEAP { u32::try_from(encoded).unwrap_or(u32::MAX) } else { 0 }
     }
 
-    fn residency(&mut self, hash: KeyHash) -> Option<&mut Residency> {
+    fn residency(&mut self, hash: KeyHash) -> Option<&mut CacheEntryMetadata> {
         self.resident.get_mut(hash, |()| true)
     }
 }
 
 impl<K: Key, V: Data> Cache<K, V> {
-    fn read_missing(&mut self, groups: &mut Groups<K, V>) {
+    fn read_missing(&mut self, groups: &mut KeyGroupTables<K, V>) {
         if self.missing.is_empty() {
             return;
         }
@@ -127,7 +127,7 @@ impl<K: Key, V: Data> Cache<K, V> {
     }
 
     /// Writes all dirty entries to disk.
-    fn write_back(&mut self, groups: &Groups<K, V>) {
+    fn write_back(&mut self, groups: &KeyGroupTables<K, V>) {
         self.disk.settle();
         let mut changed = std::mem::take(&mut self.changed);
         changed.sort_unstable();
@@ -139,7 +139,7 @@ impl<K: Key, V: Data> Cache<K, V> {
             entries.extend(groups.table(hash).of_hash(hash));
             let heap_bytes = Self::heap_bytes(self.disk.write(hash, &entries));
             let before = std::mem::replace(&mut residency.heap_bytes, heap_bytes);
-            residency.set_changed_in(Residency::UNCHANGED);
+            residency.set_changed_in(CacheEntryMetadata::UNCHANGED);
             self.bytes = (self.bytes + heap_bytes as usize).saturating_sub(before as usize);
         }
         self.disk.commit();
@@ -169,7 +169,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         self.disk.check()
     }
 
-    fn prepare(&mut self, hashes: &mut dyn Iterator<Item = KeyHash>, groups: &mut Groups<K, V>) {
+    fn prepare(&mut self, hashes: &mut dyn Iterator<Item = KeyHash>, groups: &mut KeyGroupTables<K, V>) {
         self.take_sizes();
         self.make_room(groups);
         self.missing.extend(hashes.map(kept));
@@ -181,7 +181,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
                 false
             }
             None => {
-                self.resident.add(hash, (), Residency::new());
+                self.resident.add(hash, (), CacheEntryMetadata::new());
                 groups.table(hash).prefetch_index(hash);
                 true
             }
@@ -189,14 +189,14 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         self.read_missing(groups);
     }
 
-    fn look(&mut self, hash: KeyHash, groups: &mut Groups<K, V>) {
+    fn look(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>) {
         match self.residency(kept(hash)) {
             Some(residency) => residency.set_used(),
             None => self.prepare(&mut [hash].into_iter(), groups),
         }
     }
 
-    fn change(&mut self, hash: KeyHash, groups: &mut Groups<K, V>) {
+    fn change(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>) {
         self.look(hash, groups);
         let hash = kept(hash);
         let Some(residency) = self.resident.get_mut(hash, |()| true) else { return };
@@ -217,7 +217,12 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         self.bytes += bytes as usize;
     }
 
-    fn retain_some(&mut self, budget: usize, groups: &mut Groups<K, V>, keep: &mut dyn FnMut(&K, &mut V) -> bool) {
+    fn retain_some(
+        &mut self,
+        budget: usize,
+        groups: &mut KeyGroupTables<K, V>,
+        keep: &mut dyn FnMut(&K, &mut V) -> bool,
+    ) {
         if !self.disk.is_settled() {
             // Skip this sweep instead of waiting for the snapshot writer.
             return;
@@ -260,7 +265,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         }
     }
 
-    fn revise(&mut self, groups: &mut Groups<K, V>, each: EntryReviser<'_, K, V>) {
+    fn revise(&mut self, groups: &mut KeyGroupTables<K, V>, each: EntryReviser<'_, K, V>) {
         self.write_back(groups);
         let mut from = Some(KeyHash(0));
         while let Some(start) = from {
@@ -279,7 +284,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         }
     }
 
-    fn drain(&mut self, groups: &mut Groups<K, V>, each: EntryConsumer<'_, K, V>) {
+    fn drain(&mut self, groups: &mut KeyGroupTables<K, V>, each: EntryConsumer<'_, K, V>) {
         self.write_back(groups);
         let mut from = Some(KeyHash(0));
         let mut goes_on = true;
@@ -310,17 +315,17 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         self.disk.commit();
     }
 
-    fn freeze(&mut self, groups: &mut Groups<K, V>) -> Box<dyn FrozenState> {
+    fn freeze(&mut self, groups: &mut KeyGroupTables<K, V>) -> Box<dyn KeyedStateSnapshot> {
         let changed = std::mem::take(&mut self.changed);
         let evicted = std::mem::take(&mut self.evicted);
         self.epoch += 1;
-        self.sizes = Sizes::default();
+        self.sizes = EncodedSizes::default();
         let sizes = Self::ON_HEAP.then(|| self.sizes.clone());
         self.disk.freeze(DirtyEntries::new(groups.share(), changed, evicted, sizes))
     }
 
     #[cfg(test)]
     fn index_bytes(&self) -> usize {
-        self.resident.slot_count() * Table::<(), Residency>::slot_bytes()
+        self.resident.slot_count() * Table::<(), CacheEntryMetadata>::slot_bytes()
     }
 }

@@ -4,14 +4,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::frozen::FrozenTable;
+use super::frozen::TableSnapshot;
 use crate::record::Data;
 
 /// Encoded size in bytes per hash, measured by the snapshot writer.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Sizes(Arc<Mutex<Vec<(KeyHash, usize)>>>);
+pub(super) struct EncodedSizes(Arc<Mutex<Vec<(KeyHash, usize)>>>);
 
-impl Sizes {
+impl EncodedSizes {
     /// Removes up to `count` sizes and passes them to `each`.
     pub(super) fn take(&self, count: usize, mut each: impl FnMut(KeyHash, usize)) {
         // If the writer holds the lock, leave the sizes for a later call.
@@ -23,20 +23,20 @@ impl Sizes {
 
 /// A state's dirty entries as of a barrier.
 pub(crate) struct DirtyEntries<K, V> {
-    entries: FrozenTable<K, V>,
+    entries: TableSnapshot<K, V>,
     changed: Vec<KeyHash>,
     evicted: Vec<KeyHash>,
     /// `None`: the cache does not need sizes.
-    sizes: Option<Sizes>,
+    sizes: Option<EncodedSizes>,
 }
 
 impl<K, V> DirtyEntries<K, V> {
     /// A hash is dirty if it occurs more often in `changed` than in `evicted`.
     pub(super) fn new(
-        entries: FrozenTable<K, V>,
+        entries: TableSnapshot<K, V>,
         changed: Vec<KeyHash>,
         evicted: Vec<KeyHash>,
-        sizes: Option<Sizes>,
+        sizes: Option<EncodedSizes>,
     ) -> Self {
         Self { entries, changed, evicted, sizes }
     }
@@ -67,7 +67,7 @@ impl<K: Key, V: Data> DirtyEntries<K, V> {
                 found.push((hash, write(hash, &of_hash)?));
             }
         }
-        if let Some(Sizes(sizes)) = sizes {
+        if let Some(EncodedSizes(sizes)) = sizes {
             *sizes.lock().unwrap_or_else(PoisonError::into_inner) = found;
         }
         Ok(())

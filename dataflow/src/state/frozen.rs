@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
-use super::kept::Section;
+use super::kept::EncodedKeyGroup;
 use super::stored::StoredState;
 use super::table::Table;
 use crate::engine::snapshot::ValueEncoding;
@@ -28,7 +28,7 @@ const LENGTH_BYTES: usize = 4;
 /// # To ensure correctness
 ///
 /// If two snapshots of a running task report the same version for a key group, the group's values must be unchanged.
-pub trait FrozenState: Send {
+pub trait KeyedStateSnapshot: Send {
     /// Returns the key groups in order, each with its version.
     fn groups(&self) -> Vec<(KeyGroup, u64)>;
 
@@ -53,7 +53,7 @@ pub(super) fn first_version() -> u64 {
 
 /// The tables of one state at one moment, shared with the task until it changes them.
 #[derive(Debug)]
-pub(crate) struct FrozenTable<K, V> {
+pub(crate) struct TableSnapshot<K, V> {
     first: u32,
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     max_parallelism: u32,
@@ -61,7 +61,7 @@ pub(crate) struct FrozenTable<K, V> {
     groups: Vec<(u64, Arc<Table<K, V>>)>,
 }
 
-impl<K, V> FrozenTable<K, V> {
+impl<K, V> TableSnapshot<K, V> {
     /// `groups` holds consecutive key groups, starting at `first`.
     pub(super) fn new((first, max_parallelism): (u32, u32), groups: Vec<(u64, Arc<Table<K, V>>)>) -> Self {
         Self { first, max_parallelism, groups }
@@ -89,7 +89,7 @@ impl<K, V> FrozenTable<K, V> {
     }
 }
 
-impl<K: Key, V: Data> FrozenState for FrozenTable<K, V> {
+impl<K: Key, V: Data> KeyedStateSnapshot for TableSnapshot<K, V> {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         self.versions()
     }
@@ -141,7 +141,7 @@ pub(super) fn encode_converted<'a, K: Key, V: Data>(
 ///
 /// # Errors
 /// The section cannot be decoded, or a key belongs to another key group.
-pub(super) fn entries_of<K: Key, V: Data>(section: &Section) -> Result<Vec<(KeyHash, K, V)>, record::Error> {
+pub(super) fn entries_of<K: Key, V: Data>(section: &EncodedKeyGroup) -> Result<Vec<(KeyHash, K, V)>, record::Error> {
     let mut entries = Vec::new();
     decode_entries(section, |key: K, value| entries.push((key.key_hash(), key, value)))?;
     Ok(entries)
@@ -152,7 +152,7 @@ pub(super) fn entries_of<K: Key, V: Data>(section: &Section) -> Result<Vec<(KeyH
 /// # Errors
 /// The section cannot be decoded, or a key belongs to another key group.
 pub(crate) fn decode_entries<K: Key, V: Data>(
-    section: &Section,
+    section: &EncodedKeyGroup,
     mut entry: impl FnMut(K, V),
 ) -> Result<(), record::Error> {
     decode_chunks(section.form, &section.bytes, |chunk| {

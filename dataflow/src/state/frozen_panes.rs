@@ -5,17 +5,17 @@ use std::cell::OnceCell;
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
-use super::FrozenState;
-use super::frozen::{FrozenTable, encode_converted};
+use super::KeyedStateSnapshot;
+use super::frozen::{TableSnapshot, encode_converted};
 use super::table::Table;
 use crate::engine::few::Few;
 use crate::engine::snapshot::ValueEncoding;
-use crate::engine::window::{KeyWindows, Panes};
+use crate::engine::window::{KeyWindows, PaneLayout};
 use crate::record::{self, Data};
 
 /// The panes of one subtask's windows at one moment.
-pub(super) struct FrozenPanes<K, A> {
-    layout: Panes,
+pub(super) struct PanesSnapshot<K, A> {
+    layout: PaneLayout,
     /// The watermark at the time of the snapshot.
     passed: i64,
     first: u32,
@@ -23,22 +23,22 @@ pub(super) struct FrozenPanes<K, A> {
     /// Version of each key group.
     versions: Vec<u64>,
     /// Each pane's start and tables. Small panes store all keys in one table.
-    panes: Vec<(i64, FrozenTable<K, A>)>,
+    panes: Vec<(i64, TableSnapshot<K, A>)>,
     /// Sorted index of the small panes' keys: key group, pane index, hash.
     few: OnceCell<Vec<(u32, usize, KeyHash)>>,
 }
 
-impl<K, A> FrozenPanes<K, A> {
+impl<K, A> PanesSnapshot<K, A> {
     pub(super) fn new(
-        (layout, passed): (Panes, i64),
+        (layout, passed): (PaneLayout, i64),
         (first, max_parallelism): (u32, u32),
         versions: Vec<u64>,
-        panes: Vec<(i64, FrozenTable<K, A>)>,
+        panes: Vec<(i64, TableSnapshot<K, A>)>,
     ) -> Self {
         Self { layout, passed, first, max_parallelism, versions, panes, few: OnceCell::new() }
     }
 
-    fn has_few(&self, pane: &FrozenTable<K, A>) -> bool {
+    fn has_few(&self, pane: &TableSnapshot<K, A>) -> bool {
         pane.count() < self.versions.len()
     }
 
@@ -61,7 +61,7 @@ impl<K, A> FrozenPanes<K, A> {
     }
 }
 
-impl<K: Key, A: Data> FrozenState for FrozenPanes<K, A> {
+impl<K: Key, A: Data> KeyedStateSnapshot for PanesSnapshot<K, A> {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         (self.first..).map(KeyGroup).zip(self.versions.iter().copied()).collect()
     }

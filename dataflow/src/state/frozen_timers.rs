@@ -8,25 +8,25 @@ use std::sync::Arc;
 use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
-use super::frozen::{FrozenState, encode_entries};
+use super::frozen::{KeyedStateSnapshot, encode_entries};
 use crate::engine::snapshot::ValueEncoding;
-use crate::engine::timers::{SetTimer, TimerQueue};
+use crate::engine::timers::{RegisteredTimer, TimerQueue};
 use crate::record;
 
 /// Keys with the times of their timers, shared with the queue until it changes them.
 ///
 /// The queue is ordered by time, so the snapshot writer sorts the timers by key group. Windows set at most two timers
 /// per key and store none, because their state determines them.
-pub(crate) struct FrozenTimers<K> {
+pub(crate) struct TimersSnapshot<K> {
     range: Range<u32>,
     max_parallelism: u32,
     version: u64,
-    runs: Vec<Arc<VecDeque<SetTimer<K>>>>,
+    runs: Vec<Arc<VecDeque<RegisteredTimer<K>>>>,
     /// For each key group, the run and position of each timer.
     by_group: OnceCell<Vec<Vec<(usize, usize)>>>,
 }
 
-impl<K: Key> FrozenTimers<K> {
+impl<K: Key> TimersSnapshot<K> {
     /// Freezes a queue's timers. `version` must be unique among the queue's snapshots.
     pub(crate) fn new(queue: &mut TimerQueue<K>, version: u64, range: Range<u32>, max_parallelism: u32) -> Self {
         Self { range, max_parallelism, version, runs: queue.share(), by_group: OnceCell::new() }
@@ -48,7 +48,7 @@ impl<K: Key> FrozenTimers<K> {
     }
 }
 
-impl<K: Key> FrozenState for FrozenTimers<K> {
+impl<K: Key> KeyedStateSnapshot for TimersSnapshot<K> {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         self.range.clone().map(|group| (KeyGroup(group), self.version)).collect()
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tidemill_model::key::KeyHash;
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
-use super::frozen::{FrozenTable, first_version};
+use super::frozen::{TableSnapshot, first_version};
 use super::prefetch::PREFETCH_BLOCK;
 use super::table::Table;
 
@@ -222,7 +222,7 @@ fn astray<K>() -> ! {
 
 /// The tables of the key groups that one subtask owns.
 #[derive(Debug)]
-pub(crate) struct Groups<K, V> {
+pub(crate) struct KeyGroupTables<K, V> {
     groups: Vec<Group<K, V>>,
     first: u32,
     max_parallelism: u32,
@@ -230,7 +230,7 @@ pub(crate) struct Groups<K, V> {
     copyable: usize,
 }
 
-impl<K, V> Groups<K, V> {
+impl<K, V> KeyGroupTables<K, V> {
     /// Creates empty tables for a key group range.
     pub(super) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
         Self::with_room(range, max_parallelism, |_| 0)
@@ -286,7 +286,7 @@ impl<K, V> Groups<K, V> {
     }
 }
 
-impl<K: Clone, V: Clone> Groups<K, V> {
+impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     /// Returns the mutable table that holds all entries of a hash.
     #[inline(always)]
     pub(super) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, V> {
@@ -315,10 +315,10 @@ impl<K: Clone, V: Clone> Groups<K, V> {
     }
 
     /// Shares all tables with a snapshot.
-    pub(super) fn share(&mut self) -> FrozenTable<K, V> {
+    pub(super) fn share(&mut self) -> TableSnapshot<K, V> {
         self.copyable = 0;
         let groups = self.groups.iter_mut().map(Group::share).collect();
-        FrozenTable::new((self.first, self.max_parallelism), groups)
+        TableSnapshot::new((self.first, self.max_parallelism), groups)
     }
 
     /// Scans up to `budget` slots from a cursor, and removes entries that `keep` rejects. Returns the next cursor.

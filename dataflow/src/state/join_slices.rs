@@ -28,7 +28,7 @@ impl SliceLimits {
 /// With more slices than this, the streams are too sparse for a table per slice.
 const SLICES_MAX: usize = 1024;
 
-struct Slice<K, L, R> {
+struct JoinTimeSlice<K, L, R> {
     /// The slice's start, divided by its length.
     number: i64,
     records: usize,
@@ -36,7 +36,7 @@ struct Slice<K, L, R> {
 }
 
 /// The slices that can have partners for a run of records.
-pub(crate) struct PartnerSlices<'a, K, L, R> {
+pub(crate) struct CandidateJoinSlices<'a, K, L, R> {
     /// The number of records in the run, at least one.
     pub(crate) records: usize,
     /// Whether the keyed table can have partners, too. They are earlier than those in slices.
@@ -59,7 +59,7 @@ pub(crate) struct JoinSlices<K, L, R> {
     /// The last time of a slice.
     boundary: Timestamp,
     /// Ordered by number.
-    slices: Vec<Slice<K, L, R>>,
+    slices: Vec<JoinTimeSlice<K, L, R>>,
     records: usize,
     records_max: usize,
     /// The number of keys of the slice that expired last, until a new slice takes it as its capacity.
@@ -89,14 +89,14 @@ impl<K, L, R> JoinSlices<K, L, R> {
     /// Starts a run: the leading `times` that are after the watermark and share their neighbourhood. The first time
     /// must be after the watermark. The caller adds the run's records to their slice.
     #[inline]
-    pub(crate) fn start_run(&mut self, times: &[Timestamp], watermark: Timestamp) -> PartnerSlices<'_, K, L, R> {
+    pub(crate) fn start_run(&mut self, times: &[Timestamp], watermark: Timestamp) -> CandidateJoinSlices<'_, K, L, R> {
         let length = |first: Timestamp, last: Timestamp| {
             let range = first.max(watermark + 1)..=last;
             times.iter().take_while(|time| range.contains(time)).count()
         };
         if self.boundary == END_OF_TIME {
             let records = length(Timestamp::MIN, END_OF_TIME);
-            return PartnerSlices { records, needs_table: true, earlier: None, own: None, later: None };
+            return CandidateJoinSlices { records, needs_table: true, earlier: None, own: None, later: None };
         }
         let time = times[0];
         let number = time >> self.shift;
@@ -119,7 +119,7 @@ impl<K, L, R> JoinSlices<K, L, R> {
         let (own, after) = rest.split_at_mut(usize::from(has_slice));
         let [earlier, later] = [before.last(), after.first()]
             .map(|slice| slice.filter(|slice| slice.number == neighbour).map(|slice| &slice.table));
-        PartnerSlices { records, needs_table, earlier, own: own.first_mut().map(|slice| &mut slice.table), later }
+        CandidateJoinSlices { records, needs_table, earlier, own: own.first_mut().map(|slice| &mut slice.table), later }
     }
 
     /// Returns the index of a slice, or else the index at which it belongs.
@@ -138,7 +138,7 @@ impl<K, L, R> JoinSlices<K, L, R> {
         if self.slices.get(index).is_none_or(|slice| slice.number != number) {
             let before = self.position(number - 1).map_or(0, |before| self.slices[before].table.len());
             let table = Table::with_room(before.max(std::mem::take(&mut self.expected_keys)));
-            self.slices.insert(index, Slice { number, records: 0, table });
+            self.slices.insert(index, JoinTimeSlice { number, records: 0, table });
         }
         self.slices[index].records += records;
         self.records += records;
@@ -198,7 +198,7 @@ mod tests {
     fn batch_is_split_at_a_late_record_or_time_slice_boundary() {
         let mut slices = filled([0, 64, 128]);
         let mut run = |times: &[Timestamp], watermark| {
-            let PartnerSlices { records, earlier, later, .. } = slices.start_run(times, watermark);
+            let CandidateJoinSlices { records, earlier, later, .. } = slices.start_run(times, watermark);
             (records, earlier.is_some(), later.is_some())
         };
         assert_eq!(run(&[73, 64, 74], 0), (2, true, false));

@@ -22,9 +22,9 @@ use serde_describe::SelfDescribed;
 use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
-use crate::codec::{self, Purpose, TypeEncoding, carrier};
+use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier};
 use crate::engine::snapshot::ValueEncoding;
-use crate::erased::{self, IdentifierRequest, PendingValue, Seed, SeedAdapter};
+use crate::erased::{self, ErasedSeed, IdentifierRequest, PendingValue, SeedAdapter};
 use crate::record::{Data, Error, not_decoded, not_encoded};
 
 impl ValueEncoding {
@@ -42,7 +42,7 @@ impl ValueEncoding {
         if let Some(bytes) = by_position {
             return Ok((self, bytes.into()));
         }
-        let named = codec::encode_named::<T>(value, Purpose::Kept).map_err(|error| not_encoded::<T>(&error))?;
+        let named = codec::encode_named::<T>(value, EncodingPurpose::Kept).map_err(|error| not_encoded::<T>(&error))?;
         Ok((Self::Described, named.into()))
     }
 
@@ -62,9 +62,9 @@ impl ValueEncoding {
     pub(crate) fn encode_entries<K: Key, V: Data>(self, entries: &[(&K, &V)]) -> Result<Vec<u8>, Error> {
         let carrier = carrier_of(entries)?;
         let bytes = match (self, carrier) {
-            (Self::Wire, _) => codec::encode_list::<Vec<(K, V)>>(&entries, carrier, Purpose::Kept),
+            (Self::Wire, _) => codec::encode_list::<Vec<(K, V)>>(&entries, carrier, EncodingPurpose::Kept),
             (Self::Described, TypeEncoding::TriedPosition | TypeEncoding::Name) => {
-                codec::encode_named::<Vec<(K, V)>>(&entries, Purpose::Kept)
+                codec::encode_named::<Vec<(K, V)>>(&entries, EncodingPurpose::Kept)
             }
             (Self::Described, _) => describe(&entries, carrier),
         };
@@ -116,7 +116,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, erased::Error> {
 /// Type-erased, because the generated code is large and restores are rare.
 fn read_described<'de>(
     bytes: &'de [u8],
-    value: &mut dyn Seed<'de>,
+    value: &mut dyn ErasedSeed<'de>,
     names: IdentifierRequest,
 ) -> Result<(), erased::Error> {
     let read = SelfDescribed(SeedAdapter(value, names)).deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes));
@@ -125,12 +125,12 @@ fn read_described<'de>(
 
 /// A subtask's encoded, unkeyed value from a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct KeptValue {
+pub(crate) struct EncodedOperatorState {
     pub(crate) form: ValueEncoding,
     pub(crate) bytes: Bytes,
 }
 
-impl KeptValue {
+impl EncodedOperatorState {
     /// Decodes the value.
     pub(crate) fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.form.decode(&self.bytes)
@@ -139,7 +139,7 @@ impl KeptValue {
 
 /// A state's encoded entries for one key group, from a snapshot.
 #[derive(Debug, Clone)]
-pub struct Section {
+pub struct EncodedKeyGroup {
     pub(crate) form: ValueEncoding,
     pub(crate) group: KeyGroup,
     /// Total number of key groups.
@@ -147,7 +147,7 @@ pub struct Section {
     pub(crate) bytes: Bytes,
 }
 
-impl Section {
+impl EncodedKeyGroup {
     /// Checks that a key belongs to this section's key group. If a type change altered the hash, lookups would miss the
     /// key.
     ///
@@ -169,7 +169,7 @@ impl Section {
 }
 
 /// A value captured at a barrier, for encoding outside the task thread.
-pub(crate) trait FrozenValue: Send {
+pub(crate) trait ValueSnapshot: Send {
     /// Encodes the value in `form`, or in the described form if its type requires that.
     ///
     /// # Errors
@@ -178,9 +178,9 @@ pub(crate) trait FrozenValue: Send {
 }
 
 /// A copy of a value.
-pub(crate) struct Frozen<T>(pub(crate) T);
+pub(crate) struct ClonedValueSnapshot<T>(pub(crate) T);
 
-impl<T: Data> FrozenValue for Frozen<T> {
+impl<T: Data> ValueSnapshot for ClonedValueSnapshot<T> {
     fn encode(&self, form: ValueEncoding) -> Result<(ValueEncoding, Bytes), Error> {
         form.encode(&self.0)
     }
@@ -196,16 +196,20 @@ pub(crate) mod tests {
     use tidemill_model::key_group::KeyGroupRange;
 
     use super::*;
-    use crate::state::{FrozenState, KeyedTable, decode_entries};
+    use crate::state::{KeyedStateSnapshot, KeyedTable, decode_entries};
 
     pub(crate) const FORMS: [ValueEncoding; 2] = [ValueEncoding::Wire, ValueEncoding::Described];
 
     /// Encodes a frozen state into sections, each with its number of entries.
-    pub(crate) fn sections(frozen: &dyn FrozenState, form: ValueEncoding, max_parallelism: u32) -> Vec<(Section, u64)> {
+    pub(crate) fn sections(
+        frozen: &dyn KeyedStateSnapshot,
+        form: ValueEncoding,
+        max_parallelism: u32,
+    ) -> Vec<(EncodedKeyGroup, u64)> {
         let section = |(index, (group, _))| {
             let mut bytes = Vec::new();
             let entries = frozen.encode(index, form, &mut bytes).unwrap();
-            (Section { form, group, max_parallelism, bytes: bytes.into() }, entries)
+            (EncodedKeyGroup { form, group, max_parallelism, bytes: bytes.into() }, entries)
         };
         frozen.groups().into_iter().enumerate().map(section).collect()
     }
@@ -335,7 +339,7 @@ pub(crate) mod tests {
         (0..100u32).for_each(|key| table.put(key.key_hash(), &key, 1));
         for (section, _) in sections(table.freeze().as_ref(), ValueEncoding::Described, 16) {
             decode_entries(&section, |_: u32, _: u8| ()).unwrap();
-            let elsewhere = Section { group: KeyGroup((section.group.0 + 1) % 16), ..section };
+            let elsewhere = EncodedKeyGroup { group: KeyGroup((section.group.0 + 1) % 16), ..section };
             let error = decode_entries(&elsewhere, |_: u32, _: u8| ()).unwrap_err().to_string();
             assert!(error.contains("have to stay as they were"), "{error}");
         }

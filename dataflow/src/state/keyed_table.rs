@@ -9,19 +9,19 @@ use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
 
 use super::frozen::entries_of;
-use super::groups::Groups;
-use super::look_ahead::LookAhead;
+use super::groups::KeyGroupTables;
+use super::look_ahead::PrefetchedSlots;
 use super::prefetch::{CACHED_BYTES, DISTANT_BYTES};
 use super::table::{NO_GUESS, Table};
 use super::table_cache::TableCache;
-use super::{FrozenState, Section};
+use super::{EncodedKeyGroup, KeyedStateSnapshot};
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
 /// Values by key, in the key groups that one subtask owns.
 pub(crate) struct KeyedTable<K, V> {
-    groups: Groups<K, V>,
-    ahead: LookAhead,
+    groups: KeyGroupTables<K, V>,
+    ahead: PrefetchedSlots,
     /// The size of the entries at the start of the batch, which decides how much to prefetch.
     bytes: usize,
     /// The group and slot at which [`retain_some`](Self::retain_some) resumes.
@@ -35,8 +35,8 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     /// Creates an empty in-memory table.
     pub(crate) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
         Self {
-            groups: Groups::of(range, max_parallelism),
-            ahead: LookAhead::new(),
+            groups: KeyGroupTables::of(range, max_parallelism),
+            ahead: PrefetchedSlots::new(),
             bytes: 0,
             cursor: (0, 0),
             cache: None,
@@ -216,14 +216,14 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 
 impl<K: Key, V: Data> KeyedTable<K, V> {
     /// Returns a snapshot that later changes do not affect.
-    pub(crate) fn freeze(&mut self) -> Box<dyn FrozenState> {
+    pub(crate) fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         if let Some(cache) = &mut self.cache {
             return cache.freeze(&mut self.groups);
         }
         Box::new(self.groups.share())
     }
 
-    pub(crate) fn restore_section(&mut self, section: &Section) -> Result<(), record::Error> {
+    pub(crate) fn restore_section(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         entries_of(section).map(|entries| self.take_in(entries))
     }
 

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tidemill_model::key::{Key, KeyHash};
 
-use super::any_state::{AnyState, Tables};
+use super::any_state::{AnyState, StateTableFactory};
 use super::frozen::entries_of;
-use super::pages::Pages;
+use super::pages::PagedEntries;
 use super::time_to_live::Expiry;
-use super::{FrozenState, KeyedTable, Section};
+use super::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};
 use crate::user_error::UserError;
@@ -45,7 +45,7 @@ impl<T> List<T> {
 }
 
 /// Elements by position, each with its time if the state has a time to live.
-type ListPages<K, T> = Pages<K, u64, (T, Option<Timestamp>)>;
+type ListPages<K, T> = PagedEntries<K, u64, (T, Option<Timestamp>)>;
 
 impl<T: Data> List<T> {
     /// Appends the elements to the key's pages, and leaves this list empty.
@@ -81,7 +81,7 @@ pub(crate) struct ListTable<K, T> {
 }
 
 impl<K: Key, T: Data> ListTable<K, T> {
-    pub(crate) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
+    pub(crate) fn new(tables: &StateTableFactory<'_>, expiry: Option<Expiry>) -> Self {
         let lists = tables.open();
         Self { pages: lists.is_on_disk().then(|| tables.open_pages()), lists, appends_owed: 0, expiry }
     }
@@ -180,10 +180,10 @@ impl<K: Key, T: Data> AnyState<K> for ListTable<K, T> {
     }
 
     fn settle(&mut self) -> Result<(), UserError> {
-        self.lists.settle().and(self.pages.as_mut().map_or(Ok(()), Pages::settle))
+        self.lists.settle().and(self.pages.as_mut().map_or(Ok(()), PagedEntries::settle))
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         let whole = self.lists.freeze();
         let Some(pages) = &mut self.pages else { return whole };
         pages.freeze(whole, |elements| {
@@ -193,7 +193,7 @@ impl<K: Key, T: Data> AnyState<K> for ListTable<K, T> {
         })
     }
 
-    fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
         let now = self.expiry.as_ref().map(Expiry::now);
         let mut lists: Vec<(KeyHash, K, List<T>)> = entries_of(section)?;
         if self.expiry.is_some() != was.is_some() {
@@ -228,7 +228,7 @@ mod tests {
     fn list_used_as_a_ring_buffer_is_rarely_split_into_pages() {
         for length in [1_000, 1_024] {
             let disk = TestStore::of_groups(1);
-            let mut lists = ListTable::<u64, u32>::new(&Tables::OnDisk(&disk, "ring".to_owned()), None);
+            let mut lists = ListTable::<u64, u32>::new(&StateTableFactory::OnDisk(&disk, "ring".to_owned()), None);
             let hash = 7u64.key_hash();
             lists.set(hash, &7, (1..length).collect());
             let mut moves = 0;

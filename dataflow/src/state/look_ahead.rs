@@ -10,9 +10,9 @@ use super::table::{NO_GUESS, Table};
 
 /// The guessed slots of the current block.
 #[derive(Debug)]
-pub(super) struct LookAhead(Box<[u32; PREFETCH_BLOCK]>);
+pub(super) struct PrefetchedSlots(Box<[u32; PREFETCH_BLOCK]>);
 
-impl LookAhead {
+impl PrefetchedSlots {
     pub(super) fn new() -> Self {
         Self(Box::new([NO_GUESS; PREFETCH_BLOCK]))
     }
@@ -67,7 +67,7 @@ mod tests {
         let hashes: Vec<_> = (0..200u32).map(|key| key.key_hash()).collect();
         let mut tables = [Table::new(), Table::new()];
         hashes.iter().enumerate().for_each(|(index, hash)| tables[index % 3 % 2].put(*hash, index, ()));
-        let mut ahead = LookAhead::new();
+        let mut ahead = PrefetchedSlots::new();
         for count in [1, PREFETCH_BLOCK, PREFETCH_BLOCK + 1, 200] {
             for index in 0..count {
                 let guess = ahead.guess(&hashes[..count], index, |index, _| tables.get(index % 3));

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::any_state::{AnyState, Tables};
+use super::any_state::{AnyState, StateTableFactory};
 use super::frozen::entries_of;
 use super::paged_map::PagedMaps;
 use super::state_table::MapTable;
 use super::time_to_live::{Expiry, Timed};
-use super::{FrozenState, Section};
+use super::{EncodedKeyGroup, KeyedStateSnapshot};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
 /// The entries of one map state.
-pub(crate) struct Maps<K, U, V>(pub(crate) Box<dyn MapTable<K, U, V>>);
+pub(crate) struct MapStateEntries<K, U, V>(pub(crate) Box<dyn MapTable<K, U, V>>);
 
-impl<K: Key, U: Ord + Data, V: Data> Maps<K, U, V> {
-    pub(crate) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
+impl<K: Key, U: Ord + Data, V: Data> MapStateEntries<K, U, V> {
+    pub(crate) fn new(tables: &StateTableFactory<'_>, expiry: Option<Expiry>) -> Self {
         match expiry {
             None => Self(open(tables)),
             Some(expiry) => Self(Box::new(TtlMap { entries: open(tables), expiry })),
@@ -26,7 +26,7 @@ impl<K: Key, U: Ord + Data, V: Data> Maps<K, U, V> {
     }
 }
 
-fn open<K: Key, U: Ord + Data, V: Data>(tables: &Tables<'_>) -> Box<dyn MapTable<K, U, V>> {
+fn open<K: Key, U: Ord + Data, V: Data>(tables: &StateTableFactory<'_>) -> Box<dyn MapTable<K, U, V>> {
     let whole = tables.open::<K, BTreeMap<U, V>>();
     // The constant condition removes the paging code from builds without RocksDB.
     if cfg!(feature = "rocksdb") && whole.is_on_disk() {
@@ -36,7 +36,7 @@ fn open<K: Key, U: Ord + Data, V: Data>(tables: &Tables<'_>) -> Box<dyn MapTable
     }
 }
 
-impl<K: Key, U: Ord + Data, V: Data> AnyState<K> for Maps<K, U, V> {
+impl<K: Key, U: Ord + Data, V: Data> AnyState<K> for MapStateEntries<K, U, V> {
     fn prepare(&mut self, keys: &[(KeyHash, K)]) {
         self.0.prepare(keys);
     }
@@ -49,11 +49,11 @@ impl<K: Key, U: Ord + Data, V: Data> AnyState<K> for Maps<K, U, V> {
         self.0.settle()
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         self.0.freeze()
     }
 
-    fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
         match (self.0.is_timed(), was) {
             (false, None) | (true, Some(_)) => return self.0.restore(section),
             (true, None) => self.0.take_in(entries_of(section)?),
@@ -151,11 +151,11 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for TtlMap<K, U, V> {
         self.entries.settle()
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         self.entries.freeze()
     }
 
-    fn restore(&mut self, section: &Section) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         self.entries.restore(section)
     }
 

@@ -35,9 +35,9 @@ mod value;
 pub(crate) use backend::StateBackend;
 #[cfg(feature = "rocksdb")]
 pub(crate) use cache::{Cache, CacheMemory};
-pub(crate) use join_slices::{JoinSlices, PartnerSlices, SliceLimits};
+pub(crate) use join_slices::{CandidateJoinSlices, JoinSlices, SliceLimits};
 pub(crate) use keyed_table::KeyedTable;
-pub(crate) use pane_tables::{PaneHost, PaneTables};
+pub(crate) use pane_tables::{PaneCallbacks, PaneTables};
 pub(crate) use prefetch::{PREFETCH_BLOCK, PREFETCH_DISTANCE, prefetch};
 #[cfg(feature = "rocksdb")]
 pub(crate) use rocks::{RocksStore, StoreFolder};
@@ -45,17 +45,17 @@ pub(crate) use session_tables::SessionTables;
 pub(crate) use table::{NO_GUESS, Table};
 
 pub use crate::engine::state_shape::StateKind;
-pub(crate) use any_state::{AnyState, Tables};
+pub(crate) use any_state::{AnyState, StateTableFactory};
 pub use descriptor::{StateDescriptor, StateSchema};
-pub use frozen::FrozenState;
+pub use frozen::KeyedStateSnapshot;
 pub(crate) use frozen::decode_entries;
-pub(crate) use frozen_timers::FrozenTimers;
-pub use kept::Section;
+pub(crate) use frozen_timers::TimersSnapshot;
+pub use kept::EncodedKeyGroup;
 #[cfg(test)]
 pub(crate) use kept::tests::{FORMS, sections};
-pub(crate) use kept::{Frozen, FrozenValue, KeptValue};
+pub(crate) use kept::{ClonedValueSnapshot, EncodedOperatorState, ValueSnapshot};
 pub(crate) use list::ListTable;
-pub(crate) use map::Maps;
+pub(crate) use map::MapStateEntries;
 pub use state_table::{MapTable, StateTable};
 pub use stored::{LaterFiles, PassedBarrier, StoreFiles, StoredState};
 pub(crate) use time_to_live::Expiry;

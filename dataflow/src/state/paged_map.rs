@@ -1,20 +1,20 @@
-//! A map state on disk: small maps are stored whole, large ones in [`Pages`].
+//! A map state on disk: small maps are stored whole, large ones in [`PagedEntries`].
 
 use std::collections::BTreeMap;
 
 use tidemill_model::key::{Key, KeyHash};
 
 use super::frozen::entries_of;
-use super::pages::Pages;
+use super::pages::PagedEntries;
 use super::state_table::MapTable;
-use super::{FrozenState, KeyedTable, Section};
+use super::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
 pub(super) struct PagedMaps<K, U: Ord, V> {
     /// An empty map marks a key that has pages.
     pub(super) whole: KeyedTable<K, BTreeMap<U, V>>,
-    pub(super) pages: Pages<K, U, V>,
+    pub(super) pages: PagedEntries<K, U, V>,
 }
 
 impl<K: Key, U: Ord + Data, V: Data> PagedMaps<K, U, V> {
@@ -30,7 +30,7 @@ impl<K: Key, U: Ord + Data, V: Data> PagedMaps<K, U, V> {
 }
 
 fn cut_if_large<K: Key, U: Ord + Data, V: Data>(
-    pages: &mut Pages<K, U, V>,
+    pages: &mut PagedEntries<K, U, V>,
     hash: KeyHash,
     key: &K,
     map: &mut BTreeMap<U, V>,
@@ -107,11 +107,11 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for PagedMaps<K, U, V> {
         self.whole.settle().and(self.pages.settle())
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         self.pages.freeze(self.whole.freeze(), |map| map)
     }
 
-    fn restore(&mut self, section: &Section) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         entries_of(section).map(|maps| self.take_in(maps))
     }
 

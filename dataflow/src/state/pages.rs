@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use tidemill_model::key::{Key, KeyHash};
 use typed_arena::Arena;
 
-use self::frozen::FrozenPages;
+use self::frozen::PagesSnapshot;
 use self::page::{DIRECTORY, Directory, Page, PageKey, page_hash};
-use super::{FrozenState, KeyedTable};
+use super::{KeyedStateSnapshot, KeyedTable};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::Data;
 use crate::user_error::UserError;
@@ -30,7 +30,7 @@ const WHOLE_PAGES_MAX: usize = 8;
 const SAMPLED_EVERY: usize = 64;
 
 /// The entries `U -> V` of the keys that have pages. Invariant: no page is empty, and a directory has a page.
-pub(super) struct Pages<K, U: Ord, V> {
+pub(super) struct PagedEntries<K, U: Ord, V> {
     table: KeyedTable<PageKey<K>, Page<U, V>>,
     /// The moving average of an entry's encoded size.
     entry_bytes: usize,
@@ -39,7 +39,7 @@ pub(super) struct Pages<K, U: Ord, V> {
     lent: Arena<BTreeMap<U, V>>,
 }
 
-impl<K: Key, U: Ord + Data, V: Data> Pages<K, U, V> {
+impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
     pub(super) fn new(table: KeyedTable<PageKey<K>, Page<U, V>>) -> Self {
         Self { table, entry_bytes: 1, observed: 0, lent: Arena::new() }
     }
@@ -176,10 +176,10 @@ impl<K: Key, U: Ord + Data, V: Data> Pages<K, U, V> {
     /// Adds the pages to the main table's snapshot. Savepoints store whole collections, which `join` builds.
     pub(super) fn freeze<C: Data>(
         &mut self,
-        whole: Box<dyn FrozenState>,
+        whole: Box<dyn KeyedStateSnapshot>,
         join: fn(BTreeMap<U, V>) -> C,
-    ) -> Box<dyn FrozenState> {
-        Box::new(FrozenPages::<K, U, V, C>::new(whole, self.table.freeze(), join))
+    ) -> Box<dyn KeyedStateSnapshot> {
+        Box::new(PagesSnapshot::<K, U, V, C>::new(whole, self.table.freeze(), join))
     }
 
     fn page_entries(&self) -> usize {

@@ -6,14 +6,14 @@ use std::mem::needs_drop;
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
 
-use super::FrozenState;
+use super::KeyedStateSnapshot;
 use super::frozen::first_version;
-use super::frozen_panes::FrozenPanes;
-use super::groups::Groups;
-use super::look_ahead::LookAhead;
+use super::frozen_panes::PanesSnapshot;
+use super::groups::KeyGroupTables;
+use super::look_ahead::PrefetchedSlots;
 use super::prefetch::CACHED_BYTES;
 use super::table::Table;
-use crate::engine::window::Panes;
+use crate::engine::window::PaneLayout;
 use crate::record::Data;
 
 /// At this ratio, about one lookup in twenty finds another key's hint.
@@ -26,7 +26,7 @@ const SPLIT_FOR_SNAPSHOTS: usize = 32;
 const PANES_REMEMBERED: usize = 3;
 
 /// Merges and emits pane contents.
-pub(crate) trait PaneHost<K, A> {
+pub(crate) trait PaneCallbacks<K, A> {
     type Error;
 
     /// Merges a later pane's contents for the same key into `into`.
@@ -48,19 +48,19 @@ pub(crate) struct Pane<K, A> {
     pub(crate) fires_again: bool,
     /// Identifies `groups` among all current and former pane tables.
     id: u64,
-    groups: Groups<K, A>,
+    groups: KeyGroupTables<K, A>,
     /// The last used slot for each value of a hash's low bits. Used only while a small pane fills.
     hints: Vec<u16>,
 }
 
 /// The panes of one subtask's windows.
 pub(crate) struct PaneTables<K, A> {
-    layout: Panes,
+    layout: PaneLayout,
     range: KeyGroupRange,
     max_parallelism: u32,
     /// Ordered by start.
     panes: Vec<Pane<K, A>>,
-    ahead: LookAhead,
+    ahead: PrefetchedSlots,
     next_id: u64,
     /// Each key group's version, and its tables when that version was assigned.
     versions: Vec<(u64, GroupTableVersions)>,
@@ -71,9 +71,9 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     /// a snapshot may copy that table, so the limit is lower if entries own heap memory.
     const SMALL_KEYS: usize = if needs_drop::<(K, A)>() { 1024 } else { CACHED_BYTES / Table::<K, A>::slot_bytes() };
 
-    pub(crate) fn new(layout: Panes, range: KeyGroupRange, max_parallelism: u32) -> Self {
+    pub(crate) fn new(layout: PaneLayout, range: KeyGroupRange, max_parallelism: u32) -> Self {
         let versions = vec![(first_version(), Vec::new()); range.0.len()];
-        Self { layout, range, max_parallelism, panes: Vec::new(), ahead: LookAhead::new(), next_id: 0, versions }
+        Self { layout, range, max_parallelism, panes: Vec::new(), ahead: PrefetchedSlots::new(), next_id: 0, versions }
     }
 
     pub(crate) fn panes(&self) -> &[Pane<K, A>] {
@@ -116,15 +116,15 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     }
 
     /// Returns tables with a total capacity of `keys`: one table per key group, or one for all groups.
-    fn groups_for(&self, keys: usize, by_group: bool) -> Groups<K, A> {
+    fn groups_for(&self, keys: usize, by_group: bool) -> KeyGroupTables<K, A> {
         if by_group {
-            Groups::with_room(&self.range, self.max_parallelism, |_| keys / self.versions.len().max(1))
+            KeyGroupTables::with_room(&self.range, self.max_parallelism, |_| keys / self.versions.len().max(1))
         } else {
-            Groups::with_room(&KeyGroupRange(0..1), 1, |_| keys)
+            KeyGroupTables::with_room(&KeyGroupRange(0..1), 1, |_| keys)
         }
     }
 
-    fn insert(&mut self, start: i64, groups: Groups<K, A>) {
+    fn insert(&mut self, start: i64, groups: KeyGroupTables<K, A>) {
         self.next_id += 1;
         let last = self.layout.last_time(self.layout.start(start));
         let index = self.panes.partition_point(|pane| pane.start < start);
@@ -174,7 +174,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     ///
     /// # Errors
     /// The host's first error.
-    pub(crate) fn fire<H: PaneHost<K, A>>(&mut self, window: i128, host: &mut H) -> Result<(), H::Error> {
+    pub(crate) fn fire<H: PaneCallbacks<K, A>>(&mut self, window: i128, host: &mut H) -> Result<(), H::Error> {
         let layout = self.layout;
         let end = self.layout.window_end(window);
         let first = self.panes.partition_point(|pane| layout.start(pane.start) < window);
@@ -201,7 +201,13 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     }
 
     /// Returns one key's contents, merged across a window's panes.
-    pub(crate) fn of_key<H: PaneHost<K, A>>(&self, window: i128, hash: KeyHash, key: &K, host: &mut H) -> Option<A> {
+    pub(crate) fn of_key<H: PaneCallbacks<K, A>>(
+        &self,
+        window: i128,
+        hash: KeyHash,
+        key: &K,
+        host: &mut H,
+    ) -> Option<A> {
         let layout = self.layout;
         let end = self.layout.window_end(window);
         let panes = self.panes.iter().filter(|pane| (window..end).contains(&layout.start(pane.start)));
@@ -246,7 +252,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     }
 
     /// Returns a snapshot in the general window form. `passed` is the current watermark.
-    pub(crate) fn freeze(&mut self, passed: i64) -> Box<dyn FrozenState> {
+    pub(crate) fn freeze(&mut self, passed: i64) -> Box<dyn KeyedStateSnapshot> {
         if needs_drop::<A>() && self.panes.len() <= SPLIT_FOR_SNAPSHOTS {
             // Even a small pane may hold long lists. Changing one list must not copy and rewrite all of them.
             (0..self.panes.len()).for_each(|index| self.split(index));
@@ -269,12 +275,12 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         }
         let versions = self.versions.iter().map(|(version, _)| *version).collect();
         let of = (self.range.0.start, self.max_parallelism);
-        Box::new(FrozenPanes::new((layout, passed), of, versions, tables))
+        Box::new(PanesSnapshot::new((layout, passed), of, versions, tables))
     }
 }
 
 /// Merges one key group's contents across several panes.
-fn merged<K: Key, A: Data, H: PaneHost<K, A>>(
+fn merged<K: Key, A: Data, H: PaneCallbacks<K, A>>(
     panes: &mut [Pane<K, A>],
     group: usize,
     is_last: impl Fn(i64) -> bool,
@@ -301,7 +307,7 @@ fn merged<K: Key, A: Data, H: PaneHost<K, A>>(
 fn merge_entry<K: Key, A>(
     merged: &mut Table<K, A>,
     (hash, key, held): (KeyHash, K, A),
-    host: &mut impl PaneHost<K, A>,
+    host: &mut impl PaneCallbacks<K, A>,
 ) {
     match merged.find(hash, |other| *other == key) {
         Some(slot) => host.merge(merged.entry(slot).1, held),

@@ -5,10 +5,10 @@ use std::convert::Infallible;
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
-use super::frozen::{FrozenState, FrozenTable, encode_converted};
-use super::groups::Groups;
+use super::frozen::{KeyedStateSnapshot, TableSnapshot, encode_converted};
+use super::groups::KeyGroupTables;
 use super::keyed_table::KeyedTable;
-use super::look_ahead::LookAhead;
+use super::look_ahead::PrefetchedSlots;
 use super::prefetch::{PREFETCH_BLOCK, prefetch};
 use super::table::Table;
 use crate::engine::snapshot::ValueEncoding;
@@ -16,8 +16,8 @@ use crate::engine::window::{KeyWindows, OpenSessions};
 use crate::record::{self, Data};
 
 pub(crate) struct SessionTables<K, A> {
-    groups: Groups<K, OpenSessions<A>>,
-    ahead: LookAhead,
+    groups: KeyGroupTables<K, OpenSessions<A>>,
+    ahead: PrefetchedSlots,
 }
 
 impl<K: Key, A: Data> SessionTables<K, A> {
@@ -28,7 +28,7 @@ impl<K: Key, A: Data> SessionTables<K, A> {
         max_parallelism: u32,
         mut taken: impl FnMut(KeyHash, &OpenSessions<A>),
     ) -> Self {
-        let mut groups = Groups::with_room(range, max_parallelism, |index| table.keys_in(index));
+        let mut groups = KeyGroupTables::with_room(range, max_parallelism, |index| table.keys_in(index));
         let Ok(()) = table.drain(|hash, key, windows| {
             if let Some(sessions) = windows.into_sessions() {
                 taken(hash, &sessions);
@@ -36,7 +36,7 @@ impl<K: Key, A: Data> SessionTables<K, A> {
             }
             Ok::<(), Infallible>(())
         });
-        Self { groups, ahead: LookAhead::new() }
+        Self { groups, ahead: PrefetchedSlots::new() }
     }
 
     /// Returns the table of `hashes[index]` and a guess for its slot, and prefetches for the hashes that follow.
@@ -67,17 +67,17 @@ impl<K: Key, A: Data> SessionTables<K, A> {
     }
 
     /// Shares the sessions with a snapshot.
-    pub(crate) fn freeze(&mut self, watermark: i64) -> Box<dyn FrozenState> {
-        Box::new(FrozenSessions { tables: self.groups.share(), watermark })
+    pub(crate) fn freeze(&mut self, watermark: i64) -> Box<dyn KeyedStateSnapshot> {
+        Box::new(SessionsSnapshot { tables: self.groups.share(), watermark })
     }
 }
 
-struct FrozenSessions<K, A> {
-    tables: FrozenTable<K, OpenSessions<A>>,
+struct SessionsSnapshot<K, A> {
+    tables: TableSnapshot<K, OpenSessions<A>>,
     watermark: i64,
 }
 
-impl<K: Key, A: Data> FrozenState for FrozenSessions<K, A> {
+impl<K: Key, A: Data> KeyedStateSnapshot for SessionsSnapshot<K, A> {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         self.tables.versions()
     }

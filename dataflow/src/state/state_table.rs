@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::{FrozenState, KeyedTable, Section};
+use super::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
@@ -51,10 +51,10 @@ pub trait StateTable<K, V>: 'static {
     fn settle(&mut self) -> Result<(), UserError>;
 
     /// Takes a snapshot of all values.
-    fn freeze(&mut self) -> Box<dyn FrozenState>;
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot>;
 
     /// Restores a snapshot section for one of the subtask's key groups.
-    fn restore(&mut self, section: &Section) -> Result<(), record::Error>;
+    fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error>;
 
     /// Bulk-loads values for keys that are not yet present.
     fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>) {
@@ -105,10 +105,10 @@ pub trait MapTable<K, U, V>: 'static {
     fn settle(&mut self) -> Result<(), UserError>;
 
     /// Takes a snapshot of all entries.
-    fn freeze(&mut self) -> Box<dyn FrozenState>;
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot>;
 
     /// Restores a snapshot section for one of the subtask's key groups.
-    fn restore(&mut self, section: &Section) -> Result<(), record::Error>;
+    fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error>;
 
     /// Returns whether entries are stored with their last access time.
     fn is_timed(&self) -> bool {
@@ -152,11 +152,11 @@ impl<K: Key, V: Data> StateTable<K, V> for KeyedTable<K, V> {
         KeyedTable::settle(self)
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         KeyedTable::freeze(self)
     }
 
-    fn restore(&mut self, section: &Section) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         self.restore_section(section)
     }
 
@@ -218,11 +218,11 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for KeyedTable<K, BTreeMa
         KeyedTable::settle(self)
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         KeyedTable::freeze(self)
     }
 
-    fn restore(&mut self, section: &Section) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         self.restore_section(section)
     }
 

@@ -9,7 +9,7 @@ use std::num::NonZeroU64;
 
 use tidemill_model::key::KeyHash;
 
-use self::index::{Index, Search};
+use self::index::{Index, ProbeCursor};
 use super::huge_pages::HugePages;
 use super::prefetch::prefetch;
 
@@ -294,7 +294,7 @@ impl<K, V> Table<K, V> {
     }
 
     #[inline(always)]
-    fn search(&self, hash: NonZeroU64, is_wanted: impl Fn(usize, &K) -> bool) -> Option<(usize, Search)> {
+    fn search(&self, hash: NonZeroU64, is_wanted: impl Fn(usize, &K) -> bool) -> Option<(usize, ProbeCursor)> {
         let mut search = self.index.search(hash.get());
         loop {
             let slot = self.index.next(&mut search)?;
@@ -306,7 +306,7 @@ impl<K, V> Table<K, V> {
 
     /// Lists a slot as free; the caller empties it.
     #[inline(always)]
-    fn release(&mut self, slot: usize, search: &Search) -> &mut Option<Entry<K, V>> {
+    fn release(&mut self, slot: usize, search: &ProbeCursor) -> &mut Option<Entry<K, V>> {
         self.index.remove(search);
         self.free.push(narrow(slot));
         &mut self.slots[slot]

@@ -2,8 +2,8 @@
 
 use tidemill_model::key::KeyHash;
 
-use super::FrozenState;
-use super::groups::Groups;
+use super::KeyedStateSnapshot;
+use super::groups::KeyGroupTables;
 use crate::user_error::UserError;
 
 /// Consumes an entry and returns whether to continue.
@@ -18,13 +18,13 @@ pub(super) type EntryReviser<'a, K, V> = &'a mut dyn FnMut(KeyHash, &K, &mut V) 
 /// state.
 pub(crate) trait TableCache<K, V> {
     /// Loads all non-resident `hashes` in one batch.
-    fn prepare(&mut self, hashes: &mut dyn Iterator<Item = KeyHash>, groups: &mut Groups<K, V>);
+    fn prepare(&mut self, hashes: &mut dyn Iterator<Item = KeyHash>, groups: &mut KeyGroupTables<K, V>);
 
     /// Makes a hash's entries resident.
-    fn look(&mut self, hash: KeyHash, groups: &mut Groups<K, V>);
+    fn look(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>);
 
     /// Makes a hash's entries resident and marks them dirty.
-    fn change(&mut self, hash: KeyHash, groups: &mut Groups<K, V>);
+    fn change(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>);
 
     /// Records that a resident hash's entries have grown by about `bytes`.
     fn note_growth(&mut self, hash: KeyHash, bytes: usize);
@@ -33,20 +33,25 @@ pub(crate) trait TableCache<K, V> {
     fn check(&mut self) -> Result<(), UserError>;
 
     /// Scans the next few hashes on disk and removes entries that `keep` rejects.
-    fn retain_some(&mut self, budget: usize, groups: &mut Groups<K, V>, keep: &mut dyn FnMut(&K, &mut V) -> bool);
+    fn retain_some(
+        &mut self,
+        budget: usize,
+        groups: &mut KeyGroupTables<K, V>,
+        keep: &mut dyn FnMut(&K, &mut V) -> bool,
+    );
 
     /// Visits each key and its mutable value. `each` returns whether it changed the value. No entry may be resident
     /// yet.
-    fn revise(&mut self, groups: &mut Groups<K, V>, each: EntryReviser<'_, K, V>);
+    fn revise(&mut self, groups: &mut KeyGroupTables<K, V>, each: EntryReviser<'_, K, V>);
 
     /// Passes all entries to `each`, then removes them. Removes nothing if `each` stops early.
-    fn drain(&mut self, groups: &mut Groups<K, V>, each: EntryConsumer<'_, K, V>);
+    fn drain(&mut self, groups: &mut KeyGroupTables<K, V>, each: EntryConsumer<'_, K, V>);
 
     /// Bulk-loads snapshot entries whose hashes are not yet present.
     fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>);
 
     /// Takes a snapshot and hands the dirty entries to the snapshot writer.
-    fn freeze(&mut self, groups: &mut Groups<K, V>) -> Box<dyn FrozenState>;
+    fn freeze(&mut self, groups: &mut KeyGroupTables<K, V>) -> Box<dyn KeyedStateSnapshot>;
 
     /// Returns the memory used by the residency index.
     #[cfg(all(test, feature = "rocksdb"))]

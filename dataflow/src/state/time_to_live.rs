@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tidemill_model::key::KeyHash;
 
 use super::state_table::StateTable;
-use super::{FrozenState, Section};
+use super::{EncodedKeyGroup, KeyedStateSnapshot};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};
 use crate::support::clock::ProcessingClock;
@@ -174,11 +174,11 @@ impl<K: 'static, V: Data, B: StateTable<K, Timed<V>>> StateTable<K, V> for TtlTa
         self.table.settle()
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         self.table.freeze()
     }
 
-    fn restore(&mut self, section: &Section) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         self.table.restore(section)
     }
 

@@ -6,7 +6,7 @@ use super::any_state::AnyState;
 use super::frozen::entries_of;
 use super::state_table::StateTable;
 use super::time_to_live::{Expiry, Timed, TtlTable};
-use super::{FrozenState, KeyedTable, Section};
+use super::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
 use crate::user_error::UserError;
@@ -19,7 +19,7 @@ pub(crate) enum ValueTable<K, V> {
 
 impl<K: Key, V: Data> ValueTable<K, V> {
     /// Opens a table from `tables`, with a time to live if `expiry` is set.
-    pub(crate) fn new(tables: &super::any_state::Tables<'_>, expiry: Option<Expiry>) -> Self {
+    pub(crate) fn new(tables: &super::any_state::StateTableFactory<'_>, expiry: Option<Expiry>) -> Self {
         match expiry {
             None => Self::Plain(tables.open()),
             Some(expiry) => Self::Other(Box::new(TtlTable::new(tables.open::<K, _>(), expiry))),
@@ -98,14 +98,14 @@ impl<K: Key, V: Data> AnyState<K> for ValueTable<K, V> {
         }
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         match self {
             Self::Plain(table) => table.freeze(),
             Self::Other(table) => table.freeze(),
         }
     }
 
-    fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
         match (self, was) {
             (Self::Plain(table), None) => table.restore_section(section),
             (Self::Plain(table), Some(was)) => {

@@ -4,8 +4,8 @@ use std::any::Any;
 
 use bytes::Bytes;
 
-use crate::codec::{Purpose, carrier};
-use crate::record::{Batch, Control, Data, Error, encode_batch_for, encoded_length};
+use crate::codec::{EncodingPurpose, carrier};
+use crate::record::{Batch, ControlElement, Data, Error, encode_batch_for, encoded_length};
 
 /// A batch with an erased record type.
 pub trait AnyBatch: Any + Send {
@@ -32,7 +32,7 @@ impl<T: Data> AnyBatch for Batch<T> {
 
     fn record_bytes(&self) -> usize {
         let last = self.records.last().filter(|_| std::mem::needs_drop::<T>());
-        let encoded = |record| encoded_length(record, carrier(self.records.iter()).ok()?, Purpose::Sent).ok();
+        let encoded = |record| encoded_length(record, carrier(self.records.iter()).ok()?, EncodingPurpose::Sent).ok();
         last.and_then(encoded).unwrap_or(size_of::<T>()).max(1)
     }
 
@@ -45,7 +45,7 @@ impl<T: Data> AnyBatch for Batch<T> {
     }
 
     fn encode(&self) -> Result<Vec<Bytes>, Error> {
-        encode_batch_for(self, carrier(self.records.iter())?, Purpose::Kept)
+        encode_batch_for(self, carrier(self.records.iter())?, EncodingPurpose::Kept)
     }
 }
 
@@ -93,5 +93,5 @@ pub enum StreamElement {
     /// Records, in order.
     Batch(Box<dyn AnyBatch>),
     /// A control signal between batches.
-    Control(Control),
+    Control(ControlElement),
 }

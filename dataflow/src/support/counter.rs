@@ -38,7 +38,7 @@ struct Cell(AtomicI64);
 
 /// One counter's partial sums. Each handle has its own cell, so subtasks do not contend.
 #[derive(Debug, Default)]
-struct Parts {
+struct PartialSums {
     cells: Vec<(ExecutionAttemptId, Arc<Cell>)>,
     /// Sums from dropped handles, shared handles and restored checkpoints.
     settled: BTreeMap<ExecutionAttemptId, i64>,
@@ -46,7 +46,7 @@ struct Parts {
     taken: BTreeMap<ExecutionAttemptId, i64>,
 }
 
-impl Parts {
+impl PartialSums {
     fn settle(&mut self, attempt: ExecutionAttemptId, amount: i64) {
         let settled = self.settled.entry(attempt).or_default();
         *settled = settled.wrapping_add(amount);
@@ -75,12 +75,12 @@ impl Parts {
 /// restored attempt resumes from the checkpoint's counts, as with other state.
 #[derive(Debug, Clone, Default)]
 pub struct Counters {
-    by_name: Arc<Mutex<BTreeMap<String, Parts>>>,
+    by_name: Arc<Mutex<BTreeMap<String, PartialSums>>>,
     instruments: Instruments,
 }
 
 impl Counters {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Parts>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, PartialSums>> {
         // No code that can panic runs under the lock.
         self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
     }

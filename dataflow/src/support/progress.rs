@@ -9,7 +9,7 @@ use tidemill_model::protocol::{InputWatermark, Progress};
 use tidemill_model::status::InputFigures;
 
 use crate::engine::alignment::GateWatermarks;
-use crate::figures::Meter;
+use crate::figures::SubtaskMeter;
 
 type CountedTask = (ExecutionAttemptId, Arc<ProgressCounters>);
 
@@ -51,7 +51,7 @@ pub(crate) struct ProgressCounters {
     records_out: AtomicU64,
     outages: Mutex<Vec<Weak<Mutex<Option<String>>>>>,
     watermark: OnceLock<Weak<GateWatermark>>,
-    pub(crate) meter: Meter,
+    pub(crate) meter: SubtaskMeter,
 }
 
 #[derive(Debug)]

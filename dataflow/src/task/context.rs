@@ -13,13 +13,13 @@ use tidemill_model::job_graph::{JobEdge, JobVertex};
 use tidemill_model::key_group::KeyGroupRange;
 use tidemill_model::protocol::CollectedRecords;
 
-use crate::checkpoint::{Notices, TaskCheckpoints};
-use crate::figures::{Activity, Meter};
+use crate::checkpoint::{CheckpointNotifications, TaskCheckpoints};
+use crate::figures::{SubtaskMeter, ThreadActivity};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::network::{ChannelId, ConnectionLost};
 use crate::operator_name::OperatorName;
 use crate::plan::Plan;
-use crate::push::Stopped;
+use crate::push::TaskStopped;
 use crate::record::Timestamp;
 use crate::state::StateBackend;
 use crate::support::async_pool::AsyncPool;
@@ -53,7 +53,7 @@ pub(crate) struct TaskEnvironment {
     pub(crate) aligned: Option<AlignedSubtask>,
     pub(crate) key_groups: KeyGroupRange,
     /// Checkpoint and drain notifications.
-    pub(crate) notices: Arc<Notices>,
+    pub(crate) notices: Arc<CheckpointNotifications>,
     /// `None` if checkpointing is disabled.
     pub(crate) checkpoints: Option<TaskCheckpoints>,
 }
@@ -61,10 +61,10 @@ pub(crate) struct TaskEnvironment {
 /// A subtask's view of its job. The handle is cheap to clone and stays on the subtask's thread.
 #[derive(Clone)]
 pub struct TaskContext {
-    inner: Rc<Inner>,
+    inner: Rc<TaskContextInner>,
 }
 
-struct Inner {
+struct TaskContextInner {
     environment: TaskEnvironment,
     stop: RefCell<Option<StopReason>>,
     collected: RefCell<Vec<CollectedRecords>>,
@@ -82,7 +82,7 @@ impl TaskContext {
         let TaskEnvironment { plan, attempt, .. } = &environment;
         let sends_splits =
             plan.output_edges(attempt.vertex.vertex, OutputPort::MAIN).any(|edge| plan.carries_splits(edge));
-        let inner = Inner {
+        let inner = TaskContextInner {
             sends_splits,
             flushes_all: Cell::new(false),
             environment,
@@ -142,13 +142,14 @@ impl TaskContext {
     }
 
     #[inline]
-    pub(crate) fn meter(&self) -> &Meter {
+    pub(crate) fn meter(&self) -> &SubtaskMeter {
         &self.inner.environment.progress.meter
     }
 
     /// Runs a wait for room in an output channel. An enumerator normally waits there, for a reader without work.
     pub(crate) fn back_pressured<R>(&self, wait: impl FnOnce() -> R) -> R {
-        self.meter().during(if self.inner.sends_splits { Activity::Idle } else { Activity::BackPressured }, wait)
+        self.meter()
+            .during(if self.inner.sends_splits { ThreadActivity::Idle } else { ThreadActivity::BackPressured }, wait)
     }
 
     pub(crate) fn mailbox(&self) -> &Receiver<Mail> {
@@ -157,7 +158,7 @@ impl TaskContext {
 
     /// Handles one pending mail, if any, without blocking.
     #[inline]
-    pub fn poll(&self) -> Result<(), Stopped> {
+    pub fn poll(&self) -> Result<(), TaskStopped> {
         match self.mailbox().try_recv() {
             Ok(mail) => self.on_mail(Ok(mail)),
             Err(TryRecvError::Empty) => Ok(()),
@@ -172,14 +173,18 @@ impl TaskContext {
 
     /// Waits up to `duration` for mail, and handles it. Returns early when the task's next turn has work, which
     /// includes a wake-up that arrived while the task was sending.
-    pub(crate) fn wait(&self, duration: Duration) -> Result<(), Stopped> {
+    pub(crate) fn wait(&self, duration: Duration) -> Result<(), TaskStopped> {
         let duration = self.until_due().map_or(duration, |until_due| until_due.min(duration));
         // `recv_timeout` would yield several times first, which switches threads when there are many.
-        self.meter().during(Activity::Idle, || self.wait_for_signal(&never(), Some(duration))).map(drop)
+        self.meter().during(ThreadActivity::Idle, || self.wait_for_signal(&never(), Some(duration))).map(drop)
     }
 
     /// Waits for a signal or one mail, and handles the mail. Returns false after the timeout.
-    pub(crate) fn wait_for_signal(&self, signal: &Receiver<()>, timeout: Option<Duration>) -> Result<bool, Stopped> {
+    pub(crate) fn wait_for_signal(
+        &self,
+        signal: &Receiver<()>,
+        timeout: Option<Duration>,
+    ) -> Result<bool, TaskStopped> {
         let mut select = Select::new();
         let (mail, _) = (select.recv(self.mailbox()), select.recv(signal));
         let ready = match timeout {
@@ -206,8 +211,8 @@ impl TaskContext {
     }
 
     /// Waits for mail, while `operator` waits for another system.
-    pub(crate) fn wait_for_mail(&self, operator: &OperatorName) -> Result<(), Stopped> {
-        self.on_mail(operator.running(|| self.meter().during(Activity::Waiting, || self.mailbox().recv())))
+    pub(crate) fn wait_for_mail(&self, operator: &OperatorName) -> Result<(), TaskStopped> {
+        self.on_mail(operator.running(|| self.meter().during(ThreadActivity::Waiting, || self.mailbox().recv())))
     }
 
     /// Returns a handle that wakes this task from another thread.
@@ -226,7 +231,7 @@ impl TaskContext {
 
     /// Handles one mail. A closed mailbox means that the executor was dropped, which cancels the task.
     #[cold]
-    pub(crate) fn on_mail(&self, mail: Result<Mail, RecvError>) -> Result<(), Stopped> {
+    pub(crate) fn on_mail(&self, mail: Result<Mail, RecvError>) -> Result<(), TaskStopped> {
         match mail {
             Ok(Mail::Cancel) | Err(RecvError) => Err(self.stop(StopReason::Canceled)),
             Ok(Mail::Wake) => {
@@ -241,8 +246,8 @@ impl TaskContext {
     /// Waits for cancellation after a local neighbour ended prematurely. The neighbour reports the cause, so this task
     /// adds no failure.
     #[cold]
-    pub(crate) fn abandoned(&self) -> Stopped {
-        self.meter().enter(Activity::Stopped);
+    pub(crate) fn abandoned(&self) -> TaskStopped {
+        self.meter().enter(ThreadActivity::Stopped);
         loop {
             if let Err(stopped) = self.on_mail(self.mailbox().recv()) {
                 return stopped;
@@ -252,7 +257,7 @@ impl TaskContext {
 
     /// Fails the task.
     #[cold]
-    pub(crate) fn fail(&self, failure: Failure) -> Stopped {
+    pub(crate) fn fail(&self, failure: Failure) -> TaskStopped {
         self.stop(StopReason::Failed(failure))
     }
 
@@ -276,9 +281,9 @@ impl TaskContext {
     }
 
     /// Records the stop reason. Only the first reason is retained.
-    fn stop(&self, reason: StopReason) -> Stopped {
+    fn stop(&self, reason: StopReason) -> TaskStopped {
         self.inner.stop.borrow_mut().get_or_insert(reason);
-        Stopped
+        TaskStopped
     }
 
     pub(crate) fn take_stop_reason(&self) -> Option<StopReason> {
@@ -337,7 +342,7 @@ impl TaskContext {
         self.inner.environment.clock.clone()
     }
 
-    /// Schedules [`Control::ProcessingTime`](crate::record::Control::ProcessingTime) for `time` or soon after. Only the
+    /// Schedules [`ControlElement::ProcessingTime`](crate::record::Control::ProcessingTime) for `time` or soon after. Only the
     /// earliest request is retained, so an operator woken too early must request again.
     pub(crate) fn wake_at(&self, time: Timestamp) {
         let earliest = self.inner.wake_at.get().map_or(time, |other| other.min(time));

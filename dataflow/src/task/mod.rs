@@ -7,9 +7,11 @@ mod turn;
 pub use self::context::TaskContext;
 pub(crate) use self::context::{OperatorUid, StopReason, TaskEnvironment};
 pub use self::setup::TaskSetup;
-pub(crate) use self::setup::{OutputEdge, RestoreSource, SideOutput, SidePort, StatePlace, TaskResources};
-pub(crate) use self::turn::TakeTurns;
-use crate::push::Stopped;
+pub(crate) use self::setup::{
+    KeyedStateLocation, OutputEdge, RestoreSource, SideOutput, SideOutputSender, TaskResources,
+};
+pub(crate) use self::turn::ChainHead;
+use crate::push::TaskStopped;
 
 /// One subtask's chain, ready to run.
 pub trait Task {
@@ -17,7 +19,7 @@ pub trait Task {
     ///
     /// # Errors
     /// The task was stopped; its context has the reason.
-    fn run(&mut self) -> Result<(), Stopped>;
+    fn run(&mut self) -> Result<(), TaskStopped>;
 
     /// Describes the source's read position for a panic report. Returns `None` if it is unknown.
     fn place(&self) -> Option<String> {

@@ -14,24 +14,24 @@ use tidemill_model::id::{ExecutionVertexId, SubtaskIndex};
 use tidemill_model::key::Key;
 use tidemill_storage::JobStorage;
 
-pub(crate) use self::store::StatePlace;
+pub(crate) use self::store::KeyedStateLocation;
 use super::context::{COUNTERS, TaskContext};
-use crate::checkpoint::{EarlierState, Origin, RestoredSnapshots};
+use crate::checkpoint::{Origin, PreviousSubtaskSnapshot, RestoredSnapshots};
 use crate::engine::snapshot::{StateId, StateType};
-use crate::engine::width::{BatchBytes, ChannelCount};
+use crate::engine::width::{BatchByteLimits, ChannelCount};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::network::ChannelId;
-use crate::network::doorbell::ChannelRinger;
+use crate::network::doorbell::ChannelNotifier;
 use crate::network::local_channel::Producer;
-use crate::network::wiring::{ReceivingHalf, SendingHalf, Wiring};
-use crate::push::Stopped;
-use crate::record::{self, Control, Data};
+use crate::network::wiring::{ChannelRegistry, ReceivingHalf, SendingHalf};
+use crate::push::TaskStopped;
+use crate::record::{self, ControlElement, Data};
 use crate::state::{KeyedTable, StateBackend};
 
 /// Opens the parts of one subtask's chain. It is dropped before the first record, and the restored snapshot with it.
 pub struct TaskSetup {
     context: TaskContext,
-    wiring: Arc<Wiring>,
+    wiring: Arc<ChannelRegistry>,
     side_outputs: Arc<[SideOutput]>,
     output_bytes: Option<usize>,
     backend: StateBackend,
@@ -42,11 +42,11 @@ pub struct TaskSetup {
 
 /// The executor's inputs to a [`TaskSetup`].
 pub(crate) struct TaskResources {
-    pub(crate) wiring: Arc<Wiring>,
+    pub(crate) wiring: Arc<ChannelRegistry>,
     pub(crate) side_outputs: Arc<[SideOutput]>,
     /// The memory for each output's batches; `None` without managed memory.
     pub(crate) output_bytes: Option<usize>,
-    pub(crate) state: StatePlace,
+    pub(crate) state: KeyedStateLocation,
     pub(crate) local_folder: PathBuf,
     /// `None`: the subtask starts without state.
     pub(crate) restore: Option<RestoreSource>,
@@ -54,7 +54,7 @@ pub(crate) struct TaskResources {
 
 /// The snapshots to restore, and their storage.
 pub(crate) struct RestoreSource {
-    pub(crate) earlier: Vec<EarlierState>,
+    pub(crate) earlier: Vec<PreviousSubtaskSnapshot>,
     pub(crate) storage: JobStorage,
     pub(crate) origin: Origin,
 }
@@ -63,7 +63,7 @@ pub(crate) struct RestoreSource {
 pub(crate) struct OutputEdge {
     pub(crate) halves: Vec<(ChannelId, SendingHalf)>,
     pub(crate) width: ChannelCount,
-    pub(crate) batch_bytes: BatchBytes,
+    pub(crate) batch_bytes: BatchByteLimits,
     /// How many of the first halves take records. The others take only control elements.
     pub(crate) routed: usize,
     /// Whether a downstream operator needs the records' event times.
@@ -81,12 +81,12 @@ pub(crate) struct SideOutput {
     pub(crate) open: OpenSidePort,
 }
 
-type OpenSidePort = fn(OutputPort, &TaskSetup) -> Result<Box<dyn SidePort>, Failure>;
+type OpenSidePort = fn(OutputPort, &TaskSetup) -> Result<Box<dyn SideOutputSender>, Failure>;
 
 /// The type-erased sending end of a side output.
-pub(crate) trait SidePort {
-    fn control(&mut self, control: Control) -> Result<(), Stopped>;
-    fn flush(&mut self) -> Result<(), Stopped>;
+pub(crate) trait SideOutputSender {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped>;
+    fn flush(&mut self) -> Result<(), TaskStopped>;
     fn as_any(&mut self) -> &mut dyn Any;
 }
 
@@ -161,7 +161,7 @@ impl TaskSetup {
     }
 
     /// Opens the receiving half of an input channel.
-    pub(crate) fn receiver(&self, channel: ChannelId, button: ChannelRinger) -> Result<ReceivingHalf, Failure> {
+    pub(crate) fn receiver(&self, channel: ChannelId, button: ChannelNotifier) -> Result<ReceivingHalf, Failure> {
         let producer =
             ExecutionVertexId { vertex: self.context.plan().edge(channel.edge).source, subtask: channel.from };
         self.wiring.receiver(channel, producer, button).map_err(|lost| self.context.connection_failure(&lost))

@@ -12,7 +12,7 @@ pub const PART: usize = 3072;
 /// A native-endian `u64` in the control file, at offset `8 * discriminant`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(usize)]
-pub enum Slot {
+pub enum ControlFileField {
     /// Number of processes that have loaded the library.
     Loaded,
     /// If nonzero, `fsync` and `fdatasync` of affected files succeed without syncing.
@@ -41,7 +41,7 @@ pub enum Slot {
     Shifted,
 }
 
-impl Slot {
+impl ControlFileField {
     /// Returns the byte offset in the control file.
     pub const fn offset(self) -> usize {
         8 * self as usize

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 
 pub mod layout;
 
-use layout::{BYTES, PART, PREFIX, Slot};
+use layout::{BYTES, ControlFileField, PART, PREFIX};
 
 /// Address of the mapped control file; null until mapped.
 static CONTROL: AtomicPtr<c_void> = AtomicPtr::new(ptr::null_mut());
@@ -59,13 +59,13 @@ fn map(path: &CStr) {
         libc::close(file);
         if control != libc::MAP_FAILED {
             CONTROL.store(control, Ordering::Release);
-            count(Slot::Loaded);
+            count(ControlFileField::Loaded);
         }
     }
 }
 
 /// Returns a slot, or `None` if no control file is mapped.
-fn slot(slot: Slot) -> Option<&'static AtomicU64> {
+fn slot(slot: ControlFileField) -> Option<&'static AtomicU64> {
     let control = CONTROL.load(Ordering::Acquire);
     if control.is_null() {
         return None;
@@ -75,11 +75,11 @@ fn slot(slot: Slot) -> Option<&'static AtomicU64> {
     Some(unsafe { &*control.cast::<u8>().add(slot.offset()).cast::<AtomicU64>() })
 }
 
-fn value(of: Slot) -> u64 {
+fn value(of: ControlFileField) -> u64 {
     slot(of).map_or(0, |slot| slot.load(Ordering::Relaxed))
 }
 
-fn count(what: Slot) {
+fn count(what: ControlFileField) {
     if let Some(slot) = slot(what) {
         slot.fetch_add(1, Ordering::Relaxed);
     }
@@ -125,7 +125,7 @@ fn concerns(file: c_int) -> bool {
 
 /// Sets `errno` and returns -1, as libc does.
 fn fails_with(error: c_int) -> isize {
-    count(Slot::Failed);
+    count(ControlFileField::Failed);
     // SAFETY: libc returns a valid pointer to this thread's `errno`.
     unsafe { *libc::__errno_location() = error };
     -1
@@ -133,23 +133,23 @@ fn fails_with(error: c_int) -> isize {
 
 /// Applies sync faults. Returns the injected result, or `None` if the real sync should run.
 fn sync(file: c_int) -> Option<c_int> {
-    count(Slot::Syncs);
-    let delay = value(Slot::DelaySync);
-    let skip = value(Slot::SkipSync) != 0;
-    let fail = value(Slot::FailSync) != 0;
+    count(ControlFileField::Syncs);
+    let delay = value(ControlFileField::DelaySync);
+    let skip = value(ControlFileField::SkipSync) != 0;
+    let fail = value(ControlFileField::FailSync) != 0;
     if (delay == 0 && !skip && !fail) || !concerns(file) {
         return None;
     }
     if delay != 0 {
-        count(Slot::Delayed);
+        count(ControlFileField::Delayed);
         std::thread::sleep(std::time::Duration::from_micros(delay));
     }
     let take = |left: u64| left.checked_sub(1);
-    if fail && slot(Slot::FailSync)?.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+    if fail && slot(ControlFileField::FailSync)?.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
         return Some(fails_with(libc::EIO) as c_int);
     }
     if skip {
-        count(Slot::Skipped);
+        count(ControlFileField::Skipped);
         return Some(0);
     }
     None
@@ -157,8 +157,8 @@ fn sync(file: c_int) -> Option<c_int> {
 
 /// Counts a write and returns whether it must fail with `ENOSPC`.
 fn is_full(file: c_int) -> bool {
-    count(Slot::Writes);
-    value(Slot::Full) != 0 && concerns(file)
+    count(ControlFileField::Writes);
+    value(ControlFileField::Full) != 0 && concerns(file)
 }
 
 /// Replaces `fsync`, injecting the configured faults.
@@ -210,7 +210,7 @@ pub unsafe extern "C" fn pwrite64(file: c_int, bytes: *const c_void, length: usi
 /// As in libc, both arguments must be NUL-terminated strings.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
-    count(Slot::Renames);
+    count(ControlFileField::Renames);
     // SAFETY: forwards the caller's arguments to the system call.
     unsafe { libc::syscall(libc::SYS_renameat2, libc::AT_FDCWD, from, libc::AT_FDCWD, to, 0) as c_int }
 }
@@ -230,9 +230,9 @@ pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::
             None => libc::syscall(libc::SYS_clock_gettime, clock, time) as c_int,
         }
     };
-    let shift = value(Slot::ClockShift).cast_signed();
+    let shift = value(ControlFileField::ClockShift).cast_signed();
     if result == 0 && shift != 0 && matches!(clock, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE) {
-        count(Slot::Shifted);
+        count(ControlFileField::Shifted);
         // SAFETY: the successful call has just written there.
         let time = unsafe { &mut *time };
         let nanos = time.tv_nsec + shift;
@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     /// Writes a slot as the harness does.
-    fn set(control: &File, slot: Slot, value: u64) {
+    fn set(control: &File, slot: ControlFileField, value: u64) {
         control.write_all_at(&value.to_ne_bytes(), slot.offset() as u64).expect("writable");
     }
 
@@ -269,36 +269,36 @@ mod tests {
         let mut name = path.as_os_str().as_bytes().to_vec();
         name.push(0);
         map(CStr::from_bytes_with_nul(&name).expect("a path"));
-        assert_eq!(value(Slot::Loaded), 1);
+        assert_eq!(value(ControlFileField::Loaded), 1);
 
         let create = |name: &str| File::create(data.join(name)).expect("writable");
         let log = create("7.log");
         let other = create("other");
         let outside = File::create(folder.path().join("outside")).expect("writable");
-        set(&control, Slot::SkipSync, 1);
+        set(&control, ControlFileField::SkipSync, 1);
         for (file, skipped) in [(&log, 1), (&other, 2), (&outside, 2)] {
-            assert_eq!((fsync(file.as_raw_fd()), value(Slot::Skipped)), (0, skipped));
+            assert_eq!((fsync(file.as_raw_fd()), value(ControlFileField::Skipped)), (0, skipped));
         }
         control.write_all_at(b".log", PART as u64).expect("writable");
         for (file, skipped) in [(&log, 3), (&other, 3)] {
-            assert_eq!((fdatasync(file.as_raw_fd()), value(Slot::Skipped)), (0, skipped));
+            assert_eq!((fdatasync(file.as_raw_fd()), value(ControlFileField::Skipped)), (0, skipped));
         }
         assert_eq!((fsync(-1), io::Error::last_os_error().raw_os_error()), (-1, Some(libc::EBADF)));
 
-        set(&control, Slot::FailSync, 1);
+        set(&control, ControlFileField::FailSync, 1);
         assert_eq!(log.sync_all().expect_err("it fails once").raw_os_error(), Some(libc::EIO));
         log.sync_all().expect("it fails once");
-        set(&control, Slot::DelaySync, 1);
+        set(&control, ControlFileField::DelaySync, 1);
         log.sync_all().expect("it only takes longer");
-        assert_eq!((value(Slot::Failed), value(Slot::Delayed)), (1, 1));
+        assert_eq!((value(ControlFileField::Failed), value(ControlFileField::Delayed)), (1, 1));
 
         (&log).write_all(b"fits").expect("there is room");
-        set(&control, Slot::Full, 1);
+        set(&control, ControlFileField::Full, 1);
         assert_eq!((&log).write_all(b"x").expect_err("full").raw_os_error(), Some(libc::ENOSPC));
         assert_eq!(log.write_all_at(b"x", 9).expect_err("full").raw_os_error(), Some(libc::ENOSPC));
         (&other).write_all(b"fits").expect("it is about logs");
         fs::rename(data.join("other"), data.join("renamed")).expect("possible");
-        assert_eq!(value(Slot::Renames), 1);
+        assert_eq!(value(ControlFileField::Renames), 1);
         assert_eq!(fs::read(data.join("7.log")).expect("readable"), b"fits");
 
         let seconds = |clock| {
@@ -308,9 +308,9 @@ mod tests {
             time.tv_sec
         };
         let (wall, monotonic) = (seconds(libc::CLOCK_REALTIME), seconds(libc::CLOCK_MONOTONIC));
-        set(&control, Slot::ClockShift, (-3_600_000_000_000_i64).cast_unsigned());
+        set(&control, ControlFileField::ClockShift, (-3_600_000_000_000_i64).cast_unsigned());
         assert!((3_000..=3_600).contains(&(wall - seconds(libc::CLOCK_REALTIME))));
-        assert!(seconds(libc::CLOCK_MONOTONIC) >= monotonic && value(Slot::Shifted) > 0);
-        set(&control, Slot::ClockShift, 0);
+        assert!(seconds(libc::CLOCK_MONOTONIC) >= monotonic && value(ControlFileField::Shifted) > 0);
+        set(&control, ControlFileField::ClockShift, 0);
     }
 }

@@ -109,7 +109,7 @@ fn put_back(mutant: Option<Mutant>) -> anyhow::Result<()> {
 }
 
 fn stream(env: &Environment, rate: u64, folder: PathBuf) -> anyhow::Result<()> {
-    env.generate_sequence(0.., Some(rate)).key_by(|number| number % KEYS).count().sink_to(Stamp {
+    env.generate_sequence(0.., Some(rate)).key_by(|number| number % KEYS).count().sink_to(TimeBucketSink {
         folder,
         file: None,
         bucket: 0,
@@ -123,7 +123,7 @@ fn sequence(env: &Environment, source: Sequence, output: &Path) -> anyhow::Resul
     let numbers = env.from_source(source).uid("sequence").share();
     let lines = numbers.stream().map(Numbered::line).uid("lines");
     lines.write_as_text(output.join(NUMBERS)).rolling(PART.0, PART.1).uid("numbers");
-    let counts = numbers.stream().key_by(|number| key_of(number.id)).process(Counts::default()).uid("counts");
+    let counts = numbers.stream().key_by(|number| key_of(number.id)).process(CountPerKey::default()).uid("counts");
     counts.write_as_text(output.join(COUNTS)).rolling(PART.0, PART.1).uid("counts-sink");
     env.execute("sequence")?;
     Ok(())
@@ -172,11 +172,11 @@ struct Seen {
 
 /// Counts the records of each key.
 #[derive(Clone, Default)]
-struct Counts {
+struct CountPerKey {
     seen: ValueState<Seen>,
 }
 
-impl KeyedProcessFunction<u64, Numbered> for Counts {
+impl KeyedProcessFunction<u64, Numbered> for CountPerKey {
     type Out = String;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -200,21 +200,21 @@ impl KeyedProcessFunction<u64, Numbered> for Counts {
 }
 
 /// Sink that counts records per time bucket.
-struct Stamp {
+struct TimeBucketSink {
     folder: PathBuf,
     file: Option<File>,
     bucket: u64,
     records: u64,
 }
 
-impl Clone for Stamp {
+impl Clone for TimeBucketSink {
     /// Each subtask opens a file of its own.
     fn clone(&self) -> Self {
         Self { folder: self.folder.clone(), file: None, bucket: 0, records: 0 }
     }
 }
 
-impl<T> SinkFunction<T> for Stamp {
+impl<T> SinkFunction<T> for TimeBucketSink {
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {
         std::fs::create_dir_all(&self.folder)?;
         let name = format!("{}-{}", subtask.index, std::process::id());

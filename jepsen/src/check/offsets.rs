@@ -2,9 +2,9 @@
 
 use tidemill_model::event::EventRecord;
 
-use super::timeline::{Completion, Timeline};
+use super::timeline::{CheckpointCompletion, Timeline};
 use super::verdict::Verdict;
-use crate::sequence::note::{Note, ReaderEvent};
+use crate::sequence::note::{ReaderEventKind, ReaderLogLine};
 use crate::sequence::record::SequenceRecord;
 
 /// Position of a split at a checkpoint.
@@ -19,7 +19,7 @@ enum SplitPosition {
 /// A job's timeline and the notes of its readers.
 struct Job<'a> {
     timeline: Timeline<'a>,
-    notes: Vec<&'a Note>,
+    notes: Vec<&'a ReaderLogLine>,
 }
 
 /// Checks that each reader opened after a restore began at its split's checkpointed position.
@@ -27,7 +27,7 @@ pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let jobs: Vec<Job<'_>> = jobs(record, events);
     let mut compared = 0;
     for (number, job) in jobs.iter().enumerate() {
-        for open in job.notes.iter().filter(|note| note.did == ReaderEvent::Open) {
+        for open in job.notes.iter().filter(|note| note.did == ReaderEventKind::Open) {
             let Some(attempt) = job.timeline.attempt_at(open.at) else { continue };
             let Some(place) = begin(&jobs, number, attempt, open.split) else { continue };
             if place != SplitPosition::At(open.offset) {
@@ -57,9 +57,9 @@ fn jobs<'a>(record: &'a SequenceRecord, events: &'a [EventRecord]) -> Vec<Job<'a
     let timelines: Vec<Timeline<'a>> = record.jobs.iter().map(|job| Timeline::of(events, job.job)).collect();
     let began: Vec<u64> =
         timelines.iter().map(|timeline| timeline.deployed.values().copied().min().unwrap_or(u64::MAX)).collect();
-    let job_of = |note: &Note| began.iter().rposition(|began| *began <= note.at);
+    let job_of = |note: &ReaderLogLine| began.iter().rposition(|began| *began <= note.at);
     let of = |number: usize| record.notes.iter().filter(move |note| job_of(note) == Some(number));
-    let notes: Vec<Vec<&Note>> = (0..timelines.len()).map(|number| of(number).collect()).collect();
+    let notes: Vec<Vec<&ReaderLogLine>> = (0..timelines.len()).map(|number| of(number).collect()).collect();
     timelines.into_iter().zip(notes).map(|(timeline, notes)| Job { timeline, notes }).collect()
 }
 
@@ -78,16 +78,16 @@ fn begin(jobs: &[Job<'_>], number: usize, attempt: u32, split: u64) -> Option<Sp
 }
 
 /// Returns a split's position in a checkpoint.
-fn place(jobs: &[Job<'_>], number: usize, checkpoint: Completion<'_>, split: u64) -> Option<SplitPosition> {
+fn place(jobs: &[Job<'_>], number: usize, checkpoint: CheckpointCompletion<'_>, split: u64) -> Option<SplitPosition> {
     let Job { timeline, notes } = jobs.get(number)?;
     let attempt = timeline.attempt_at(checkpoint.at)?;
     let deployed = *timeline.deployed.get(&attempt)?;
     let triggered = timeline.triggered.get(&checkpoint.id)?.iter().map(|(at, _)| *at).min()?;
     let mut of_split = notes.iter().filter(|note| note.split == split && (deployed..=checkpoint.at).contains(&note.at));
-    let snapshot = of_split.clone().rfind(|note| note.did == ReaderEvent::Snapshot && note.at >= triggered);
+    let snapshot = of_split.clone().rfind(|note| note.did == ReaderEventKind::Snapshot && note.at >= triggered);
     match snapshot {
         Some(snapshot) => Some(SplitPosition::At(snapshot.offset)),
-        None if of_split.any(|note| note.did == ReaderEvent::End) => Some(SplitPosition::Ended),
+        None if of_split.any(|note| note.did == ReaderEventKind::End) => Some(SplitPosition::Ended),
         // No reader had opened the split before the barrier, so it kept the attempt's start position.
         None => begin(jobs, number, attempt, split),
     }

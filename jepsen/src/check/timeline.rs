@@ -12,7 +12,7 @@ const DONE: &str = "done";
 #[derive(Debug, Default)]
 pub struct Timeline<'a> {
     /// Completed checkpoints by log index.
-    pub completed: BTreeMap<u64, Completion<'a>>,
+    pub completed: BTreeMap<u64, CheckpointCompletion<'a>>,
     /// Attempt numbers, by the log index at which they were scheduled.
     pub scheduled: BTreeMap<u64, u32>,
     /// Time of the first deployment, by attempt number.
@@ -29,7 +29,7 @@ pub struct Timeline<'a> {
 
 /// A completed checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Completion<'a> {
+pub struct CheckpointCompletion<'a> {
     pub id: u64,
     /// Earliest time at which a replica applied the completion.
     pub at: u64,
@@ -66,7 +66,7 @@ impl<'a> Timeline<'a> {
             {
                 if let (Some(id), "CompleteCheckpoint" | "StartCommitting") = (decided.ckpt, kind.as_str()) {
                     let sha = decided.manifest_sha.as_deref();
-                    let completion = self.completed.entry(*index).or_insert(Completion { id, at, sha });
+                    let completion = self.completed.entry(*index).or_insert(CheckpointCompletion { id, at, sha });
                     completion.at = completion.at.min(at);
                     self.manifests.entry(id).or_default().extend(sha);
                 }
@@ -117,7 +117,7 @@ impl<'a> Timeline<'a> {
 
     /// Returns the newest checkpoint completed before an attempt number was scheduled. `Some(None)`: no checkpoint
     /// existed. `None`: the scheduling was not logged.
-    pub fn base(&self, attempt: u32) -> Option<Option<Completion<'a>>> {
+    pub fn base(&self, attempt: u32) -> Option<Option<CheckpointCompletion<'a>>> {
         // A repeated proposal schedules nothing new, so the first entry counts.
         let (index, _) = self.scheduled.iter().find(|(_, number)| **number == attempt)?;
         Some(self.completed.range(..*index).next_back().map(|(_, completion)| *completion))

@@ -11,13 +11,13 @@ use crate::clock;
 use crate::disk::Disk;
 use crate::host::{Host, Role};
 use crate::process::ended;
-use crate::shim::Control;
+use crate::shim::ShimControlFile;
 
 /// The disk of each server host, or the reason why disks are unavailable.
 pub type Disks = Result<BTreeMap<Host, Disk>, String>;
 
 /// The control file of each server host, or the reason why control files are unavailable.
-pub type Controls = Result<BTreeMap<Host, Control>, String>;
+pub type Controls = Result<BTreeMap<Host, ShimControlFile>, String>;
 
 /// Folder name of the shared store.
 pub(super) const STORE: &str = "store";
@@ -48,14 +48,14 @@ pub(super) fn controls(hosts: &[Host], folder: &Path) -> anyhow::Result<Controls
     let control = |host: &Host| {
         let path = folder.join(format!("{host}.control"));
         let prefix = folder.join(host.to_string());
-        anyhow::Ok((*host, Control::make(&path, &prefix)?))
+        anyhow::Ok((*host, ShimControlFile::make(&path, &prefix)?))
     };
     Ok(Ok(servers.map(control).collect::<anyhow::Result<_>>()?))
 }
 
 impl Cluster {
     /// Returns the control file of a host.
-    pub fn control(&self, host: Host) -> anyhow::Result<&Control> {
+    pub fn control(&self, host: Host) -> anyhow::Result<&ShimControlFile> {
         let controls = self.controls.as_ref().map_err(|missing| anyhow!("control the syncs of {host}: {missing}"))?;
         controls.get(&host).with_context(|| format!("control the syncs of {host}: it runs no server"))
     }

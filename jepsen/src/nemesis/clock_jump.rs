@@ -3,7 +3,7 @@
 use super::injector::Nemesis;
 use crate::cluster::Cluster;
 use crate::host::Host;
-use crate::shim::Slot;
+use crate::shim::ControlFileField;
 
 pub(super) struct ClockJump {
     pub(super) milliseconds: i64,
@@ -17,8 +17,8 @@ impl Nemesis for ClockJump {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         for host in targets {
             let control = cluster.control(*host)?;
-            control.set(Slot::Shifted, 0)?;
-            control.set(Slot::ClockShift, self.milliseconds.saturating_mul(1_000_000).cast_unsigned())?;
+            control.set(ControlFileField::Shifted, 0)?;
+            control.set(ControlFileField::ClockShift, self.milliseconds.saturating_mul(1_000_000).cast_unsigned())?;
         }
         Ok(Vec::new())
     }
@@ -27,8 +27,8 @@ impl Nemesis for ClockJump {
         let mut evidence = Vec::new();
         for host in targets {
             let control = cluster.control(*host)?;
-            control.set(Slot::ClockShift, 0)?;
-            let reads = control.get(Slot::Shifted)?;
+            control.set(ControlFileField::ClockShift, 0)?;
+            let reads = control.get(ControlFileField::Shifted)?;
             if reads > 0 {
                 evidence.push(format!("{host} read a clock that was off by {} ms {reads} times", self.milliseconds));
             }

@@ -6,17 +6,17 @@ use anyhow::{Context, bail};
 use super::injector::Nemesis;
 use crate::cluster::Cluster;
 use crate::host::Host;
-use crate::shim::Slot;
+use crate::shim::ControlFileField;
 
 /// Delay of each sync on a slow disk.
 const SLOW_MICROS: u64 = 500_000;
 
 pub(super) struct DiskFault {
     /// Control slot that is set to `value` during the fault.
-    slot: Slot,
+    slot: ControlFileField,
     value: u64,
     /// Slot that counts the affected calls.
-    counter: Slot,
+    counter: ControlFileField,
     /// Counter value of each host before the fault.
     before: Vec<(Host, u64)>,
 }
@@ -24,17 +24,22 @@ pub(super) struct DiskFault {
 impl DiskFault {
     /// Delays every sync.
     pub(super) fn slow() -> Self {
-        Self { slot: Slot::DelaySync, value: SLOW_MICROS, counter: Slot::Delayed, before: Vec::new() }
+        Self {
+            slot: ControlFileField::DelaySync,
+            value: SLOW_MICROS,
+            counter: ControlFileField::Delayed,
+            before: Vec::new(),
+        }
     }
 
     /// Fails one sync.
     pub(super) fn fails_once() -> Self {
-        Self { slot: Slot::FailSync, value: 1, counter: Slot::Failed, before: Vec::new() }
+        Self { slot: ControlFileField::FailSync, value: 1, counter: ControlFileField::Failed, before: Vec::new() }
     }
 
     /// Fails writes with `ENOSPC`.
     pub(super) fn full() -> Self {
-        Self { slot: Slot::Full, value: 1, counter: Slot::Failed, before: Vec::new() }
+        Self { slot: ControlFileField::Full, value: 1, counter: ControlFileField::Failed, before: Vec::new() }
     }
 }
 
@@ -68,7 +73,7 @@ impl Nemesis for DiskFault {
             let how = match (cluster.exited(*host)?, self.slot) {
                 (Some(end), _) => format!("it ended ({end})"),
                 // The replica has stopped and raised an alarm; it needs a restart.
-                (None, Slot::Full) => "its replica had stopped".to_owned(),
+                (None, ControlFileField::Full) => "its replica had stopped".to_owned(),
                 (None, _) => continue,
             };
             drop(cluster.take(*host));

@@ -17,19 +17,19 @@ use crate::schedule::Fault;
 const LIMIT: Duration = Duration::from_secs(90);
 const RETRY: Duration = Duration::from_millis(200);
 
-pub(super) struct Members {
+pub(super) struct MembershipNemesis {
     fault: Fault,
     /// The running change, which returns its number of tries.
     change: Option<JoinHandle<anyhow::Result<u32>>>,
 }
 
-impl Members {
+impl MembershipNemesis {
     pub(super) fn new(fault: Fault) -> Self {
         Self { fault, change: None }
     }
 }
 
-impl Nemesis for Members {
+impl Nemesis for MembershipNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         let spare = cluster.spare.context("find a spare coordinator")?;
         let old = member(cluster, *targets.first().context("find a member")?)?;

@@ -28,7 +28,7 @@ use crate::host::{Host, Role};
 use crate::record::{FaultEvidence, FaultRecord};
 use crate::schedule::{Entry, Fault, Target};
 use crate::seed::Stream;
-use crate::topo::shape::Shape;
+use crate::topo::shape::LinkImpairment;
 
 /// Limit on the time from the start of a change to the fault that interrupts it.
 const HEAD_START_MS: u64 = 250;
@@ -44,9 +44,9 @@ fn nemesis(fault: Fault, amount: i64) -> Box<dyn Nemesis> {
         Fault::PowerLoss => Box::new(power::PowerLoss),
         Fault::StorePowerLoss => Box::new(store_power::StorePowerLoss),
         Fault::DamageCheckpoint => Box::new(damage::DamageCheckpoint),
-        Fault::OldFolder => Box::new(old_folder::OldFolder),
-        Fault::WithoutMount => Box::new(without_mount::WithoutMount),
-        Fault::SameName => Box::new(same_name::SameName::default()),
+        Fault::OldFolder => Box::new(old_folder::StaleDataDirNemesis),
+        Fault::WithoutMount => Box::new(without_mount::MissingMountNemesis),
+        Fault::SameName => Box::new(same_name::DuplicateNameNemesis::default()),
         Fault::Pause | Fault::PauseExecutor | Fault::Freeze => Box::new(pause::Pause::new(fault)),
         Fault::Isolate
         | Fault::IsolateOut
@@ -55,11 +55,13 @@ fn nemesis(fault: Fault, amount: i64) -> Box<dyn Nemesis> {
         | Fault::CutWorkers
         | Fault::CutPair
         | Fault::CutOneWay => Box::new(partition::Partition::new(fault)),
-        Fault::Delay => Box::new(packets::Packets::new(Shape::Delay(Duration::from_millis(size)))),
-        Fault::Loss => Box::new(packets::Packets::new(Shape::Loss { per_cent: size })),
-        Fault::SlowLink => Box::new(packets::Packets::new(Shape::Slow { bytes_per_second: size * 1_000 })),
+        Fault::Delay => Box::new(packets::PacketNemesis::new(LinkImpairment::Delay(Duration::from_millis(size)))),
+        Fault::Loss => Box::new(packets::PacketNemesis::new(LinkImpairment::Loss { per_cent: size })),
+        Fault::SlowLink => {
+            Box::new(packets::PacketNemesis::new(LinkImpairment::Slow { bytes_per_second: size * 1_000 }))
+        }
         Fault::ClockJump => Box::new(clock_jump::ClockJump { milliseconds: amount }),
-        Fault::ReplaceMember | Fault::AddAndRemove => Box::new(members::Members::new(fault)),
+        Fault::ReplaceMember | Fault::AddAndRemove => Box::new(members::MembershipNemesis::new(fault)),
         Fault::RotateCa => Box::new(rotate::RotateCa::default()),
     }
 }

@@ -20,9 +20,9 @@ const REPLACE_LIMIT: Duration = Duration::from_secs(60);
 /// Root entry that belongs to ext4 rather than to the coordinator.
 const OF_FILE_SYSTEM: &str = "lost+found";
 
-pub(super) struct OldFolder;
+pub(super) struct StaleDataDirNemesis;
 
-impl Nemesis for OldFolder {
+impl Nemesis for StaleDataDirNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         let evidence = Kill.start(cluster, targets)?;
         let reached = cluster.leader_status()?.applied_index;

@@ -4,21 +4,21 @@ use super::injector::Nemesis;
 use crate::caps;
 use crate::cluster::Cluster;
 use crate::host::Host;
-use crate::topo::shape::Shape;
+use crate::topo::shape::LinkImpairment;
 
-pub(super) struct Packets {
-    shape: Shape,
+pub(super) struct PacketNemesis {
+    shape: LinkImpairment,
     /// Number of affected packets before the fault.
     before: u64,
 }
 
-impl Packets {
-    pub(super) fn new(shape: Shape) -> Self {
+impl PacketNemesis {
+    pub(super) fn new(shape: LinkImpairment) -> Self {
         Self { shape, before: 0 }
     }
 }
 
-impl Nemesis for Packets {
+impl Nemesis for PacketNemesis {
     fn missing(&self, cluster: &Cluster) -> Option<String> {
         caps::lacks("tap").filter(|_| cluster.net.name() == "veth")
     }

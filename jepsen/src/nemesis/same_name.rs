@@ -12,11 +12,11 @@ use crate::process::Process;
 const TOLD: &str = "like this one";
 
 #[derive(Default)]
-pub(super) struct SameName {
+pub(super) struct DuplicateNameNemesis {
     newer: Vec<Process>,
 }
 
-impl Nemesis for SameName {
+impl Nemesis for DuplicateNameNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         let mut evidence = Vec::new();
         for host in targets {

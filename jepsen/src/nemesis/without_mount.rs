@@ -12,9 +12,9 @@ use crate::host::Host;
 
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-pub(super) struct WithoutMount;
+pub(super) struct MissingMountNemesis;
 
-impl Nemesis for WithoutMount {
+impl Nemesis for MissingMountNemesis {
     fn missing(&self, _cluster: &Cluster) -> Option<String> {
         caps::lacks("mounts")
     }

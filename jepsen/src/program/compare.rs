@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::lines::Lines;
+use super::lines::OutputLineStages;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Difference {
@@ -37,7 +37,7 @@ pub(super) enum Cause {
 
 impl Differences {
     /// Compares `found` with the lines that it must have and those that it may have. `None` allows any surplus.
-    pub(super) fn of(least: &Lines, found: &Lines, most: Option<&Lines>) -> Self {
+    pub(super) fn of(least: &OutputLineStages, found: &OutputLineStages, most: Option<&OutputLineStages>) -> Self {
         // For each stage of `least`, the stage by which `found` had the lines of that stage.
         let mut reached: BTreeMap<usize, usize> = BTreeMap::new();
         for (due, seen) in least.iter().flat_map(|(line, due)| due.iter().zip(found.stages(line))) {
@@ -101,8 +101,8 @@ mod tests {
     use crate::program::lines::Counts;
 
     /// Builds an output from the lines of each stage; each character is a line.
-    fn lines(stages: &str) -> Lines {
-        let (mut lines, mut counts) = (Lines::default(), Counts::new());
+    fn lines(stages: &str) -> OutputLineStages {
+        let (mut lines, mut counts) = (OutputLineStages::default(), Counts::new());
         for (stage, text) in stages.split(' ').enumerate() {
             text.chars().for_each(|line| *counts.entry(line.to_string()).or_default() += 1);
             lines.update(counts.clone(), stage);

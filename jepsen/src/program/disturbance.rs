@@ -12,7 +12,7 @@ const TAKEOVER_MS: u64 = 3_000;
 const REPLACEMENT_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Disturbance {
+pub(super) enum ProgramFault {
     /// Kill the leader.
     KillLeader,
     /// Pause the leader until another has taken over.
@@ -31,7 +31,7 @@ pub(super) enum Disturbance {
     Rescale,
 }
 
-impl Disturbance {
+impl ProgramFault {
     /// Returns whether subtasks go back to a checkpoint.
     pub(super) fn restarts(self) -> bool {
         !matches!(self, Self::KillLeader | Self::PauseLeader | Self::PauseExecutor)
@@ -53,7 +53,7 @@ impl Disturbance {
     }
 }
 
-impl fmt::Display for Disturbance {
+impl fmt::Display for ProgramFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
     }

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 pub(super) type Counts = BTreeMap<String, usize>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Lines(BTreeMap<String, Vec<usize>>);
+pub(super) struct OutputLineStages(BTreeMap<String, Vec<usize>>);
 
-impl Lines {
+impl OutputLineStages {
     /// Replaces the lines. New copies belong to `stage`.
     pub(super) fn update(&mut self, counts: Counts, stage: usize) {
         let stages = |(line, count): (String, usize)| {

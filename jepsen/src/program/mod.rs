@@ -21,15 +21,15 @@ use tokio::signal::unix::{SignalKind, signal};
 
 pub use arguments::Arguments;
 use compare::Differences;
-use disturbance::Disturbance;
-use lines::Lines;
+use disturbance::ProgramFault;
+use lines::OutputLineStages;
 use outcome::{Outcome, RunEnd};
 use runner::Runner;
 
 use crate::binaries::Binaries;
 use crate::clean::{self, Watchdog};
 use crate::clock;
-use crate::cluster::{Access, Cluster, Containment, Folders, Plan};
+use crate::cluster::{Access, Cluster, ClusterSpec, Folders, ProcessTracking};
 use crate::commands::HARNESS_ERROR;
 use crate::host::Host;
 use crate::lock::Lock;
@@ -125,13 +125,13 @@ fn cluster(lock: &Lock, arguments: &Arguments, folder: &Path) -> anyhow::Result<
     let binaries = Binaries::with_job(Some(arguments.program()?))?;
     let servers = (1..=3).flat_map(|number| [Host::coordinator(number), Host::task_manager(number)]);
     let hosts: Vec<Host> = servers.chain([Host::client()]).collect();
-    let plan = Plan {
+    let plan = ClusterSpec {
         run: lock.run().to_owned(),
         net: Box::new(ProxyNet::build(lock.subnet(), &hosts)?),
         hosts,
         spare: None,
         access: Access::OwnUser,
-        containment: Containment::ProcessIds,
+        containment: ProcessTracking::ProcessIds,
         disk_faults: false,
         binaries,
     };
@@ -166,10 +166,10 @@ fn judge(
     if let Some(why) = unusable(&runs[0], arguments) {
         return Ok(SurvivalVerdict::Inconclusive(why));
     }
-    let mut faults: VecDeque<Disturbance> = Stream::new(seed, "faults").shuffled(&arguments.faults).into();
-    if runs[0].checkpoints.is_none() && faults.contains(&Disturbance::Rescale) {
+    let mut faults: VecDeque<ProgramFault> = Stream::new(seed, "faults").shuffled(&arguments.faults).into();
+    if runs[0].checkpoints.is_none() && faults.contains(&ProgramFault::Rescale) {
         println!("a batch job has no savepoints, so rescale is left out");
-        faults.retain(|fault| *fault != Disturbance::Rescale);
+        faults.retain(|fault| *fault != ProgramFault::Rescale);
     }
     // Each disturbed run's index, with that of the undisturbed run whose lines it must have.
     let (mut pairs, mut reference, mut time, mut misses) = (Vec::new(), 0, arguments.time, 0);
@@ -248,7 +248,7 @@ fn compare(
 ) -> anyhow::Result<Option<SurvivalVerdict>> {
     let is_equal = |&(run, reference): &(usize, usize)| runs[run].lines.counts().eq(runs[reference].lines.counts());
     let Some(&(_, reference)) = pairs.last().filter(|_| !pairs.iter().all(is_equal)) else { return Ok(None) };
-    let all = Lines::union(runs.iter().map(|run| &run.lines));
+    let all = OutputLineStages::union(runs.iter().map(|run| &run.lines));
     runs.push(runner.undisturbed_again(&runs[reference], &all, None)?);
     let (first, second) = (&runs[reference], &runs[runs.len() - 1]);
     if let RunEnd::Broke(why) = &second.end {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::compare::Differences;
-use super::disturbance::Disturbance;
-use super::lines::Lines;
+use super::disturbance::ProgramFault;
+use super::lines::OutputLineStages;
 
 /// How a run ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(super) enum RunEnd {
 /// A fault that has fired, with times in seconds since the run began.
 #[derive(Debug, Clone)]
 pub(super) struct FiredFault {
-    pub(super) fault: Disturbance,
+    pub(super) fault: ProgramFault,
     pub(super) from: f64,
     pub(super) to: f64,
     /// The hosts, or the change of parallelism.
@@ -34,7 +34,7 @@ pub(super) struct Outcome {
     pub(super) name: String,
     pub(super) end: RunEnd,
     /// The stage of a line is the number of faults before it; in a run that others must match, the number of readings.
-    pub(super) lines: Lines,
+    pub(super) lines: OutputLineStages,
     /// Seconds since the run began and number of lines, at each reading.
     pub(super) growth: Vec<(f64, usize)>,
     pub(super) fired: Vec<FiredFault>,

@@ -20,7 +20,7 @@ const PACKED: [&[u8]; 4] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"PAR1\x15", b"Obj
 
 /// Whether a last line without a line feed counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Tail {
+pub(super) enum PartialLinePolicy {
     /// The job has finished, so it counts.
     Whole,
     /// The job may have been writing it.
@@ -28,7 +28,7 @@ pub(super) enum Tail {
 }
 
 /// Counts the lines of all published files. A line in a subfolder starts with that folder's name.
-pub(super) fn of_folder(root: &Path, tail: Tail) -> anyhow::Result<Counts> {
+pub(super) fn of_folder(root: &Path, tail: PartialLinePolicy) -> anyhow::Result<Counts> {
     let (mut counts, mut room, mut folders) = (Counts::new(), BYTES_MAX, vec![PathBuf::new()]);
     while let Some(below) = folders.pop() {
         let mut texts = Vec::new();
@@ -72,9 +72,9 @@ fn text(file: impl Read, room: &mut u64) -> anyhow::Result<String> {
 }
 
 /// Counts the lines of one folder's files. A header counts once, because the number of files varies.
-fn of_files(texts: &[String], tail: Tail) -> Counts {
+fn of_files(texts: &[String], tail: PartialLinePolicy) -> Counts {
     let lines = |text| {
-        let whole = move |line: &&str| tail == Tail::Whole || line.ends_with('\n');
+        let whole = move |line: &&str| tail == PartialLinePolicy::Whole || line.ends_with('\n');
         str::split_inclusive(text, '\n').filter(whole).map(|line| line.strip_suffix('\n').unwrap_or(line))
     };
     let mut counts = Counts::new();
@@ -120,14 +120,14 @@ pub(super) fn of_command(command: &str, run: &str, scratch: &Path) -> anyhow::Re
     }
     file.rewind()?;
     let printed = text(file, &mut { BYTES_MAX }).with_context(|| format!("cannot compare what `{command}` prints"))?;
-    Ok(Ok(of_files(&[printed], Tail::Whole)))
+    Ok(Ok(of_files(&[printed], PartialLinePolicy::Whole)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn counts(files: &[(&str, &[u8])], tail: Tail) -> anyhow::Result<Vec<String>> {
+    fn counts(files: &[(&str, &[u8])], tail: PartialLinePolicy) -> anyhow::Result<Vec<String>> {
         let folder = tempfile::tempdir()?;
         fs::create_dir(folder.path().join("sub"))?;
         files.iter().try_for_each(|(name, bytes)| fs::write(folder.path().join(name), bytes))?;
@@ -137,22 +137,25 @@ mod tests {
     #[test]
     fn staged_files_and_torn_lines_do_not_count() -> anyhow::Result<()> {
         let files: [(&str, &[u8]); 4] = [("1", b"a\nb"), ("2", b"c\na\n"), (".3", b"x\n"), ("sub/1", b"a\xe4\n")];
-        assert_eq!(counts(&files, Tail::Torn)?, ["2 a", "1 c", r"1 sub/: a\xe4"]);
-        assert_eq!(counts(&files, Tail::Whole)?, ["2 a", "1 b", "1 c", r"1 sub/: a\xe4"]);
+        assert_eq!(counts(&files, PartialLinePolicy::Torn)?, ["2 a", "1 c", r"1 sub/: a\xe4"]);
+        assert_eq!(counts(&files, PartialLinePolicy::Whole)?, ["2 a", "1 b", "1 c", r"1 sub/: a\xe4"]);
         Ok(())
     }
 
     #[test]
     fn repeated_csv_header_is_not_a_duplicate() -> anyhow::Result<()> {
-        assert_eq!(counts(&[("1", b"id\n1\n"), ("2", b"id\n2\n"), ("3", b"")], Tail::Whole)?, ["1 1", "1 2", "1 id"]);
-        assert_eq!(counts(&[("1", b"a\n"), ("2", b"a\n")], Tail::Whole)?, ["2 a"]);
-        assert_eq!(counts(&[("1", b"a\nb\n"), ("2", b"a\na\n")], Tail::Whole)?, ["3 a", "1 b"]);
+        assert_eq!(
+            counts(&[("1", b"id\n1\n"), ("2", b"id\n2\n"), ("3", b"")], PartialLinePolicy::Whole)?,
+            ["1 1", "1 2", "1 id"]
+        );
+        assert_eq!(counts(&[("1", b"a\n"), ("2", b"a\n")], PartialLinePolicy::Whole)?, ["2 a"]);
+        assert_eq!(counts(&[("1", b"a\nb\n"), ("2", b"a\na\n")], PartialLinePolicy::Whole)?, ["3 a", "1 b"]);
         Ok(())
     }
 
     #[test]
     fn packed_and_huge_output_is_refused() {
-        let refusal = counts(&[("1.gz", b"\x1f\x8b\x08")], Tail::Whole).expect_err("no text");
+        let refusal = counts(&[("1.gz", b"\x1f\x8b\x08")], PartialLinePolicy::Whole).expect_err("no text");
         assert!(format!("{refusal:#}").contains("1.gz: it is not lines of text; give --check"), "{refusal:#}");
         assert!(text(&b"abc"[..], &mut 2).is_err());
     }

@@ -11,9 +11,9 @@ use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
 use super::arguments::{Arguments, filled};
-use super::lines::Lines;
+use super::lines::OutputLineStages;
 use super::outcome::{Outcome, RunEnd};
-use super::output::{self, Tail};
+use super::output::{self, PartialLinePolicy};
 use crate::clock::{self, nanos};
 use crate::cluster::Cluster;
 use crate::host::{Host, Role};
@@ -94,7 +94,7 @@ impl<'a> Runner<'a> {
     pub(super) fn undisturbed_again(
         &mut self,
         first: &Outcome,
-        wanted: &Lines,
+        wanted: &OutputLineStages,
         parallelism: Option<u32>,
     ) -> anyhow::Result<Outcome> {
         let mut run = self.begin("undisturbed", parallelism, None)?;
@@ -115,7 +115,7 @@ impl<'a> Runner<'a> {
                 output::of_command(&filled(command, &output, &id), self.name, &self.folder.join("before.out"))?;
             prepared.map_err(|failure| anyhow!("cannot prepare a run: {failure}"))?;
         }
-        let mut present = Lines::default();
+        let mut present = OutputLineStages::default();
         if let Some(check) = self.arguments.check.as_ref().filter(|_| first.is_some()) {
             // The destination may not exist yet.
             let counts = output::of_command(&filled(check, &output, &id), self.name, &self.folder.join("check.out"))?;
@@ -133,7 +133,7 @@ impl<'a> Runner<'a> {
         // The first start copies the program, which would distort the pace of the faults.
         let is_under_way = |details: &JobDetails| has_started(details) || details.status.is_terminal();
         self.cluster.until("the job starts", |cluster| Ok(cluster.job_details()?.filter(is_under_way)))?;
-        let (lines, checkpoints) = (Lines::default(), details.checkpoints.map(|_| 0));
+        let (lines, checkpoints) = (OutputLineStages::default(), details.checkpoints.map(|_| 0));
         let outcome = Outcome {
             name,
             end: RunEnd::Stopped,
@@ -171,7 +171,12 @@ impl<'a> Runner<'a> {
     }
 
     /// Waits for a finite job's end. An endless job runs until it has written `wanted`, or comes no closer.
-    fn catch_up(&mut self, run: &mut Run, first: &Outcome, wanted: &Lines) -> anyhow::Result<RunContinuation> {
+    fn catch_up(
+        &mut self,
+        run: &mut Run,
+        first: &Outcome,
+        wanted: &OutputLineStages,
+    ) -> anyhow::Result<RunContinuation> {
         let silence_limit = nanos(IDLE_LIMIT.0.max(3 * first.longest_silence()));
         let (mut looks, mut shared, mut gained) = (0, None, (0, 0));
         self.follow(run, |outcome, details| {
@@ -209,7 +214,7 @@ impl<'a> Runner<'a> {
                 return Ok(Err(end_of(&details.status)));
             }
             if clock::now() > run.next_look {
-                self.look(run, Tail::Torn).map(drop)?;
+                self.look(run, PartialLinePolicy::Torn).map(drop)?;
             }
             if enough(&run.outcome, &details) {
                 return Ok(Ok(()));
@@ -240,7 +245,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Reads the output. Returns how `--check` failed, which matters only after the run.
-    fn look(&mut self, run: &mut Run, tail: Tail) -> anyhow::Result<Option<String>> {
+    fn look(&mut self, run: &mut Run, tail: PartialLinePolicy) -> anyhow::Result<Option<String>> {
         let from = clock::now();
         let counts = match &self.arguments.check {
             Some(check) => {
@@ -276,7 +281,8 @@ impl<'a> Runner<'a> {
             .unwrap_or_else(|| if status == JobStatus::Canceled { RunEnd::Stopped } else { end_of(&status) });
         let program = self.cluster.until("the program ends after its job", |cluster| cluster.exited(Host::client()));
         program.context("cannot test the program; if it runs several jobs, let an argument select one")?;
-        let failure = self.look(&mut run, if end == RunEnd::Finished { Tail::Whole } else { Tail::Torn })?;
+        let failure = self
+            .look(&mut run, if end == RunEnd::Finished { PartialLinePolicy::Whole } else { PartialLinePolicy::Torn })?;
         let is_broken = matches!(end, RunEnd::Broke(_));
         run.outcome.end = failure.filter(|_| !is_broken).map_or(end, RunEnd::Broke);
         println!("  {:5.1} s  {} lines in all", run.outcome.seconds(), run.outcome.lines.total());

@@ -47,7 +47,7 @@ const OF_WORKER: [Fault; 12] = [
 pub fn random(seed: u64, time: Duration, secured: bool) -> Schedule {
     let total_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let rotations = if secured { ROTATIONS_MAX } else { 0 };
-    let mut dealer = FaultDeck { chance: Stream::new(seed, "schedule"), deck: Vec::new(), rotations };
+    let mut dealer = FaultShuffler { chance: Stream::new(seed, "schedule"), deck: Vec::new(), rotations };
     let of_coordinators = |fault| [Target::Leader, Target::Leader, Target::Follower].map(|target| (fault, target));
     let mut cards: Vec<(Fault, Target)> = HARMLESS.into_iter().flat_map(of_coordinators).collect();
     cards.extend([Fault::Kill, Fault::PowerLoss].map(|fault| (fault, Target::AllCoordinators)));
@@ -87,14 +87,14 @@ fn all_cards() -> Vec<(Fault, Target)> {
 }
 
 /// Draws faults without replacement, so that none repeats before all have come.
-struct FaultDeck {
+struct FaultShuffler {
     chance: Stream,
     deck: Vec<(Fault, Target)>,
     /// Number of rotations that the run may still have.
     rotations: usize,
 }
 
-impl FaultDeck {
+impl FaultShuffler {
     /// Returns faults that end within `time_ms`.
     fn deal(&mut self, cards: &[(Fault, Target)], time_ms: u64) -> Vec<Entry> {
         let mut entries = Vec::new();

@@ -13,7 +13,7 @@ use crate::export::jsonl;
 /// The reader event that a note records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ReaderEvent {
+pub enum ReaderEventKind {
     /// The reader opened the split.
     Open,
     /// A checkpoint captured the reader's offset.
@@ -24,7 +24,7 @@ pub enum ReaderEvent {
 
 /// One log line of a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
+pub struct ReaderLogLine {
     /// Time in monotonic nanoseconds.
     pub at: u64,
     /// Process id of the executor.
@@ -32,13 +32,13 @@ pub struct Note {
     pub split: u64,
     /// Number of records read from the split.
     pub offset: u64,
-    pub did: ReaderEvent,
+    pub did: ReaderEventKind,
 }
 
-impl Note {
+impl ReaderLogLine {
     /// Creates a note with the current time and process id.
     #[must_use]
-    pub fn now(split: u64, offset: u64, did: ReaderEvent) -> Self {
+    pub fn now(split: u64, offset: u64, did: ReaderEventKind) -> Self {
         Self { at: clock::now(), process: std::process::id(), split, offset, did }
     }
 
@@ -54,10 +54,10 @@ impl Note {
 }
 
 /// Reads all notes in a folder, in time order.
-pub fn read_all(folder: &Path) -> anyhow::Result<Vec<Note>> {
-    let mut notes: Vec<Note> = Vec::new();
+pub fn read_all(folder: &Path) -> anyhow::Result<Vec<ReaderLogLine>> {
+    let mut notes: Vec<ReaderLogLine> = Vec::new();
     for (name, text) in super::record::read_files(folder)? {
-        notes.extend(jsonl::read::<Note>(text.as_bytes()).with_context(|| format!("read notes {name}"))?);
+        notes.extend(jsonl::read::<ReaderLogLine>(text.as_bytes()).with_context(|| format!("read notes {name}"))?);
     }
     notes.sort_by_key(|note| note.at);
     Ok(notes)

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tidemill_model::event::EventFile;
 use tidemill_model::id::{CheckpointId, JobId};
 
-use super::note::{self, Note};
+use super::note::{self, ReaderLogLine};
 use super::{COUNTS, NOTES, NUMBERS};
 use crate::schedule::ExpectedEnd;
 
@@ -38,7 +38,7 @@ pub struct SequenceRecord {
     pub left: Vec<String>,
     /// The readers' notes, loaded from their own files.
     #[serde(skip)]
-    pub notes: Vec<Note>,
+    pub notes: Vec<ReaderLogLine>,
     /// Final committed files of the numbers sink, by name.
     #[serde(skip)]
     pub numbers: BTreeMap<String, String>,

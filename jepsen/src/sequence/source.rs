@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tidemill::{Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, UserError};
 use tidemill_model::mutant::{self, Mutant};
 
-use super::note::{Note, ReaderEvent};
+use super::note::{ReaderEventKind, ReaderLogLine};
 use super::{NOTES, Numbered, RELEASE, id_of};
 use crate::clock;
 
@@ -67,7 +67,7 @@ impl Source for Sequence {
     }
 
     fn reader(&self, split: SequenceSplit) -> Result<SequenceReader, UserError> {
-        Note::now(split.split, split.offset, ReaderEvent::Open).write(&self.folder.join(NOTES))?;
+        ReaderLogLine::now(split.split, split.offset, ReaderEventKind::Open).write(&self.folder.join(NOTES))?;
         let end = self.records.map(|records| (records + self.splits - 1 - split.split) / self.splits);
         Ok(SequenceReader {
             source: self.clone(),
@@ -134,8 +134,8 @@ impl SequenceReader {
         end.min(offset.saturating_add(u64::try_from(passed / 1_000_000_000).unwrap_or(u64::MAX)))
     }
 
-    fn note(&self, did: ReaderEvent) -> std::io::Result<()> {
-        Note::now(self.split, self.offset, did).write(&self.source.folder.join(NOTES))
+    fn note(&self, did: ReaderEventKind) -> std::io::Result<()> {
+        ReaderLogLine::now(self.split, self.offset, did).write(&self.source.folder.join(NOTES))
     }
 }
 
@@ -145,7 +145,7 @@ impl SplitReader for SequenceReader {
 
     fn read<O: SourceOutput<Numbered>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
         if self.offset >= self.end {
-            self.note(ReaderEvent::End)?;
+            self.note(ReaderEventKind::End)?;
             return Ok(Reading::Ended);
         }
         let until = self.due().min(self.offset + NUMBERS_PER_READ);
@@ -160,7 +160,7 @@ impl SplitReader for SequenceReader {
     }
 
     fn split(&self) -> SequenceSplit {
-        if let Err(error) = self.note(ReaderEvent::Snapshot) {
+        if let Err(error) = self.note(ReaderEventKind::Snapshot) {
             // This method cannot return an error; the checker notices the missing note.
             eprintln!("write a note in {}: {error}", self.source.folder.display());
         }

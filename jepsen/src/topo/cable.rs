@@ -12,7 +12,7 @@ use anyhow::Context;
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 
 use super::NetworkAccess;
-use super::shape::{Shape, Shaper};
+use super::shape::{LinkImpairment, TrafficShaper};
 use crate::clock;
 
 /// `TUNSETIFF`.
@@ -28,17 +28,17 @@ const FRAME_BYTES: usize = 2_048;
 const REST: Duration = Duration::from_micros(500);
 
 /// The devices and their threads. Dropping the cable removes both.
-pub(super) struct Cable {
+pub(super) struct UserspaceLink {
     removed: Arc<AtomicBool>,
     threads: Vec<JoinHandle<io::Result<()>>>,
 }
 
-impl Cable {
+impl UserspaceLink {
     /// Creates the two devices in a network namespace.
     pub(super) fn new(
         namespace: &NetworkAccess,
         names: &[String; 2],
-        shape: Shape,
+        shape: LinkImpairment,
         affected: &Arc<AtomicU64>,
     ) -> anyhow::Result<Self> {
         let open = |name: &String| -> anyhow::Result<Arc<File>> {
@@ -50,7 +50,7 @@ impl Cable {
         let [one, other] = namespace.within(|| Ok([open(&names[0])?, open(&names[1])?]))?;
         let removed = Arc::<AtomicBool>::default();
         let direction = |(name, (from, to)): (&String, (Arc<File>, Arc<File>))| {
-            let (shaper, removed) = (Shaper::new(shape, name, affected), removed.clone());
+            let (shaper, removed) = (TrafficShaper::new(shape, name, affected), removed.clone());
             std::thread::spawn(move || carry(&from, &to, shaper, &removed))
         };
         let threads = names.iter().zip([(one.clone(), other.clone()), (other, one)]).map(direction).collect();
@@ -58,7 +58,7 @@ impl Cable {
     }
 }
 
-impl Drop for Cable {
+impl Drop for UserspaceLink {
     fn drop(&mut self) {
         self.removed.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
@@ -79,7 +79,7 @@ fn attach(file: &File, name: &str) -> io::Result<()> {
     unsafe { ioctl(file, Updater::<ATTACH, [u8; REQUEST_BYTES]>::new(&mut request)) }.map_err(io::Error::from)
 }
 
-fn carry(mut from: &File, mut to: &File, mut shaper: Shaper, removed: &AtomicBool) -> io::Result<()> {
+fn carry(mut from: &File, mut to: &File, mut shaper: TrafficShaper, removed: &AtomicBool) -> io::Result<()> {
     let mut under_way: VecDeque<(u64, Vec<u8>)> = VecDeque::new();
     let mut frame = [0; FRAME_BYTES];
     while !removed.load(Ordering::Relaxed) {

@@ -16,7 +16,7 @@ use anyhow::Context;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::host::Host;
-use shape::Shape;
+use shape::LinkImpairment;
 
 /// Access to a host's network.
 #[derive(Debug, Clone)]
@@ -66,7 +66,7 @@ pub trait Net: Send {
     fn lost(&self, at: Host) -> anyhow::Result<u64>;
 
     /// Degrades all traffic of a host until [`heal`](Self::heal).
-    fn degrade(&mut self, host: Host, shape: Shape) -> anyhow::Result<()>;
+    fn degrade(&mut self, host: Host, shape: LinkImpairment) -> anyhow::Result<()>;
 
     /// Returns the running count of packets or messages that degraded links have delayed or dropped.
     fn degraded(&self) -> u64;

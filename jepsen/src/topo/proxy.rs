@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::{OnceCell, watch};
 
-use super::shape::{Shape, Shaper};
+use super::shape::{LinkImpairment, TrafficShaper};
 use super::sockets;
 use super::{Net, NetworkAccess};
 use crate::clock;
@@ -57,7 +57,7 @@ struct Link {
     whole: watch::Sender<bool>,
     held_back: AtomicU64,
     /// `None` unless the link is degraded.
-    shaper: Mutex<Option<Shaper>>,
+    shaper: Mutex<Option<TrafficShaper>>,
 }
 
 impl Link {
@@ -75,7 +75,7 @@ impl Link {
         drop(whole.wait_for(|whole| *whole).await);
     }
 
-    fn set_shaper(&self, shaper: Option<Shaper>) {
+    fn set_shaper(&self, shaper: Option<TrafficShaper>) {
         *self.shaper.lock().unwrap_or_else(PoisonError::into_inner) = shaper;
     }
 
@@ -259,10 +259,14 @@ impl Net for ProxyNet {
         Ok(towards.map(|(_, link)| link.held_back.load(Ordering::Relaxed)).sum())
     }
 
-    fn degrade(&mut self, host: Host, shape: Shape) -> anyhow::Result<()> {
+    fn degrade(&mut self, host: Host, shape: LinkImpairment) -> anyhow::Result<()> {
         self.shared.has_fault.store(true, Ordering::Relaxed);
         for (from, to) in self.hosts.iter().flat_map(|other| [(host, *other), (*other, host)]) {
-            self.shared.link(from, to).set_shaper(Some(Shaper::new(shape, &format!("{from}{to}"), &self.degraded)));
+            self.shared.link(from, to).set_shaper(Some(TrafficShaper::new(
+                shape,
+                &format!("{from}{to}"),
+                &self.degraded,
+            )));
         }
         Ok(())
     }

@@ -12,15 +12,15 @@ const QUEUE: Duration = Duration::from_millis(500);
 
 /// The defect of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shape {
+pub enum LinkImpairment {
     Delay(Duration),
     Loss { per_cent: u64 },
     Slow { bytes_per_second: u64 },
 }
 
 /// One direction of a degraded link.
-pub(super) struct Shaper {
-    shape: Shape,
+pub(super) struct TrafficShaper {
+    shape: LinkImpairment,
     /// Time at which a slow link has sent its backlog.
     free_at: u64,
     chance: Stream,
@@ -28,18 +28,18 @@ pub(super) struct Shaper {
     affected: Arc<AtomicU64>,
 }
 
-impl Shaper {
-    pub(super) fn new(shape: Shape, direction: &str, affected: &Arc<AtomicU64>) -> Self {
+impl TrafficShaper {
+    pub(super) fn new(shape: LinkImpairment, direction: &str, affected: &Arc<AtomicU64>) -> Self {
         Self { shape, free_at: 0, chance: Stream::new(0, direction), affected: affected.clone() }
     }
 
     /// Returns the arrival time of a packet sent at `now`, or `None` if it is lost.
     pub(super) fn arrival(&mut self, now: u64, bytes: usize) -> Option<u64> {
         let arrival = match self.shape {
-            Shape::Delay(delay) => Some(now + nanos(delay)),
-            Shape::Loss { per_cent } => (self.chance.below(100) >= per_cent).then_some(now),
-            Shape::Slow { .. } if self.free_at > now + nanos(QUEUE) => None,
-            Shape::Slow { bytes_per_second } => {
+            LinkImpairment::Delay(delay) => Some(now + nanos(delay)),
+            LinkImpairment::Loss { per_cent } => (self.chance.below(100) >= per_cent).then_some(now),
+            LinkImpairment::Slow { .. } if self.free_at > now + nanos(QUEUE) => None,
+            LinkImpairment::Slow { bytes_per_second } => {
                 self.free_at = self.free_at.max(now) + bytes as u64 * 1_000_000_000 / bytes_per_second.max(1);
                 Some(self.free_at)
             }
@@ -53,9 +53,9 @@ impl Shaper {
 mod tests {
     use super::*;
 
-    fn arrivals(shape: Shape, packets: usize) -> (Vec<Option<u64>>, u64) {
+    fn arrivals(shape: LinkImpairment, packets: usize) -> (Vec<Option<u64>>, u64) {
         let affected = Arc::default();
-        let mut shaper = Shaper::new(shape, "out", &affected);
+        let mut shaper = TrafficShaper::new(shape, "out", &affected);
         let arrivals = (0..packets).map(|_| shaper.arrival(0, 1_000).map(|at| at / 1_000_000)).collect();
         (arrivals, affected.load(Ordering::Relaxed))
     }
@@ -63,17 +63,17 @@ mod tests {
     #[test]
     fn a_slow_link_queues_and_then_drops() {
         let expected = vec![Some(250), Some(500), Some(750), None];
-        assert_eq!(arrivals(Shape::Slow { bytes_per_second: 4_000 }, 4), (expected, 4));
+        assert_eq!(arrivals(LinkImpairment::Slow { bytes_per_second: 4_000 }, 4), (expected, 4));
     }
 
     #[test]
     fn a_delay_does_not_queue() {
-        assert_eq!(arrivals(Shape::Delay(Duration::from_millis(30)), 2), (vec![Some(30); 2], 2));
+        assert_eq!(arrivals(LinkImpairment::Delay(Duration::from_millis(30)), 2), (vec![Some(30); 2], 2));
     }
 
     #[test]
     fn loss_drops_its_share() {
-        let (arrivals, affected) = arrivals(Shape::Loss { per_cent: 20 }, 1_000);
+        let (arrivals, affected) = arrivals(LinkImpairment::Loss { per_cent: 20 }, 1_000);
         assert_eq!(arrivals.iter().filter(|arrival| arrival.is_none()).count() as u64, affected);
         assert!((150..250).contains(&affected), "{affected}");
     }

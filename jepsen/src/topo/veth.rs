@@ -1,5 +1,5 @@
 //! A kernel network with one namespace per host. A bridge without an address or uplink joins the hosts from its own
-//! namespace. nftables cuts links at the receiving host. A degraded host reaches the bridge through a `Cable`.
+//! namespace. nftables cuts links at the receiving host. A degraded host reaches the bridge through a `UserspaceLink`.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use serde_json::Value;
 
-use super::cable::Cable;
+use super::cable::UserspaceLink;
 use super::command::run;
-use super::shape::Shape;
+use super::shape::LinkImpairment;
 use super::{Net, NetworkAccess};
 use crate::host::Host;
 
@@ -34,7 +34,7 @@ pub struct VethNet {
     run: String,
     subnet: u8,
     hosts: Vec<Host>,
-    cables: Vec<(Host, Cable)>,
+    cables: Vec<(Host, UserspaceLink)>,
     degraded: Arc<AtomicU64>,
 }
 
@@ -139,10 +139,10 @@ impl Net for VethNet {
         Ok(counters.iter().filter_map(|entry| entry["counter"]["packets"].as_u64()).sum())
     }
 
-    fn degrade(&mut self, host: Host, shape: Shape) -> anyhow::Result<()> {
+    fn degrade(&mut self, host: Host, shape: LinkImpairment) -> anyhow::Result<()> {
         let switch = NetworkAccess::Namespace(PathBuf::from(NAMESPACES).join(self.namespace("sw")));
         let names = ["near", "far"].map(|end| format!("{host}-{end}"));
-        self.cables.push((host, Cable::new(&switch, &names, shape, &self.degraded)?));
+        self.cables.push((host, UserspaceLink::new(&switch, &names, shape, &self.degraded)?));
         self.rewire(&format!(
             "link add name {host}-br type bridge\nlink set {host}-br up\nlink set {host}-far master br0 up\n\
              link set {host}-near master {host}-br up\nlink set {host} master {host}-br\n"

@@ -8,7 +8,7 @@ use tidemill_model::job::{JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{JobGraph, JobVertex, OperatorDescriptor, SlotSharingGroup};
 use uuid::Uuid;
 
-use super::Stage;
+use super::WorkloadControl;
 use crate::client::{Client, Request};
 use crate::seed::Stream;
 
@@ -46,7 +46,7 @@ impl Jobs {
 }
 
 /// Runs one worker until the stage is over, pausing about `pace` between operations.
-pub async fn run(mut client: Client, stage: Stage, jobs: Jobs, mut chance: Stream, pace: Duration) {
+pub async fn run(mut client: Client, stage: WorkloadControl, jobs: Jobs, mut chance: Stream, pace: Duration) {
     while !stage.is_over() {
         let phase = stage.phase();
         let CurrentJob { job, used, .. } = jobs.take(&phase);

@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The current phase and the stop signal, shared by all workers of a run.
 #[derive(Debug, Clone)]
-pub struct Stage {
+pub struct WorkloadControl {
     phase: Arc<Mutex<String>>,
     over: tokio::sync::watch::Sender<bool>,
 }
 
-impl Stage {
+impl WorkloadControl {
     /// Creates a stage in the phase `boot`.
     #[must_use]
     pub fn new() -> Self {
@@ -38,7 +38,7 @@ impl Stage {
     }
 }
 
-impl Default for Stage {
+impl Default for WorkloadControl {
     fn default() -> Self {
         Self::new()
     }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::Stage;
+use super::WorkloadControl;
 use crate::client::{Client, Request};
 use crate::history::CallKind;
 use crate::seed::Stream;
@@ -57,7 +57,7 @@ impl Keys {
 }
 
 /// Runs one worker until the stage is over, pausing about `pace` between operations.
-pub async fn run(mut client: Client, stage: Stage, keys: Keys, mut chance: Stream, pace: Duration) {
+pub async fn run(mut client: Client, stage: WorkloadControl, keys: Keys, mut chance: Stream, pace: Duration) {
     while !stage.is_over() {
         let phase = stage.phase();
         let RegisterWrite { key, value, last } = keys.take(&phase);

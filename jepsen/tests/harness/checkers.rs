@@ -9,7 +9,7 @@ const PHASE: &str = "phase";
 const SEEDS: u64 = 40;
 
 /// Generator of linearizable histories.
-struct Object {
+struct HistoryGenerator {
     chance: Stream,
     ops: Vec<Op>,
     register: Option<i64>,
@@ -19,7 +19,7 @@ struct Object {
     next_value: i64,
 }
 
-impl Object {
+impl HistoryGenerator {
     fn history(seed: u64) -> Vec<Op> {
         let mut object = Self {
             chance: Stream::new(seed, "object"),
@@ -149,7 +149,7 @@ fn verdicts(history: &[Op]) -> [(&'static str, Verdict); 3] {
 #[test]
 fn good_histories_pass() {
     for seed in 0..SEEDS {
-        let history = Object::history(seed);
+        let history = HistoryGenerator::history(seed);
         for (checker, verdict) in verdicts(&history) {
             assert_eq!(verdict.name(), "valid", "seed {seed}, {checker}: {verdict:?}");
         }
@@ -264,7 +264,7 @@ fn every_injected_history_anomaly_is_detected() {
     for (name, checker, spoil) in OPERATORS {
         let mut applied = 0;
         for seed in 0..SEEDS {
-            let mut history = Object::history(seed);
+            let mut history = HistoryGenerator::history(seed);
             if !spoil(&mut history) {
                 continue;
             }

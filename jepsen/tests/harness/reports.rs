@@ -4,7 +4,7 @@ use tidemill_jepsen::check;
 use tidemill_jepsen::check::verdict::{Finding, Totals, Verdict};
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
-use tidemill_jepsen::record::{BUCKET, FaultEvidence, FaultRecord, Output, PhaseTimes, Run};
+use tidemill_jepsen::record::{BUCKET, FaultEvidence, FaultRecord, PhaseTimes, Run, SinkRecordCounts};
 use tidemill_jepsen::report::{figures, html, lanes};
 use tidemill_jepsen::rundir::{Environment, RunDir, Verdicts};
 use tidemill_jepsen::schedule::{self, Fault, MinimumCounts, PhaseJob};
@@ -39,7 +39,7 @@ fn run() -> Run {
         node: node.clone(),
     };
     let error = HOSTILE.to_owned();
-    let mut output = Output::default();
+    let mut output = SinkRecordCounts::default();
     for bucket in SECOND / BUCKET..9 * SECOND / BUCKET {
         output.read("0-7", &format!("{bucket} 5000\n"));
     }

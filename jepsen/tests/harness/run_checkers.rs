@@ -6,7 +6,8 @@ use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
 use tidemill_jepsen::process::procfs::ProcessKey;
 use tidemill_jepsen::record::{
-    BUCKET, ExecutorsSample, FaultEvidence, FaultRecord, JobSample, LoadSample, Output, PhaseTimes, Run, StatusSample,
+    BUCKET, ExecutorsSample, FaultEvidence, FaultRecord, JobSample, LoadSample, PhaseTimes, Run, SinkRecordCounts,
+    StatusSample,
 };
 use tidemill_jepsen::schedule::{Fault, MinimumCounts, PhaseJob};
 use tidemill_model::event::EventRecord;
@@ -45,7 +46,7 @@ fn applied(at: u64, name: &str, node: u64, term: u64, index: u64) -> EventRecord
 fn good() -> Run {
     let task = format!(r#""ev":"task_start","vertex":0,"subtask":0,"attempt":0,{JOB}"#);
     let accept = |term: u64| format!(r#""ev":"rpc_accept","kind":"deploy","term":{term},"max_term":{term}"#);
-    let mut output = Output::default();
+    let mut output = SinkRecordCounts::default();
     for bucket in 0..20 * SECOND / BUCKET {
         output.read("0-50", &format!("{bucket} 5000\n"));
     }

@@ -7,7 +7,7 @@ use crate::sequence_run::{JOB, PHASE, RECORDS, SECOND, applied, event, good, loo
 use tidemill_jepsen::check;
 use tidemill_jepsen::record::{FaultEvidence, Run};
 use tidemill_jepsen::schedule::{ExpectedEnd, Fault};
-use tidemill_jepsen::sequence::note::ReaderEvent;
+use tidemill_jepsen::sequence::note::ReaderEventKind;
 use tidemill_jepsen::sequence::record::{FileSample, OutputSample};
 use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
 use tidemill_model::event::{EventFile, EventRecord};
@@ -155,15 +155,16 @@ const CHECKPOINTS: [Case; 16] = [
         run.events.retain(|record| !record.to_line().contains("RecordSchedule"));
     }),
     ("a reader begins one record later", "C4", "invalid", |run| {
-        let moved = run.sequences[0].notes.iter_mut().find(|note| note.did == ReaderEvent::Open && note.offset == 20);
+        let moved =
+            run.sequences[0].notes.iter_mut().find(|note| note.did == ReaderEventKind::Open && note.offset == 20);
         moved.expect("there is one").offset += 1;
     }),
     ("a reader begins at an aborted checkpoint", "C4", "invalid", |run| {
         let notes = run.sequences[0].notes.iter_mut();
-        notes.filter(|note| note.did == ReaderEvent::Open && note.offset == 20).for_each(|note| note.offset = 30);
+        notes.filter(|note| note.did == ReaderEventKind::Open && note.offset == 20).for_each(|note| note.offset = 30);
     }),
     ("a split that had ended is read again", "C4", "invalid", |run| {
-        run.sequences[0].notes.push(note(9 * SECOND + 6_000_000, 3, 40, ReaderEvent::Open));
+        run.sequences[0].notes.push(note(9 * SECOND + 6_000_000, 3, 40, ReaderEventKind::Open));
     }),
 ];
 

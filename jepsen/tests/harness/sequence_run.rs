@@ -6,7 +6,7 @@ use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
 use tidemill_jepsen::record::{FaultEvidence, FaultRecord, PhaseTimes, Run};
 use tidemill_jepsen::schedule::{ExpectedEnd, Fault, MinimumCounts, PhaseJob};
-use tidemill_jepsen::sequence::note::{Note, ReaderEvent};
+use tidemill_jepsen::sequence::note::{ReaderEventKind, ReaderLogLine};
 use tidemill_jepsen::sequence::record::{CheckpointSample, FileSample, JobRecord, OutputSample, SequenceRecord};
 use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
 use tidemill_model::event::{EventFile, EventRecord};
@@ -66,7 +66,7 @@ fn scheduled(events: &mut Vec<EventRecord>, at: u64, index: u64, attempt: u64, f
 fn checkpoint(run: &mut Run, at: u64, index: u64, (id, attempt): (u64, u64), offset: u64) {
     let trigger = format!(r#""ev":"ckpt_trigger","job":"{JOB}","id":{id},"term":3"#);
     run.events.push(event(at, "coordinator", "c1", &trigger));
-    let notes = (0..SPLITS).map(|split| note(at + 1_000_000, split, offset, ReaderEvent::Snapshot));
+    let notes = (0..SPLITS).map(|split| note(at + 1_000_000, split, offset, ReaderEventKind::Snapshot));
     run.sequences[0].notes.extend(notes);
     for subtask in 0..SUBTASKS {
         let ack = of_attempt("ckpt_ack", subtask, attempt, &format!(r#","id":{id},"state_sha":"{id}-{subtask}""#));
@@ -80,8 +80,8 @@ fn checkpoint(run: &mut Run, at: u64, index: u64, (id, attempt): (u64, u64), off
     run.events.push(event(at + 4_000_000, "coordinator", "c1", &complete));
 }
 
-pub(crate) fn note(at: u64, split: u64, offset: u64, did: ReaderEvent) -> Note {
-    Note { at, process: 50, split, offset, did }
+pub(crate) fn note(at: u64, split: u64, offset: u64, did: ReaderEventKind) -> ReaderLogLine {
+    ReaderLogLine { at, process: 50, split, offset, did }
 }
 
 pub(crate) fn look(at: u64, retained: &[u64]) -> CheckpointSample {
@@ -121,23 +121,23 @@ pub(crate) fn good() -> Run {
         ..Run::default()
     };
     scheduled(&mut run.events, SECOND, 10, 0, None);
-    let opens = (0..SPLITS).map(|split| note(SECOND + 5_000_000, split, 0, ReaderEvent::Open));
+    let opens = (0..SPLITS).map(|split| note(SECOND + 5_000_000, split, 0, ReaderEventKind::Open));
     run.sequences[0].notes.extend(opens);
     checkpoint(&mut run, 2 * SECOND, 11, (1, 0), 10);
     checkpoint(&mut run, 3 * SECOND, 12, (2, 0), 20);
     // The third checkpoint starts but does not complete.
-    let notes = (0..SPLITS).map(|split| note(4 * SECOND, split, 30, ReaderEvent::Snapshot));
+    let notes = (0..SPLITS).map(|split| note(4 * SECOND, split, 30, ReaderEventKind::Snapshot));
     run.sequences[0].notes.extend(notes);
     scheduled(&mut run.events, 6 * SECOND, 14, 1, Some(2));
-    let opens = (0..SPLITS).map(|split| note(6 * SECOND + 5_000_000, split, 20, ReaderEvent::Open));
+    let opens = (0..SPLITS).map(|split| note(6 * SECOND + 5_000_000, split, 20, ReaderEventKind::Open));
     run.sequences[0].notes.extend(opens);
     checkpoint(&mut run, 7 * SECOND, 15, (65, 1), 40);
     // One split ends after that.
-    run.sequences[0].notes.push(note(7 * SECOND + 500_000_000, 3, 250, ReaderEvent::End));
+    run.sequences[0].notes.push(note(7 * SECOND + 500_000_000, 3, 250, ReaderEventKind::End));
     checkpoint(&mut run, 8 * SECOND, 16, (66, 1), 60);
     run.sequences[0].notes.retain(|note| !(note.split == 3 && note.at > 8 * SECOND));
     scheduled(&mut run.events, 9 * SECOND, 18, 2, Some(66));
-    let opens = (0..SPLITS - 1).map(|split| note(9 * SECOND + 5_000_000, split, 60, ReaderEvent::Open));
+    let opens = (0..SPLITS - 1).map(|split| note(9 * SECOND + 5_000_000, split, 60, ReaderEventKind::Open));
     run.sequences[0].notes.extend(opens);
     run.history = (0..60).map(answer).collect();
     run

@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Metric, Registry};
 
-/// Content type of a [`Page`].
+/// Content type of a [`MetricsPage`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Label names and values. A value may contain any text.
@@ -56,26 +56,26 @@ impl EncodeMetric for Histograms {
 /// The counter of `prometheus_client` follows OpenMetrics, which omits `_total` from the `HELP` and `TYPE` lines. The
 /// Prometheus text format would attribute those lines to a different metric.
 #[derive(Debug, Clone, Default)]
-pub struct Total(Arc<AtomicU64>);
+pub struct MonotonicCounter(Arc<AtomicU64>);
 
-impl Total {
+impl MonotonicCounter {
     /// Adds one.
     pub fn increase(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-impl From<u64> for Total {
+impl From<u64> for MonotonicCounter {
     fn from(total: u64) -> Self {
         Self(Arc::new(AtomicU64::new(total)))
     }
 }
 
-impl TypedMetric for Total {
+impl TypedMetric for MonotonicCounter {
     const TYPE: MetricType = MetricType::Counter;
 }
 
-impl EncodeMetric for Total {
+impl EncodeMetric for MonotonicCounter {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
         encoder.encode_gauge(&self.0.load(Ordering::Relaxed))
     }
@@ -87,9 +87,9 @@ impl EncodeMetric for Total {
 
 /// The metrics of a server, collected for each request.
 #[derive(Debug)]
-pub struct Page(Registry);
+pub struct MetricsPage(Registry);
 
-impl Page {
+impl MetricsPage {
     /// Creates an empty page whose metric names start with `prefix`.
     #[must_use]
     pub fn new(prefix: &'static str) -> Self {
@@ -135,7 +135,7 @@ impl Page {
 
     /// Adds labelled counters.
     pub fn totals(&mut self, name: &str, help: &str, values: impl IntoIterator<Item = (Labels, u64)>) {
-        let family = Family::<Labels, Total>::default();
+        let family = Family::<Labels, MonotonicCounter>::default();
         for (labels, value) in values {
             family.get_or_create(&labels).0.store(value, Ordering::Relaxed);
         }
@@ -169,11 +169,11 @@ mod tests {
 
     #[test]
     fn a_page_has_each_metric_with_its_type_and_any_text_in_labels() {
-        let mut page = Page::new("mill");
-        let turns = Total::default();
+        let mut page = MetricsPage::new("mill");
+        let turns = MonotonicCounter::default();
         turns.increase();
         page.metric("turns_total", "Turns of the wheel", turns);
-        page.metric("sacks_total", "Sacks", Total::from(7));
+        page.metric("sacks_total", "Sacks", MonotonicCounter::from(7));
         page.gauge("millers", "Millers", 2);
         page.fraction("age_seconds", "Age", 0.5);
         page.totals("grains_total", "Grains", [(vec![("name", "a \"b\" \\ c\nd".to_owned())], 3)]);

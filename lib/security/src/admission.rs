@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 
 use crate::access::{Access, Caller};
 use crate::channels::MEMBER_AGENT;
-use crate::{Guard, Peer, Token, clock, digest, local_user};
+use crate::{Peer, SecurityContext, Token, clock, digest, local_user};
 
 /// A server's knowledge of users and revoked members.
 pub trait Accounts {
@@ -25,7 +25,7 @@ pub trait Accounts {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum AccessDenied {
     #[error(
         "access denied: the caller is not the server's own user and has no token or certificate; run `tidemill login` \
          with a token from `tidemill user add`, and start programs with `tidemill run`"
@@ -52,7 +52,7 @@ pub enum Refusal {
     Forbidden { caller: Caller, reason: String },
 }
 
-impl Refusal {
+impl AccessDenied {
     #[must_use]
     pub fn caller(&self) -> &Caller {
         if let Self::Forbidden { caller, .. } = self { caller } else { &Caller::Stranger }
@@ -71,10 +71,10 @@ impl Refusal {
     }
 }
 
-impl From<Refusal> for Status {
+impl From<AccessDenied> for Status {
     /// A missing right is final for clients. A missing identity is not: another coordinator may know the caller.
-    fn from(refusal: Refusal) -> Self {
-        if !matches!(refusal, Refusal::Forbidden { .. }) {
+    fn from(refusal: AccessDenied) -> Self {
+        if !matches!(refusal, AccessDenied::Forbidden { .. }) {
             return Self::unauthenticated(refusal.to_string());
         }
         let status = convert::status(pb::ErrorKind::User, refusal.to_string(), None);
@@ -82,7 +82,7 @@ impl From<Refusal> for Status {
     }
 }
 
-impl Guard {
+impl SecurityContext {
     /// Decides on a request for `path`.
     pub fn admit(
         &self,
@@ -90,7 +90,7 @@ impl Guard {
         path: &str,
         headers: &HeaderMap,
         accounts: &impl Accounts,
-    ) -> Result<Caller, Refusal> {
+    ) -> Result<Caller, AccessDenied> {
         let access = Access::of(path);
         let caller = match self.identify(peer, headers, accounts) {
             Err(_) if access == Access::Open => return Ok(Caller::Stranger),
@@ -101,7 +101,7 @@ impl Guard {
                 Some(role) => format!("this needs the role {role}; ask an administrator"),
                 None => "this needs another member's certificate; check the address and path".to_owned(),
             };
-            return Err(Refusal::Forbidden { caller, reason });
+            return Err(AccessDenied::Forbidden { caller, reason });
         }
         peer.prove();
         let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
@@ -119,25 +119,25 @@ impl Guard {
     }
 
     /// Judges the most specific proof alone. A failed proof never falls back to a weaker one.
-    fn identify(&self, peer: &Peer, headers: &HeaderMap, accounts: &impl Accounts) -> Result<Caller, Refusal> {
+    fn identify(&self, peer: &Peer, headers: &HeaderMap, accounts: &impl Accounts) -> Result<Caller, AccessDenied> {
         if !self.is_open() && is_cross_site(headers) {
-            return Err(Refusal::ForeignSite);
+            return Err(AccessDenied::ForeignSite);
         }
         if let Some(token) = headers.get(AUTHORIZATION).and_then(token_in) {
             if !peer.encrypted && peer.user.is_none() {
-                return Err(Refusal::ExposedToken);
+                return Err(AccessDenied::ExposedToken);
             }
-            let (name, role) = accounts.user(&digest(&token.secret)).ok_or(Refusal::UnknownToken)?;
+            let (name, role) = accounts.user(&digest(&token.secret)).ok_or(AccessDenied::UnknownToken)?;
             if token.expires().is_some_and(|end| end <= clock::now()) {
-                return Err(Refusal::ExpiredToken);
+                return Err(AccessDenied::ExpiredToken);
             }
             return Ok(Caller::User { name, role });
         }
         if let Some(member) = &peer.member {
             if peer.key.as_ref().is_some_and(|key| accounts.is_revoked(&key.digest())) {
-                return Err(Refusal::Certificate("the certificate was revoked".to_owned()));
+                return Err(AccessDenied::Certificate("the certificate was revoked".to_owned()));
             }
-            return member.clone().map(Caller::Member).map_err(Refusal::Certificate);
+            return member.clone().map(Caller::Member).map_err(AccessDenied::Certificate);
         }
         let is_local = !peer.encrypted && self.is_own_user(peer);
         if is_local && self.is_addressed(headers) {
@@ -145,11 +145,11 @@ impl Guard {
         } else if self.is_open() && !peer.encrypted {
             Ok(Caller::Anonymous)
         } else if is_local {
-            Err(Refusal::ForeignSite)
+            Err(AccessDenied::ForeignSite)
         } else if headers.contains_key(AUTHORIZATION) {
-            Err(Refusal::UnknownToken)
+            Err(AccessDenied::UnknownToken)
         } else {
-            Err(Refusal::NoProof)
+            Err(AccessDenied::NoProof)
         }
     }
 
@@ -192,9 +192,9 @@ mod tests {
     use super::*;
     use crate::Settings;
 
-    struct OnlyAnn;
+    struct SingleUserAccounts;
 
-    impl Accounts for OnlyAnn {
+    impl Accounts for SingleUserAccounts {
         fn user(&self, token: &Digest) -> Option<(String, Role)> {
             (*token == digest(b"ann")).then(|| ("ann".to_owned(), Role::Viewer))
         }
@@ -208,9 +208,11 @@ mod tests {
         Token { coordinators: Vec::new(), trust: Trust::default(), secret: secret.into() }.reveal()
     }
 
-    fn caller(guard: &Guard, encrypted: bool, authorization: &str) -> Result<String, Refusal> {
+    fn caller(guard: &SecurityContext, encrypted: bool, authorization: &str) -> Result<String, AccessDenied> {
         let headers = HeaderMap::from_iter([(AUTHORIZATION, authorization.parse().unwrap())]);
-        guard.admit(&Peer::remote(encrypted), "/metrics", &headers, &OnlyAnn).map(|caller| caller.to_string())
+        guard
+            .admit(&Peer::remote(encrypted), "/metrics", &headers, &SingleUserAccounts)
+            .map(|caller| caller.to_string())
     }
 
     #[test]
@@ -229,16 +231,16 @@ mod tests {
     fn a_token_counts_as_bearer_or_password_but_only_over_tls() {
         let basic = BASE64_STANDARD.encode(format!("any:{}", token("ann")));
         for authorization in [format!("bearer {}", token("ann")), format!("Basic {basic}")] {
-            assert_eq!(caller(&Guard::default(), true, &authorization), Ok("ann".to_owned()));
-            assert_eq!(caller(&Guard::default(), false, &authorization), Err(Refusal::ExposedToken));
+            assert_eq!(caller(&SecurityContext::default(), true, &authorization), Ok("ann".to_owned()));
+            assert_eq!(caller(&SecurityContext::default(), false, &authorization), Err(AccessDenied::ExposedToken));
         }
     }
 
     #[test]
     fn insecure_server_ignores_proxy_credentials_but_not_wrong_tokens() {
-        let guard = Guard::new(Settings { insecure: true, ..Settings::default() });
+        let guard = SecurityContext::new(Settings { insecure: true, ..Settings::default() });
         assert_eq!(caller(&guard, false, "Bearer other"), Ok("anonymous".to_owned()));
-        assert_eq!(caller(&guard, true, &format!("Bearer {}", token("bob"))), Err(Refusal::UnknownToken));
+        assert_eq!(caller(&guard, true, &format!("Bearer {}", token("bob"))), Err(AccessDenied::UnknownToken));
         guard.close();
         assert!(caller(&guard, false, "Bearer other").is_err());
     }

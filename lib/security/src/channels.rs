@@ -8,7 +8,7 @@ use tidemill_proto::{convert, pb};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
-use crate::Guard;
+use crate::SecurityContext;
 
 /// Keep-alive probes close a connection within 3 s of a partition. A new connection works as soon as the partition
 /// heals; the old connection would wait for its next retransmission.
@@ -24,14 +24,14 @@ pub const FORWARDING_AGENT: &str = "tidemill-member forward";
 /// One shared lazy channel per address. The cluster's history bounds their number.
 #[derive(Debug, Clone, Default)]
 pub struct Channels {
-    guard: Guard,
+    guard: SecurityContext,
     is_forwarding: bool,
     known: Arc<Mutex<BTreeMap<String, Channel>>>,
 }
 
 impl Channels {
     #[must_use]
-    pub fn new(guard: Guard) -> Self {
+    pub fn new(guard: SecurityContext) -> Self {
         Self { guard, is_forwarding: false, known: Arc::default() }
     }
 

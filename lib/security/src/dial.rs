@@ -10,7 +10,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::ServiceExt;
 
-use crate::{ExpectedMember, Guard, Stream, Tls};
+use crate::{ExpectedMember, SecurityContext, Stream, Tls};
 
 /// Short, because a reachable host answers immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -18,7 +18,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// As long as keep-alive probes take to detect a frozen peer.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Guard {
+impl SecurityContext {
     /// Connects to a member, with TLS if this process has a certificate. Until the guard is closed, a failed handshake
     /// falls back to a plain connection: the peer may not have its certificate yet.
     pub async fn connect(&self, address: &str, expected: &ExpectedMember) -> io::Result<Stream> {

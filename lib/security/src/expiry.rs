@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage};
 
-use crate::{Guard, Tls, clock};
+use crate::{SecurityContext, Tls, clock};
 
 const DAY: u64 = 24 * 3600;
 
@@ -51,7 +51,7 @@ impl Tls {
     }
 }
 
-impl Guard {
+impl SecurityContext {
     /// Returns the earliest end of each chain in use.
     #[must_use]
     pub fn expiries(&self) -> Vec<Expiry> {
@@ -110,7 +110,7 @@ mod tests {
             let ends = Duration::from_secs(clock::now().as_secs() + left);
             let chain = keyring.certify(&member, "c1,balancer", &key.public().unwrap(), ends).unwrap();
             let expected = 1 + usize::from(own_certificate.is_some());
-            let guard = Guard::new(Settings { own_certificate, ..Settings::default() });
+            let guard = SecurityContext::new(Settings { own_certificate, ..Settings::default() });
             guard.install(Tls::member(keyring.keys.trust.clone(), &chain, &key).unwrap());
             assert_eq!((guard.expiries()[0].ends, guard.expiries().len()), (ends, expected));
             let alarm =

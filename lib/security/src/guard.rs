@@ -13,7 +13,7 @@ const REFUSALS_PER_SECOND: u32 = 20;
 
 /// Shared by a process's ports and channels. Each new connection uses the newest certificate; open connections live on.
 #[derive(Debug, Clone, Default)]
-pub struct Guard {
+pub struct SecurityContext {
     settings: Arc<Settings>,
     closed: CancellationToken,
     state: Arc<Mutex<State>>,
@@ -31,11 +31,11 @@ struct State {
 
 /// Describes a connection that closing the cluster would end. The guard lists it until it is dropped.
 #[derive(Debug, Clone)]
-pub struct PlainUse {
+pub struct PlaintextRegistration {
     _description: Arc<str>,
 }
 
-impl Guard {
+impl SecurityContext {
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         let guard = Self { settings: Arc::new(settings), ..Self::default() };
@@ -105,12 +105,12 @@ impl Guard {
     }
 
     #[must_use]
-    pub fn note_plain_use(&self, description: &str) -> PlainUse {
+    pub fn note_plain_use(&self, description: &str) -> PlaintextRegistration {
         let description: Arc<str> = description.into();
         let mut state = self.state();
         state.plain_uses.retain(|known| known.strong_count() > 0);
         state.plain_uses.push(Arc::downgrade(&description));
-        PlainUse { _description: description }
+        PlaintextRegistration { _description: description }
     }
 
     /// Returns up to eight distinct descriptions.

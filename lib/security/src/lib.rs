@@ -1,8 +1,8 @@
 //! Certificates, tokens and guarded ports. `docs/security.md` describes what they protect.
 //!
-//! Each process has one [`Guard`]. Its [`Port`]s accept connections, and its [`Channels`] dial other processes.
+//! Each process has one [`SecurityContext`]. Its [`Port`]s accept connections, and its [`Channels`] dial other processes.
 //!
-//! Architecture invariant: a server passes each request through [`Guard::admit`], which applies the table in [`access`].
+//! Architecture invariant: a server passes each request through [`SecurityContext::admit`], which applies the table in [`access`].
 
 pub mod access;
 mod admission;
@@ -27,13 +27,13 @@ mod settings;
 mod tls;
 mod token;
 
-pub use admission::{Accounts, Refusal};
+pub use admission::{AccessDenied, Accounts};
 pub use certificate::{PrivateKey, PublicKey, pem};
 pub use channels::{Channels, FORWARDING_AGENT, describe};
 pub use cluster_key::{ClusterKey, digest, random};
 pub use error::Error;
 pub use expiry::Expiry;
-pub use guard::{Guard, PlainUse};
+pub use guard::{PlaintextRegistration, SecurityContext};
 pub use keyring::{COORDINATOR_TOKEN_LIFETIME, KEYS_FILE, Keyring};
 pub use member::{ExpectedMember, Member, MemberRole, NOT_VALID_YET, REVOKED, UNTRUSTED};
 pub use pem_files::PemFiles;

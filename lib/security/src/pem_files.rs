@@ -11,7 +11,7 @@ use tidemill_model::security::Trust;
 use webpki::KeyUsage;
 
 use crate::tls::certified;
-use crate::{Error, Guard, Member, Tls, files};
+use crate::{Error, Member, SecurityContext, Tls, files};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -58,7 +58,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     found.ok_or_else(|| Error::content(path, "the file holds no complete certificate; save it as PEM"))
 }
 
-impl Guard {
+impl SecurityContext {
     /// Installs the configured certificate files, if there are any.
     ///
     /// # Errors

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use webpki::KeyUsage;
 
 use crate::tls::{HTTP_2, server_config};
-use crate::{Guard, Member, PlainUse, PublicKey, local_user};
+use crate::{Member, PlaintextRegistration, PublicKey, SecurityContext, local_user};
 
 const UNPROVEN_MAX: usize = 1024;
 const UNPROVEN_LIFETIME: Duration = Duration::from_secs(10);
@@ -45,7 +45,7 @@ pub(crate) enum Protocol {
 
 /// The port's control over one connection.
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub(crate) struct ConnectionControl {
     address: IpAddr,
     pub(crate) proven: AtomicBool,
     encrypted: AtomicBool,
@@ -55,7 +55,7 @@ pub(crate) struct Lease {
     pub(crate) cut: CancellationToken,
 }
 
-impl Lease {
+impl ConnectionControl {
     fn new(address: IpAddr, stopping: &CancellationToken) -> Arc<Self> {
         Arc::new(Self {
             address,
@@ -79,8 +79,8 @@ pub struct Peer {
     /// The key that the peer has proved to hold, even if its certificate is invalid.
     pub key: Option<PublicKey>,
     pub(crate) purpose: &'static str,
-    pub(crate) plain_use: OnceLock<PlainUse>,
-    pub(crate) lease: Arc<Lease>,
+    pub(crate) plain_use: OnceLock<PlaintextRegistration>,
+    pub(crate) lease: Arc<ConnectionControl>,
 }
 
 impl Peer {
@@ -94,9 +94,9 @@ impl Peer {
 #[derive(Debug)]
 pub struct AcceptedConnection {
     socket: TcpStream,
-    guard: Guard,
+    guard: SecurityContext,
     purpose: &'static str,
-    lease: Arc<Lease>,
+    lease: Arc<ConnectionControl>,
 }
 
 impl AcceptedConnection {
@@ -126,7 +126,7 @@ impl AcceptedConnection {
     }
 }
 
-fn acceptor(guard: &Guard, protocol: Protocol) -> io::Result<TlsAcceptor> {
+fn acceptor(guard: &SecurityContext, protocol: Protocol) -> io::Result<TlsAcceptor> {
     let for_browsers = guard.for_browsers().filter(|_| protocol == Protocol::Http);
     let mut config = match (for_browsers, guard.tls().and_then(|tls| tls.own)) {
         // A request for a certificate would open a dialog in the browser.
@@ -159,7 +159,7 @@ impl Peer {
     /// Creates a peer on another machine, without a certificate.
     pub(crate) fn remote(encrypted: bool) -> Self {
         let address = SocketAddr::from(([192, 0, 2, 1], 1));
-        let lease = Lease::new(address.ip(), &CancellationToken::new());
+        let lease = ConnectionControl::new(address.ip(), &CancellationToken::new());
         Self {
             address,
             user: None,
@@ -176,18 +176,18 @@ impl Peer {
 #[derive(Debug)]
 pub struct Port {
     listener: TcpListener,
-    guard: Guard,
+    guard: SecurityContext,
     /// The port's users, such as "clients".
     purpose: &'static str,
     /// Limit on all connections. It leaves file descriptors for files and other ports.
     places: usize,
     /// Oldest first. Includes connections that have ended or proved themselves since the last clean-up.
-    unproven: Vec<Weak<Lease>>,
+    unproven: Vec<Weak<ConnectionControl>>,
 }
 
 impl Port {
     #[must_use]
-    pub fn new(listener: TcpListener, guard: Guard, purpose: &'static str) -> Self {
+    pub fn new(listener: TcpListener, guard: SecurityContext, purpose: &'static str) -> Self {
         // A burst overflows the default queue, and each dropped connection waits a second. The kernel caps the value.
         if let Err(error) = rustix::net::listen(&listener, i32::MAX) {
             tracing::warn!(purpose, "cannot lengthen the queue of new connections: {error}");
@@ -216,7 +216,7 @@ impl Port {
             };
             let trouble = match accepted {
                 Ok((socket, address)) if self.make_room(connections.len()).await => {
-                    let lease = Lease::new(address.ip(), &stopping);
+                    let lease = ConnectionControl::new(address.ip(), &stopping);
                     self.unproven.push(Arc::downgrade(&lease));
                     let limit = limit(Arc::clone(&lease), self.guard.clone());
                     let handler =
@@ -247,9 +247,10 @@ impl Port {
         while connections.join_next().await.is_some() {}
     }
 
-    fn still_unproven(&mut self) -> Vec<Arc<Lease>> {
-        let waits = |lease: &Arc<Lease>| !lease.proven.load(Ordering::Relaxed) && !lease.cut.is_cancelled();
-        let leases: Vec<Arc<Lease>> = self.unproven.iter().filter_map(Weak::upgrade).filter(waits).collect();
+    fn still_unproven(&mut self) -> Vec<Arc<ConnectionControl>> {
+        let waits = |lease: &Arc<ConnectionControl>| !lease.proven.load(Ordering::Relaxed) && !lease.cut.is_cancelled();
+        let leases: Vec<Arc<ConnectionControl>> =
+            self.unproven.iter().filter_map(Weak::upgrade).filter(waits).collect();
         self.unproven = leases.iter().map(Arc::downgrade).collect();
         leases
     }
@@ -278,7 +279,7 @@ impl Port {
 }
 
 /// Waits until the connection must end.
-async fn limit(lease: Arc<Lease>, guard: Guard) {
+async fn limit(lease: Arc<ConnectionControl>, guard: SecurityContext) {
     let unproven = async {
         sleep(UNPROVEN_LIFETIME).await;
         !lease.proven.load(Ordering::Relaxed)
@@ -318,7 +319,7 @@ mod tests {
     async fn new_connection_evicts_only_unauthenticated_callers() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let guard = Guard::default();
+        let guard = SecurityContext::default();
         let port = Port { places: 1, ..Port::new(listener, guard.clone(), "tests") };
         let connect = async || TcpStream::connect(address).await.unwrap();
         let callers = async {

@@ -14,14 +14,14 @@ pub const CA_FILE: &str = "ca.pem";
 
 /// The content of a coordinator's `security.join-file`.
 #[derive(Debug, Clone)]
-pub enum CoordinatorJoin {
+pub enum JoinFileContent {
     /// Admission to a running cluster.
     Token(Token),
     /// The keys of a cluster that `cluster init` will create.
     Prepared(Keyring),
 }
 
-impl CoordinatorJoin {
+impl JoinFileContent {
     pub fn read(path: &Path) -> Result<Self, Error> {
         let path = join_file(path, MemberRole::Coordinator);
         files::warn_if_public(&path);

@@ -14,7 +14,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::{Channels, Guard, Peer, Port, Tls, Token, describe, local_user, serve_grpc};
+use crate::{Channels, Peer, Port, SecurityContext, Tls, Token, describe, local_user, serve_grpc};
 
 #[derive(Debug)]
 pub struct Proxy {
@@ -23,14 +23,14 @@ pub struct Proxy {
     turn: AtomicUsize,
     /// The coordinators whose last answer was that they have no cluster.
     empty: Mutex<BTreeSet<String>>,
-    guard: Guard,
+    guard: SecurityContext,
     bearer: HeaderValue,
 }
 
 impl Proxy {
     #[must_use]
     pub fn new(coordinators: Vec<String>, token: &Token) -> Self {
-        let guard = Guard::client(Tls::without_certificate(token.trust.clone()));
+        let guard = SecurityContext::client(Tls::without_certificate(token.trust.clone()));
         Self { coordinators, turn: AtomicUsize::new(0), empty: Mutex::default(), guard, bearer: token.bearer() }
     }
 
@@ -43,7 +43,7 @@ impl Proxy {
             let channels = Channels::new(proxy.guard.clone());
             serve_grpc(accepted, move |peer, request| Arc::clone(&proxy).answer(channels.clone(), peer, request))
         };
-        Port::new(listener, Guard::default(), "programs").serve(std::future::pending(), connection).await;
+        Port::new(listener, SecurityContext::default(), "programs").serve(std::future::pending(), connection).await;
     }
 
     async fn answer(

@@ -50,7 +50,7 @@ impl Tls {
     }
 
     pub(crate) fn client_config(&self, expected: &ExpectedMember) -> ClientConfig {
-        let verifier = VerifyMember { trust: Arc::clone(&self.trust), expected: expected.clone() };
+        let verifier = MemberCertVerifier { trust: Arc::clone(&self.trust), expected: expected.clone() };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
             .with_protocol_versions(&[&TLS13])
             .expect("ring supports TLS 1.3")
@@ -79,7 +79,7 @@ pub(crate) fn server_config(own: Arc<CertifiedKey>, asks_for_certificate: bool) 
     let mut config = ServerConfig::builder_with_provider(Arc::clone(&PROVIDER))
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")
-        .with_client_cert_verifier(Arc::new(VerifyPossession { asks_for_certificate }))
+        .with_client_cert_verifier(Arc::new(KeyPossessionVerifier { asks_for_certificate }))
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     // A resumed session would skip the certificate checks.
     config.send_tls13_tickets = 0;
@@ -88,12 +88,12 @@ pub(crate) fn server_config(own: Arc<CertifiedKey>, asks_for_certificate: bool) 
 
 /// Verifies a server by the URI in its certificate instead of its host name.
 #[derive(Debug)]
-struct VerifyMember {
+struct MemberCertVerifier {
     trust: Arc<Trust>,
     expected: ExpectedMember,
 }
 
-impl ServerCertVerifier for VerifyMember {
+impl ServerCertVerifier for MemberCertVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -135,11 +135,11 @@ impl ServerCertVerifier for VerifyMember {
 /// Verifies only that a client holds its certificate's key. The port verifies the chain after the handshake, because a
 /// member with an expired certificate must still be able to ask for a new one.
 #[derive(Debug)]
-struct VerifyPossession {
+struct KeyPossessionVerifier {
     asks_for_certificate: bool,
 }
 
-impl ClientCertVerifier for VerifyPossession {
+impl ClientCertVerifier for KeyPossessionVerifier {
     fn offer_client_auth(&self) -> bool {
         self.asks_for_certificate
     }

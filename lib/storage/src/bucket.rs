@@ -8,10 +8,10 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutPayload};
 
-use super::parts::{PART_BYTES, Parts};
+use super::parts::{MultipartWriter, PART_BYTES};
 use super::pieces::{PIECE_BYTES, PIECES_AT_ONCE, pieces};
 use super::s3;
-use super::store::Refusal;
+use super::store::StoreFailure;
 
 /// Maximum number of concurrent delete requests.
 const DELETED_AT_ONCE: usize = 16;
@@ -23,7 +23,7 @@ pub(super) struct Bucket {
     root: Path,
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for StoreFailure {
     fn from(error: Error) -> Self {
         if matches!(error, Error::NotFound { .. }) {
             return Self::Missing;
@@ -64,7 +64,7 @@ impl Bucket {
     }
 
     /// Reads a range. A large range is read in concurrent pieces.
-    pub(super) async fn read_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, Refusal> {
+    pub(super) async fn read_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, StoreFailure> {
         let place = self.place(path);
         if range.end - range.start <= PIECE_BYTES {
             return self.read_piece(&place, range).await;
@@ -78,19 +78,19 @@ impl Bucket {
         Ok(whole.freeze())
     }
 
-    async fn read_piece(&self, place: &Path, range: Range<u64>) -> Result<Bytes, Refusal> {
+    async fn read_piece(&self, place: &Path, range: Range<u64>) -> Result<Bytes, StoreFailure> {
         Ok(self.store.get_range(place, range).await?)
     }
 
-    pub(super) async fn read(&self, path: &str) -> Result<Bytes, Refusal> {
+    pub(super) async fn read(&self, path: &str) -> Result<Bytes, StoreFailure> {
         Ok(self.store.get(&self.place(path)).await?.bytes().await?)
     }
 
-    pub(super) async fn size(&self, path: &str) -> Result<u64, Refusal> {
+    pub(super) async fn size(&self, path: &str) -> Result<u64, StoreFailure> {
         Ok(self.store.head(&self.place(path)).await?.size)
     }
 
-    pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, Refusal> {
+    pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, StoreFailure> {
         let mut files = Vec::new();
         let mut listed = self.store.list(Some(&self.root));
         while let Some(object) = listed.try_next().await? {
@@ -106,7 +106,7 @@ impl Bucket {
         Ok(files)
     }
 
-    pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, Refusal)> {
+    pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, StoreFailure)> {
         let delete = |path: &String| {
             let store = Arc::clone(&self.store);
             let place = self.place(path);
@@ -121,7 +121,7 @@ impl Bucket {
         futures::stream::iter(paths.iter().map(delete)).buffer_unordered(DELETED_AT_ONCE).try_collect().await
     }
 
-    pub(super) async fn delete_all(&self) -> Result<(), Refusal> {
+    pub(super) async fn delete_all(&self) -> Result<(), StoreFailure> {
         let paths: Vec<String> = self.list().await?.into_iter().map(|(path, _)| path).collect();
         self.delete(&paths).await.map_err(|(_, refusal)| refusal)
     }
@@ -132,21 +132,21 @@ pub(super) struct BucketUpload {
     store: Arc<dyn ObjectStore>,
     place: Path,
     /// Multipart upload; `None`: all bytes are in `held`.
-    upload: Option<Parts>,
+    upload: Option<MultipartWriter>,
     held: Vec<Bytes>,
     held_bytes: usize,
 }
 
 /// Converts a write error. Here `NotFound` refers to the bucket, so the store's message is kept.
-fn unwritten(error: Error) -> Refusal {
+fn unwritten(error: Error) -> StoreFailure {
     if matches!(error, Error::NotFound { .. }) {
-        return Refusal::Other { reason: Box::new(error), lasting: false };
+        return StoreFailure::Other { reason: Box::new(error), lasting: false };
     }
     error.into()
 }
 
 impl BucketUpload {
-    pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), Refusal> {
+    pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), StoreFailure> {
         if let Some(upload) = &mut self.upload {
             return upload.write(bytes).await.map_err(unwritten);
         }
@@ -154,7 +154,7 @@ impl BucketUpload {
         self.held.push(bytes);
         if self.held_bytes > PART_BYTES {
             let upload = self.store.put_multipart(&self.place).await.map_err(unwritten)?;
-            let upload = self.upload.insert(Parts::new(upload));
+            let upload = self.upload.insert(MultipartWriter::new(upload));
             for bytes in std::mem::take(&mut self.held) {
                 upload.write(bytes).await.map_err(unwritten)?;
             }
@@ -162,7 +162,7 @@ impl BucketUpload {
         Ok(())
     }
 
-    pub(super) async fn finish(mut self) -> Result<(), Refusal> {
+    pub(super) async fn finish(mut self) -> Result<(), StoreFailure> {
         match &mut self.upload {
             Some(upload) => {
                 upload.finish().await.map_err(unwritten)?;

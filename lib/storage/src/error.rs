@@ -1,6 +1,6 @@
 //! Errors of checkpoint storage.
 
-use super::store::Refusal;
+use super::store::StoreFailure;
 
 /// Failure to store or read state.
 #[derive(Debug, thiserror::Error)]
@@ -76,10 +76,10 @@ pub enum Error {
 }
 
 impl Error {
-    pub(super) fn store(action: &'static str, file: &str, refusal: Refusal) -> Self {
+    pub(super) fn store(action: &'static str, file: &str, refusal: StoreFailure) -> Self {
         let (source, lasting): (Box<dyn std::error::Error + Send + Sync>, bool) = match refusal {
-            Refusal::Missing => (refusal.into(), false),
-            Refusal::Other { reason, lasting } => (reason, lasting),
+            StoreFailure::Missing => (refusal.into(), false),
+            StoreFailure::Other { reason, lasting } => (reason, lasting),
         };
         Self::Store { action, file: file.to_owned(), source, lasting }
     }

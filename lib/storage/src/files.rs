@@ -9,26 +9,26 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::staged::{StagedUpload, is_staged};
-use super::store::Refusal;
+use super::store::StoreFailure;
 
 /// A folder that may not exist yet.
 #[derive(Clone)]
-pub(super) struct Folder(PathBuf, Links);
+pub(super) struct Folder(PathBuf, SymlinkPolicy);
 
 /// Whether a read may follow a symbolic link out of the folder.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Links {
+enum SymlinkPolicy {
     Followed,
     Refused,
 }
 
 impl Folder {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self(path, Links::Followed)
+        Self(path, SymlinkPolicy::Followed)
     }
 
     pub(super) fn refuse_links(&mut self) {
-        self.1 = Links::Refused;
+        self.1 = SymlinkPolicy::Refused;
     }
 
     pub(super) fn folder(&self, name: &str) -> Self {
@@ -39,36 +39,37 @@ impl Folder {
         self.0.parent().map(|path| Self(path.to_owned(), self.1))
     }
 
-    pub(super) async fn create(&self, path: &str) -> Result<StagedUpload, Refusal> {
+    pub(super) async fn create(&self, path: &str) -> Result<StagedUpload, StoreFailure> {
         StagedUpload::begin(self.0.clone(), within(&self.0, path)).await
     }
 
-    pub(super) async fn read(&self, path: &str, range: Range<u64>) -> Result<Bytes, Refusal> {
-        let ending = self.0.file_name().filter(|_| self.1 == Links::Refused).map(|name| within(Path::new(name), path));
+    pub(super) async fn read(&self, path: &str, range: Range<u64>) -> Result<Bytes, StoreFailure> {
+        let ending =
+            self.0.file_name().filter(|_| self.1 == SymlinkPolicy::Refused).map(|name| within(Path::new(name), path));
         let path = within(&self.0, path);
         blocking(move || read(&path, ending.as_deref(), &range)).await.map(Bytes::from)
     }
 
-    pub(super) async fn size(&self, path: &str) -> Result<u64, Refusal> {
+    pub(super) async fn size(&self, path: &str) -> Result<u64, StoreFailure> {
         let path = within(&self.0, path);
         let file = blocking(move || fs::metadata(path)).await?;
-        if file.is_file() { Ok(file.len()) } else { Err(Refusal::Missing) }
+        if file.is_file() { Ok(file.len()) } else { Err(StoreFailure::Missing) }
     }
 
-    pub(super) async fn finished(&self) -> Result<Vec<(String, u64)>, Refusal> {
+    pub(super) async fn finished(&self) -> Result<Vec<(String, u64)>, StoreFailure> {
         Ok(self.files().await?.into_iter().filter(|(path, _)| !is_staged(path)).collect())
     }
 
-    pub(super) async fn unfinished(&self) -> Result<Vec<String>, Refusal> {
+    pub(super) async fn unfinished(&self) -> Result<Vec<String>, StoreFailure> {
         Ok(self.files().await?.into_iter().map(|(path, _)| path).filter(|path| is_staged(path)).collect())
     }
 
-    async fn files(&self) -> Result<Vec<(String, u64)>, Refusal> {
+    async fn files(&self) -> Result<Vec<(String, u64)>, StoreFailure> {
         let folder = self.0.clone();
         blocking(move || files(&folder)).await
     }
 
-    pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, Refusal)> {
+    pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, StoreFailure)> {
         for path in paths {
             let root = self.0.clone();
             let file = within(&self.0, path);
@@ -77,12 +78,12 @@ impl Folder {
         Ok(())
     }
 
-    pub(super) async fn delete_file(&self, path: &str) -> Result<(), Refusal> {
+    pub(super) async fn delete_file(&self, path: &str) -> Result<(), StoreFailure> {
         let path = within(&self.0, path);
         blocking(move || present(fs::remove_file(path)).map(drop)).await
     }
 
-    pub(super) async fn delete_all(&self) -> Result<(), Refusal> {
+    pub(super) async fn delete_all(&self) -> Result<(), StoreFailure> {
         let folder = self.0.clone();
         blocking(move || present(fs::remove_dir_all(folder)).map(drop)).await
     }
@@ -91,15 +92,15 @@ impl Folder {
 /// Runs disk I/O on the blocking pool, or inline outside a Tokio runtime.
 pub(super) async fn blocking<T: Send + 'static>(
     act: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, Refusal> {
+) -> Result<T, StoreFailure> {
     let acted = match tokio::runtime::Handle::try_current() {
         Ok(runtime) => runtime.spawn_blocking(act).await.map_err(io::Error::other).flatten(),
         Err(_) => act(),
     };
-    acted.map_err(Refusal::from)
+    acted.map_err(StoreFailure::from)
 }
 
-impl From<io::Error> for Refusal {
+impl From<io::Error> for StoreFailure {
     fn from(error: io::Error) -> Self {
         if error.kind() == ErrorKind::NotFound { Self::Missing } else { Self::passing(error) }
     }

@@ -10,7 +10,7 @@ use tidemill_model::savepoint::METADATA;
 
 use super::local_copy::CopyReadOutcome;
 use super::pieces::{PIECES_AT_ONCE, pieces};
-use super::store::{Refusal, Store};
+use super::store::{Store, StoreFailure};
 use super::{Error, LocalCopy, StateWriter};
 
 /// Path prefix of files in the parent folder.
@@ -174,7 +174,7 @@ impl JobStorage {
                 Err(Error::Truncated { file, end })
             }
             Ok(bytes) => Ok(bytes),
-            Err(Refusal::Missing) => Err(self.missing(store, inside, file).await),
+            Err(StoreFailure::Missing) => Err(self.missing(store, inside, file).await),
             Err(refusal) => match store.size(inside).await {
                 Ok(size) if size < end => Err(Error::Truncated { file, end }),
                 Ok(_) | Err(_) => Err(Error::store("read", &file, refusal)),
@@ -190,7 +190,7 @@ impl JobStorage {
         };
         if files.iter().any(|(there, _)| there == path) {
             let reason = "the store says that there is no such file, and lists it";
-            return Error::store("read", &file, Refusal::passing(reason));
+            return Error::store("read", &file, StoreFailure::passing(reason));
         }
         // Every completed checkpoint has a metadata file. If none exists here, the other machines use a different
         // folder.
@@ -208,7 +208,7 @@ impl JobStorage {
         let file = self.name(path);
         match self.store.read(path).await {
             Ok(bytes) => Ok(bytes),
-            Err(Refusal::Missing) => Err(self.missing(&self.store, path, file).await),
+            Err(StoreFailure::Missing) => Err(self.missing(&self.store, path, file).await),
             Err(refusal) => Err(Error::store("read", &file, refusal)),
         }
     }
@@ -223,7 +223,7 @@ impl JobStorage {
         check_path(path)?;
         match self.store.size(path).await {
             Ok(size) => Ok(Some(size)),
-            Err(Refusal::Missing) => {
+            Err(StoreFailure::Missing) => {
                 let error = self.missing(&self.store, path, self.name(path)).await;
                 let gone = matches!(error, Error::Missing { .. } | Error::OtherFolder { .. });
                 if gone { Ok(None) } else { Err(error) }

@@ -21,7 +21,7 @@ fn part_bytes(number: usize) -> usize {
 }
 
 /// The multipart upload of one object.
-pub(super) struct Parts {
+pub(super) struct MultipartWriter {
     upload: Box<dyn MultipartUpload>,
     size: fn(usize) -> usize,
     number: usize,
@@ -30,7 +30,7 @@ pub(super) struct Parts {
     under_way: JoinSet<Result<()>>,
 }
 
-impl Parts {
+impl MultipartWriter {
     pub(super) fn new(upload: Box<dyn MultipartUpload>) -> Self {
         Self::sized(upload, part_bytes)
     }
@@ -115,7 +115,7 @@ mod tests {
         let path = Path::from("a");
         let all: Vec<u8> = (0..=250).cycle().take(10_000).collect();
         for piece in [1, 7, 1000, 10_000] {
-            let mut parts = Parts::sized(store.put_multipart(&path).await.unwrap(), |number| 3 + number);
+            let mut parts = MultipartWriter::sized(store.put_multipart(&path).await.unwrap(), |number| 3 + number);
             for bytes in all.chunks(piece) {
                 parts.write(Bytes::copy_from_slice(bytes)).await.unwrap();
             }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::task::JoinHandle;
 
 use super::files::{self, blocking};
-use super::store::Refusal;
+use super::store::StoreFailure;
 
 /// Number of buffered bytes that triggers a write.
 const PIECE_BYTES: usize = 8 * 1024 * 1024;
@@ -39,12 +39,12 @@ enum WriteState {
 
 impl StagedUpload {
     /// Creates the staging file for `place`, which is below `root`.
-    pub(super) async fn begin(root: PathBuf, place: PathBuf) -> Result<Self, Refusal> {
+    pub(super) async fn begin(root: PathBuf, place: PathBuf) -> Result<Self, StoreFailure> {
         let staged = blocking(move || StagingFile::create(root, place)).await?;
         Ok(Self { held: Vec::new(), held_bytes: 0, writing: WriteState::Idle(staged) })
     }
 
-    pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), Refusal> {
+    pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), StoreFailure> {
         self.held_bytes += bytes.len();
         self.held.push(bytes);
         if self.held_bytes < PIECE_BYTES {
@@ -61,7 +61,7 @@ impl StagedUpload {
         Ok(())
     }
 
-    pub(super) async fn finish(mut self) -> Result<(), Refusal> {
+    pub(super) async fn finish(mut self) -> Result<(), StoreFailure> {
         let mut staged = self.idle().await?;
         let pieces = mem::take(&mut self.held);
         blocking(move || {
@@ -72,11 +72,11 @@ impl StagedUpload {
     }
 
     /// Waits for the background write and takes the file.
-    async fn idle(&mut self) -> Result<StagingFile, Refusal> {
+    async fn idle(&mut self) -> Result<StagingFile, StoreFailure> {
         match mem::replace(&mut self.writing, WriteState::Over) {
             WriteState::Idle(staged) => Ok(staged),
             WriteState::Busy(writing) => Ok(writing.await.map_err(io::Error::other).flatten()?),
-            WriteState::Over => Err(Refusal::passing("an earlier part of the file could not be written")),
+            WriteState::Over => Err(StoreFailure::passing("an earlier part of the file could not be written")),
         }
     }
 }

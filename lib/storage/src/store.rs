@@ -20,7 +20,7 @@ pub(super) enum Store {
 
 /// Failure of a store operation.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum StoreFailure {
     #[error("there is no such file")]
     Missing,
     #[error("{reason}")]
@@ -31,7 +31,7 @@ pub(super) enum Refusal {
     },
 }
 
-impl Refusal {
+impl StoreFailure {
     /// Creates a transient error.
     pub(super) fn passing(reason: impl Into<Box<dyn error::Error + Send + Sync>>) -> Self {
         Self::Other { reason: reason.into(), lasting: false }
@@ -58,7 +58,7 @@ impl Store {
     }
 
     /// Creates a file that becomes visible when the upload finishes.
-    pub(super) async fn create(&self, path: &str) -> Result<Upload, Refusal> {
+    pub(super) async fn create(&self, path: &str) -> Result<Upload, StoreFailure> {
         match self {
             Self::Folder(folder) => folder.create(path).await.map(Upload::Staged),
             #[cfg(feature = "s3")]
@@ -67,7 +67,7 @@ impl Store {
     }
 
     /// Reads a range, stopping at the end of the file.
-    pub(super) async fn read_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, Refusal> {
+    pub(super) async fn read_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, StoreFailure> {
         match self {
             Self::Folder(folder) => folder.read(path, range).await,
             #[cfg(feature = "s3")]
@@ -76,7 +76,7 @@ impl Store {
     }
 
     /// Reads a whole file.
-    pub(super) async fn read(&self, path: &str) -> Result<Bytes, Refusal> {
+    pub(super) async fn read(&self, path: &str) -> Result<Bytes, StoreFailure> {
         match self {
             Self::Folder(folder) => folder.read(path, 0..u64::MAX).await,
             #[cfg(feature = "s3")]
@@ -85,7 +85,7 @@ impl Store {
     }
 
     /// Returns a file's size in bytes.
-    pub(super) async fn size(&self, path: &str) -> Result<u64, Refusal> {
+    pub(super) async fn size(&self, path: &str) -> Result<u64, StoreFailure> {
         match self {
             Self::Folder(folder) => folder.size(path).await,
             #[cfg(feature = "s3")]
@@ -94,7 +94,7 @@ impl Store {
     }
 
     /// Lists finished files with their sizes in bytes.
-    pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, Refusal> {
+    pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, StoreFailure> {
         match self {
             Self::Folder(folder) => folder.finished().await,
             #[cfg(feature = "s3")]
@@ -103,7 +103,7 @@ impl Store {
     }
 
     /// Lists files that are being written or were abandoned. Always empty for a bucket.
-    pub(super) async fn list_unfinished(&self) -> Result<Vec<String>, Refusal> {
+    pub(super) async fn list_unfinished(&self) -> Result<Vec<String>, StoreFailure> {
         match self {
             Self::Folder(folder) => folder.unfinished().await,
             #[cfg(feature = "s3")]
@@ -112,7 +112,7 @@ impl Store {
     }
 
     /// Deletes files and any folders left empty. An error carries the path that failed.
-    pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, Refusal)> {
+    pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, StoreFailure)> {
         match self {
             Self::Folder(folder) => folder.delete(paths).await,
             #[cfg(feature = "s3")]
@@ -121,7 +121,7 @@ impl Store {
     }
 
     /// Deletes a file but keeps its folder.
-    pub(super) async fn delete_file(&self, path: &str) -> Result<(), Refusal> {
+    pub(super) async fn delete_file(&self, path: &str) -> Result<(), StoreFailure> {
         match self {
             Self::Folder(folder) => folder.delete_file(path).await,
             #[cfg(feature = "s3")]
@@ -130,7 +130,7 @@ impl Store {
     }
 
     /// Deletes the folder and its contents.
-    pub(super) async fn delete_all(&self) -> Result<(), Refusal> {
+    pub(super) async fn delete_all(&self) -> Result<(), StoreFailure> {
         match self {
             Self::Folder(folder) => folder.delete_all().await,
             #[cfg(feature = "s3")]
@@ -148,7 +148,7 @@ pub(super) enum Upload {
 
 impl Upload {
     /// Appends bytes, waiting while too much data is in flight.
-    pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), Refusal> {
+    pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), StoreFailure> {
         match self {
             Self::Staged(upload) => upload.write(bytes).await,
             #[cfg(feature = "s3")]
@@ -157,7 +157,7 @@ impl Upload {
     }
 
     /// Makes the file durable and visible.
-    pub(super) async fn finish(self) -> Result<(), Refusal> {
+    pub(super) async fn finish(self) -> Result<(), StoreFailure> {
         match self {
             Self::Staged(upload) => upload.finish().await,
             #[cfg(feature = "s3")]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Error;
 use super::local_copy::CopyWriter;
-use super::store::{Refusal, Upload};
+use super::store::{StoreFailure, Upload};
 
 /// Writer of a file that becomes visible when finished. Dropping an unfinished writer discards the file.
 pub struct StateWriter {
@@ -50,6 +50,6 @@ impl StateWriter {
     }
 }
 
-fn refused(file: &str, refusal: Refusal) -> Error {
+fn refused(file: &str, refusal: StoreFailure) -> Error {
     Error::store("write", file, refusal)
 }

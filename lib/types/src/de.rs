@@ -14,7 +14,7 @@ use crate::{DecimalText, Error, Shape, TimeUnit, Value};
 
 /// What a format knows about its record type.
 #[derive(Debug, Clone)]
-pub struct Conversion {
+pub struct RecordTypeInfo {
     pub shape: Shape,
     /// The unit of plain integers that meet a time. `None`: milliseconds, and nothing is rounded.
     pub integer_times: Option<TimeUnit>,
@@ -22,7 +22,7 @@ pub struct Conversion {
     needs_marking: bool,
 }
 
-impl Conversion {
+impl RecordTypeInfo {
     #[must_use]
     pub fn of<T: DeserializeOwned>() -> Self {
         Self::with(Shape::of::<T>())
@@ -62,13 +62,13 @@ impl Conversion {
 }
 
 /// Turns a value into a record.
-pub fn from_value<T: DeserializeOwned>(value: Value<'_>, conversion: &Conversion) -> Result<T, Error> {
+pub fn from_value<T: DeserializeOwned>(value: Value<'_>, conversion: &RecordTypeInfo) -> Result<T, Error> {
     T::deserialize(Reader { value, conversion })
 }
 
 pub(crate) struct Reader<'a> {
     pub(crate) value: Value<'a>,
-    pub(crate) conversion: &'a Conversion,
+    pub(crate) conversion: &'a RecordTypeInfo,
 }
 
 #[cold]

@@ -14,7 +14,7 @@ mod shape;
 mod time;
 mod value;
 
-pub use de::{Conversion, from_value};
+pub use de::{RecordTypeInfo, from_value};
 pub use decimal::DecimalText;
 pub use error::Error;
 pub use schema::{Field, Schema, Type, read_bytes, read_long, write_bytes, write_long};

@@ -8,14 +8,14 @@ type Owned = Value<'static>;
 
 /// Turns a record into a value.
 pub fn to_value<T: Serialize + ?Sized>(record: &T) -> Result<Owned, Error> {
-    record.serialize(ToValue)
+    record.serialize(ValueSerializer)
 }
 
-struct ToValue;
+struct ValueSerializer;
 
 /// The parts of a list, a map or a struct.
 #[derive(Default)]
-struct Parts {
+struct CompoundSerializer {
     name: &'static str,
     /// The enum's variant that holds the parts, if any.
     variant: Option<&'static str>,
@@ -38,16 +38,16 @@ macro_rules! integers {
     )*};
 }
 
-impl Serializer for ToValue {
+impl Serializer for ValueSerializer {
     type Ok = Owned;
     type Error = Error;
-    type SerializeSeq = Parts;
-    type SerializeTuple = Parts;
-    type SerializeTupleStruct = Parts;
-    type SerializeTupleVariant = Parts;
-    type SerializeMap = Parts;
-    type SerializeStruct = Parts;
-    type SerializeStructVariant = Parts;
+    type SerializeSeq = CompoundSerializer;
+    type SerializeTuple = CompoundSerializer;
+    type SerializeTupleStruct = CompoundSerializer;
+    type SerializeTupleVariant = CompoundSerializer;
+    type SerializeMap = CompoundSerializer;
+    type SerializeStruct = CompoundSerializer;
+    type SerializeStructVariant = CompoundSerializer;
 
     integers! {
         serialize_i8 i8 serialize_i16 i16 serialize_i32 i32 serialize_i64 i64 serialize_i128 i128
@@ -116,28 +116,34 @@ impl Serializer for ToValue {
         Ok(in_variant(Some(variant), to_value(value)?))
     }
 
-    fn serialize_seq(self, length: Option<usize>) -> Result<Parts, Error> {
-        Ok(Parts { items: Vec::with_capacity(length.unwrap_or(0)), ..Parts::default() })
+    fn serialize_seq(self, length: Option<usize>) -> Result<CompoundSerializer, Error> {
+        Ok(CompoundSerializer { items: Vec::with_capacity(length.unwrap_or(0)), ..CompoundSerializer::default() })
     }
 
-    fn serialize_tuple(self, length: usize) -> Result<Parts, Error> {
+    fn serialize_tuple(self, length: usize) -> Result<CompoundSerializer, Error> {
         self.serialize_seq(Some(length))
     }
 
-    fn serialize_tuple_struct(self, _name: &'static str, length: usize) -> Result<Parts, Error> {
+    fn serialize_tuple_struct(self, _name: &'static str, length: usize) -> Result<CompoundSerializer, Error> {
         self.serialize_seq(Some(length))
     }
 
-    fn serialize_tuple_variant(self, _: &'static str, _: u32, variant: &'static str, _: usize) -> Result<Parts, Error> {
-        Ok(Parts { variant: Some(variant), ..Parts::default() })
+    fn serialize_tuple_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<CompoundSerializer, Error> {
+        Ok(CompoundSerializer { variant: Some(variant), ..CompoundSerializer::default() })
     }
 
-    fn serialize_map(self, _length: Option<usize>) -> Result<Parts, Error> {
-        Ok(Parts::default())
+    fn serialize_map(self, _length: Option<usize>) -> Result<CompoundSerializer, Error> {
+        Ok(CompoundSerializer::default())
     }
 
-    fn serialize_struct(self, name: &'static str, length: usize) -> Result<Parts, Error> {
-        Ok(Parts { name, fields: Vec::with_capacity(length), ..Parts::default() })
+    fn serialize_struct(self, name: &'static str, length: usize) -> Result<CompoundSerializer, Error> {
+        Ok(CompoundSerializer { name, fields: Vec::with_capacity(length), ..CompoundSerializer::default() })
     }
 
     fn serialize_struct_variant(
@@ -146,14 +152,14 @@ impl Serializer for ToValue {
         _: u32,
         variant: &'static str,
         _: usize,
-    ) -> Result<Parts, Error> {
-        Ok(Parts { name: variant, variant: Some(variant), ..Parts::default() })
+    ) -> Result<CompoundSerializer, Error> {
+        Ok(CompoundSerializer { name: variant, variant: Some(variant), ..CompoundSerializer::default() })
     }
 }
 
 macro_rules! lists {
     ($($trait:ident $method:ident)*) => {$(
-        impl ser::$trait for Parts {
+        impl ser::$trait for CompoundSerializer {
             type Ok = Owned;
             type Error = Error;
 
@@ -175,7 +181,7 @@ lists! {
 
 macro_rules! structs {
     ($($trait:ident)*) => {$(
-        impl ser::$trait for Parts {
+        impl ser::$trait for CompoundSerializer {
             type Ok = Owned;
             type Error = Error;
 
@@ -197,7 +203,7 @@ macro_rules! structs {
 
 structs! { SerializeStruct SerializeStructVariant }
 
-impl ser::SerializeMap for Parts {
+impl ser::SerializeMap for CompoundSerializer {
     type Ok = Owned;
     type Error = Error;
 

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::flink;
-use super::option::{Declaration, Fallback};
+use super::option::{OptionDeclaration, OptionDefault};
 use super::options::ALL;
 
 const INTRODUCTION: &str = "\
@@ -32,7 +32,7 @@ Port 0 lets the system choose a port, which the process prints.
 pub fn markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
     for declaration in ALL {
-        let Declaration { key, kind, .. } = declaration;
+        let OptionDeclaration { key, kind, .. } = declaration;
         let scopes: Vec<String> = declaration.scopes.iter().map(ToString::to_string).collect();
         let line = format!(
             "| `{key}` | {} | {} | {} | {} |",
@@ -52,11 +52,11 @@ pub fn markdown() -> String {
     page
 }
 
-fn default(declaration: &Declaration) -> String {
+fn default(declaration: &OptionDeclaration) -> String {
     match declaration.fallback {
-        Fallback::Value("") => "none".to_owned(),
-        Fallback::Value(text) => format!("`{text}`"),
-        Fallback::Unset { meaning } => meaning.to_owned(),
-        Fallback::Required => "must be given".to_owned(),
+        OptionDefault::Value("") => "none".to_owned(),
+        OptionDefault::Value(text) => format!("`{text}`"),
+        OptionDefault::Unset { meaning } => meaning.to_owned(),
+        OptionDefault::Required => "must be given".to_owned(),
     }
 }

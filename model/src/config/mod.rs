@@ -28,13 +28,13 @@ pub use document::markdown;
 pub use error::Error;
 pub use host::{bare_host, with_port};
 pub use option::{
-    AddressesOption, ConfigOption, ConfigValue, CountOption, Declaration, DurationOption, MemorySizeOption,
+    AddressesOption, ConfigOption, ConfigValue, CountOption, DurationOption, MemorySizeOption, OptionDeclaration,
     OptionalMemorySizeOption, OptionalTextOption, Permille, PortOption, RestartStrategyKind, RuntimeModeOption, Scope,
     StateBackendKind, TextOption,
 };
 pub use options::*;
 
-use option::{Fallback, Kind};
+use option::{Kind, OptionDefault};
 use value::Value;
 
 /// Upper bound of the alignment time when `execution.checkpointing.unaligned.enabled` is unset.
@@ -99,7 +99,7 @@ impl Configuration {
     }
 
     /// Sets an option and returns it. Returns `None` for a key of Flink that has no meaning here.
-    fn set(&mut self, written: &str, text: &str) -> Result<Option<Declaration>, Error> {
+    fn set(&mut self, written: &str, text: &str) -> Result<Option<OptionDeclaration>, Error> {
         let key = flink::own_key(written);
         let Some(declaration) = ALL.iter().find(|declaration| declaration.key == key) else {
             self.warn(key, flink::counterpart(key).ok_or_else(|| Error::unknown_key(key))?);
@@ -107,8 +107,8 @@ impl Configuration {
         };
         let range = text.split_once(['-', ',']).filter(|(_, last)| last.trim().parse::<u16>().is_ok());
         let value = match (declaration.kind, declaration.fallback, text.trim(), range) {
-            (Kind::Duration { .. }, Fallback::Unset { .. }, "0" | "-1", _)
-            | (Kind::Count { .. }, Fallback::Unset { .. }, "-1" | "infinite", _) => Value::Unset,
+            (Kind::Duration { .. }, OptionDefault::Unset { .. }, "0" | "-1", _)
+            | (Kind::Count { .. }, OptionDefault::Unset { .. }, "-1" | "infinite", _) => Value::Unset,
             (_, _, "0", _) if key == TASK_CANCELLATION_TIMEOUT.key() => Value::Duration(value::MAX_DURATION),
             (_, _, "0", _) if key == TASKMANAGER_MEMORY_MANAGED_SIZE.key() => {
                 self.warn(key, "only RocksDB takes this memory, so 0 saves none");
@@ -179,7 +179,7 @@ impl Configuration {
     /// Panics if the option is required in another scope and was not given. That is a bug in the caller.
     #[must_use]
     pub fn get<T: ConfigValue>(&self, option: &ConfigOption<T>) -> T {
-        let Declaration { key, scopes, .. } = option.declaration;
+        let OptionDeclaration { key, scopes, .. } = option.declaration;
         let Some(value) = self.values.get(key) else {
             panic!("{key} is an option of {scopes:?}, this is the configuration of {:?}", self.scope);
         };
@@ -278,7 +278,7 @@ impl fmt::Display for Configuration {
     }
 }
 
-impl Declaration {
+impl OptionDeclaration {
     /// Tells whether a process reads this option, or hands it to jobs as their default.
     fn concerns(&self, scope: Scope) -> bool {
         let is_default = self.scopes == [Scope::Job]
@@ -295,16 +295,16 @@ fn complete(scope: Scope, mut values: BTreeMap<&'static str, Value>) -> Result<B
             continue;
         }
         match declaration.fallback {
-            Fallback::Value(text) => {
+            OptionDefault::Value(text) => {
                 values.insert(key, declaration.kind.parse(key, text)?);
             }
-            Fallback::Unset { .. } => {
+            OptionDefault::Unset { .. } => {
                 values.insert(key, Value::Unset);
             }
-            Fallback::Required if declaration.scopes.contains(&scope) => {
+            OptionDefault::Required if declaration.scopes.contains(&scope) => {
                 return Err(Error::Required { key });
             }
-            Fallback::Required => {}
+            OptionDefault::Required => {}
         }
     }
     Ok(values)

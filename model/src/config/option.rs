@@ -86,7 +86,7 @@ pub enum StateBackendKind {
 
 /// The behavior when an option is not given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fallback {
+pub(super) enum OptionDefault {
     /// A default, parsed like a given value.
     Value(&'static str),
     /// No value. `meaning` describes the effect, for the documentation.
@@ -97,16 +97,16 @@ pub(super) enum Fallback {
 
 /// A type-erased option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Declaration {
+pub struct OptionDeclaration {
     pub key: &'static str,
     /// Processes that read the option.
     pub scopes: &'static [Scope],
     pub(super) kind: Kind,
-    pub(super) fallback: Fallback,
+    pub(super) fallback: OptionDefault,
     pub(super) doc: &'static str,
 }
 
-impl Declaration {
+impl OptionDeclaration {
     /// Returns the option's description.
     #[must_use]
     pub fn summary(&self) -> &'static str {
@@ -117,7 +117,7 @@ impl Declaration {
 /// An option whose value is a `T`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConfigOption<T> {
-    pub(super) declaration: Declaration,
+    pub(super) declaration: OptionDeclaration,
     value: PhantomData<fn() -> T>,
 }
 
@@ -125,10 +125,10 @@ impl<T> ConfigOption<T> {
     pub(super) const fn new(
         key: &'static str,
         scopes: &'static [Scope],
-        allowed: TypedKind<T>,
+        allowed: TypedOptionKind<T>,
         doc: &'static str,
     ) -> Self {
-        let declaration = Declaration { key, scopes, kind: allowed.kind, fallback: allowed.fallback, doc };
+        let declaration = OptionDeclaration { key, scopes, kind: allowed.kind, fallback: allowed.fallback, doc };
         Self { declaration, value: PhantomData }
     }
 
@@ -153,105 +153,105 @@ pub type AddressesOption = ConfigOption<Vec<String>>;
 pub type RuntimeModeOption = ConfigOption<RuntimeMode>;
 
 /// Ties a kind and default to the value type `T`, so that they cannot disagree.
-pub(super) struct TypedKind<T> {
+pub(super) struct TypedOptionKind<T> {
     kind: Kind,
-    fallback: Fallback,
+    fallback: OptionDefault,
     value: PhantomData<fn() -> T>,
 }
 
-impl<T> TypedKind<T> {
-    const fn new(kind: Kind, fallback: Fallback) -> Self {
+impl<T> TypedOptionKind<T> {
+    const fn new(kind: Kind, fallback: OptionDefault) -> Self {
         Self { kind, fallback, value: PhantomData }
     }
 }
 
 /// Declares a duration of at least 1 ms.
-pub(super) const fn duration(default: &'static str) -> TypedKind<Duration> {
-    TypedKind::new(Kind::Duration { min: Duration::from_millis(1) }, Fallback::Value(default))
+pub(super) const fn duration(default: &'static str) -> TypedOptionKind<Duration> {
+    TypedOptionKind::new(Kind::Duration { min: Duration::from_millis(1) }, OptionDefault::Value(default))
 }
 
 /// Declares an optional duration of at least 1 ms.
-pub(super) const fn optional_duration(meaning: &'static str) -> TypedKind<Option<Duration>> {
-    TypedKind::new(Kind::Duration { min: Duration::from_millis(1) }, Fallback::Unset { meaning })
+pub(super) const fn optional_duration(meaning: &'static str) -> TypedOptionKind<Option<Duration>> {
+    TypedOptionKind::new(Kind::Duration { min: Duration::from_millis(1) }, OptionDefault::Unset { meaning })
 }
 
 /// Declares a duration that may be zero.
-pub(super) const fn pause(default: &'static str) -> TypedKind<Duration> {
-    TypedKind::new(Kind::Duration { min: Duration::ZERO }, Fallback::Value(default))
+pub(super) const fn pause(default: &'static str) -> TypedOptionKind<Duration> {
+    TypedOptionKind::new(Kind::Duration { min: Duration::ZERO }, OptionDefault::Value(default))
 }
 
-pub(super) const fn duration_from(min: Duration, default: &'static str) -> TypedKind<Duration> {
-    TypedKind::new(Kind::Duration { min }, Fallback::Value(default))
+pub(super) const fn duration_from(min: Duration, default: &'static str) -> TypedOptionKind<Duration> {
+    TypedOptionKind::new(Kind::Duration { min }, OptionDefault::Value(default))
 }
 
-pub(super) const fn memory_size(min_bytes: u64, default: &'static str) -> TypedKind<u64> {
-    TypedKind::new(Kind::MemorySize { min_bytes }, Fallback::Value(default))
+pub(super) const fn memory_size(min_bytes: u64, default: &'static str) -> TypedOptionKind<u64> {
+    TypedOptionKind::new(Kind::MemorySize { min_bytes }, OptionDefault::Value(default))
 }
 
-pub(super) const fn optional_memory_size(min_bytes: u64, meaning: &'static str) -> TypedKind<Option<u64>> {
-    TypedKind::new(Kind::MemorySize { min_bytes }, Fallback::Unset { meaning })
+pub(super) const fn optional_memory_size(min_bytes: u64, meaning: &'static str) -> TypedOptionKind<Option<u64>> {
+    TypedOptionKind::new(Kind::MemorySize { min_bytes }, OptionDefault::Unset { meaning })
 }
 
-pub(super) const fn count(min: u32, max: u32, default: &'static str) -> TypedKind<u32> {
-    TypedKind::new(Kind::Count { min, max }, Fallback::Value(default))
+pub(super) const fn count(min: u32, max: u32, default: &'static str) -> TypedOptionKind<u32> {
+    TypedOptionKind::new(Kind::Count { min, max }, OptionDefault::Value(default))
 }
 
-pub(super) const fn optional_count(min: u32, max: u32, meaning: &'static str) -> TypedKind<Option<u32>> {
-    TypedKind::new(Kind::Count { min, max }, Fallback::Unset { meaning })
+pub(super) const fn optional_count(min: u32, max: u32, meaning: &'static str) -> TypedOptionKind<Option<u32>> {
+    TypedOptionKind::new(Kind::Count { min, max }, OptionDefault::Unset { meaning })
 }
 
-pub(super) const fn decimal(min: Permille, max: Permille, default: &'static str) -> TypedKind<Permille> {
-    TypedKind::new(Kind::Decimal { min: min.0, max: max.0 }, Fallback::Value(default))
+pub(super) const fn decimal(min: Permille, max: Permille, default: &'static str) -> TypedOptionKind<Permille> {
+    TypedOptionKind::new(Kind::Decimal { min: min.0, max: max.0 }, OptionDefault::Value(default))
 }
 
-pub(super) const fn port(default: &'static str) -> TypedKind<u16> {
-    TypedKind::new(Kind::Port, Fallback::Value(default))
+pub(super) const fn port(default: &'static str) -> TypedOptionKind<u16> {
+    TypedOptionKind::new(Kind::Port, OptionDefault::Value(default))
 }
 
-pub(super) const fn text(default: &'static str) -> TypedKind<String> {
-    TypedKind::new(Kind::Text, Fallback::Value(default))
+pub(super) const fn text(default: &'static str) -> TypedOptionKind<String> {
+    TypedOptionKind::new(Kind::Text, OptionDefault::Value(default))
 }
 
-pub(super) const fn required_text() -> TypedKind<String> {
-    TypedKind::new(Kind::Text, Fallback::Required)
+pub(super) const fn required_text() -> TypedOptionKind<String> {
+    TypedOptionKind::new(Kind::Text, OptionDefault::Required)
 }
 
-pub(super) const fn optional_text(meaning: &'static str) -> TypedKind<Option<String>> {
-    TypedKind::new(Kind::Text, Fallback::Unset { meaning })
+pub(super) const fn optional_text(meaning: &'static str) -> TypedOptionKind<Option<String>> {
+    TypedOptionKind::new(Kind::Text, OptionDefault::Unset { meaning })
 }
 
-pub(super) const fn addresses(default: &'static str) -> TypedKind<Vec<String>> {
-    TypedKind::new(Kind::Addresses, Fallback::Value(default))
+pub(super) const fn addresses(default: &'static str) -> TypedOptionKind<Vec<String>> {
+    TypedOptionKind::new(Kind::Addresses, OptionDefault::Value(default))
 }
 
-pub(super) const fn flag(default: &'static str) -> TypedKind<bool> {
-    TypedKind::new(Kind::Choice(&["false", "true"]), Fallback::Value(default))
+pub(super) const fn flag(default: &'static str) -> TypedOptionKind<bool> {
+    TypedOptionKind::new(Kind::Choice(&["false", "true"]), OptionDefault::Value(default))
 }
 
-pub(super) const fn optional_flag(meaning: &'static str) -> TypedKind<Option<bool>> {
-    TypedKind::new(Kind::Choice(&["false", "true"]), Fallback::Unset { meaning })
+pub(super) const fn optional_flag(meaning: &'static str) -> TypedOptionKind<Option<bool>> {
+    TypedOptionKind::new(Kind::Choice(&["false", "true"]), OptionDefault::Unset { meaning })
 }
 
-pub(super) const fn runtime_mode(default: &'static str) -> TypedKind<RuntimeMode> {
-    TypedKind::new(Kind::Choice(&["automatic", "batch", "streaming"]), Fallback::Value(default))
+pub(super) const fn runtime_mode(default: &'static str) -> TypedOptionKind<RuntimeMode> {
+    TypedOptionKind::new(Kind::Choice(&["automatic", "batch", "streaming"]), OptionDefault::Value(default))
 }
 
-pub(super) const fn restart_strategy(default: &'static str) -> TypedKind<RestartStrategyKind> {
+pub(super) const fn restart_strategy(default: &'static str) -> TypedOptionKind<RestartStrategyKind> {
     let words = &["exponential-delay", "fixed-delay", "failure-rate", "none"];
-    TypedKind::new(Kind::Choice(words), Fallback::Value(default))
+    TypedOptionKind::new(Kind::Choice(words), OptionDefault::Value(default))
 }
 
-pub(super) const fn state_backend(default: &'static str) -> TypedKind<StateBackendKind> {
-    TypedKind::new(Kind::Choice(&["heap", "rocksdb"]), Fallback::Value(default))
+pub(super) const fn state_backend(default: &'static str) -> TypedOptionKind<StateBackendKind> {
+    TypedOptionKind::new(Kind::Choice(&["heap", "rocksdb"]), OptionDefault::Value(default))
 }
 
-pub(super) const fn checkpointing_mode(default: &'static str) -> TypedKind<CheckpointingMode> {
-    TypedKind::new(Kind::Choice(&["exactly-once", "at-least-once"]), Fallback::Value(default))
+pub(super) const fn checkpointing_mode(default: &'static str) -> TypedOptionKind<CheckpointingMode> {
+    TypedOptionKind::new(Kind::Choice(&["exactly-once", "at-least-once"]), OptionDefault::Value(default))
 }
 
-pub(super) const fn externalized_retention(default: &'static str) -> TypedKind<ExternalizedRetention> {
+pub(super) const fn externalized_retention(default: &'static str) -> TypedOptionKind<ExternalizedRetention> {
     let choices = &["no-externalized-checkpoints", "delete-on-cancellation", "retain-on-cancellation"];
-    TypedKind::new(Kind::Choice(choices), Fallback::Value(default))
+    TypedOptionKind::new(Kind::Choice(choices), OptionDefault::Value(default))
 }
 
 mod sealed {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::option::{
-    ConfigOption, Declaration, Permille, RestartStrategyKind, Scope, StateBackendKind, addresses, checkpointing_mode,
-    count, decimal, duration, duration_from, externalized_retention, flag, memory_size, optional_count,
-    optional_duration, optional_flag, optional_memory_size, optional_text, pause, port, required_text,
+    ConfigOption, OptionDeclaration, Permille, RestartStrategyKind, Scope, StateBackendKind, addresses,
+    checkpointing_mode, count, decimal, duration, duration_from, externalized_retention, flag, memory_size,
+    optional_count, optional_duration, optional_flag, optional_memory_size, optional_text, pause, port, required_text,
     restart_strategy, runtime_mode, state_backend, text,
 };
 use crate::checkpoint::{CheckpointingMode, ExternalizedRetention};
@@ -32,7 +32,7 @@ macro_rules! options {
         )*
 
         /// Every option, in the order of the documentation.
-        pub const ALL: &[Declaration] = &[$($name.declaration),*];
+        pub const ALL: &[OptionDeclaration] = &[$($name.declaration),*];
     };
 }
 

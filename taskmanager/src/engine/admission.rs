@@ -17,7 +17,7 @@ pub struct Handshake {
 
 /// Decision on an incoming data connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Admission {
+pub enum ConnectionAdmission {
     Accepted(ExecutorId),
     /// The executor is not ready. The peer should retry.
     NotYet,
@@ -28,28 +28,30 @@ pub enum Admission {
 impl Agent {
     /// Finds the executor for a data connection.
     #[must_use]
-    pub fn admit(&self, handshake: &Handshake) -> Admission {
+    pub fn admit(&self, handshake: &Handshake) -> ConnectionAdmission {
         if handshake.to != self.settings.task_manager {
             let here = self.settings.task_manager;
-            return Admission::Refused(format!("task manager {} is not here, this is {here}", handshake.to));
+            return ConnectionAdmission::Refused(format!("task manager {} is not here, this is {here}", handshake.to));
         }
         match self.cluster {
-            None => return Admission::NotYet,
+            None => return ConnectionAdmission::NotYet,
             Some(cluster) if cluster != handshake.cluster => {
-                return Admission::Refused(format!("this is cluster {cluster}, not {}", handshake.cluster));
+                return ConnectionAdmission::Refused(format!("this is cluster {cluster}, not {}", handshake.cluster));
             }
             Some(_) => {}
         }
-        let Some(hosted) = self.jobs.get(&handshake.job) else { return Admission::NotYet };
+        let Some(hosted) = self.jobs.get(&handshake.job) else { return ConnectionAdmission::NotYet };
         let job = handshake.job;
         let number = handshake.attempt;
         match hosted.generations.get(&number) {
             // `no-zombie`: a connection only reaches the executor with the same attempt number.
-            Some(generation) => generation.phase.ready().map_or(Admission::NotYet, Admission::Accepted),
-            None if hosted.has_retired(number) => {
-                Admission::Refused(format!("attempt {number} of job {job} was superseded and has ended here"))
+            Some(generation) => {
+                generation.phase.ready().map_or(ConnectionAdmission::NotYet, ConnectionAdmission::Accepted)
             }
-            None => Admission::NotYet,
+            None if hosted.has_retired(number) => {
+                ConnectionAdmission::Refused(format!("attempt {number} of job {job} was superseded and has ended here"))
+            }
+            None => ConnectionAdmission::NotYet,
         }
     }
 }

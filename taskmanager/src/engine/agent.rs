@@ -13,9 +13,9 @@ use tidemill_model::time::Instant;
 
 use super::action::Action;
 use super::event::Event;
-use super::executor_lifecycle::{ExecutorId, GenerationId};
+use super::executor_lifecycle::{AttemptGroupId, ExecutorId};
 use super::fence::{Fence, FenceOutcome};
-use super::generation::Generation;
+use super::generation::AttemptGroup;
 use super::hosted_job::HostedJob;
 use super::outbox::Outbox;
 
@@ -38,8 +38,8 @@ pub struct Settings {
 
 /// One hosted generation, for metrics and heartbeats.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GenerationOverview {
-    pub generation: GenerationId,
+pub struct AttemptGroupOverview {
+    pub generation: AttemptGroupId,
     pub spec: Arc<JobSpec>,
     pub progress: Progress,
     /// `None`: no executor process is running.
@@ -62,11 +62,11 @@ pub struct Agent {
     contact: LeaderConnection,
     pub(super) jobs: BTreeMap<JobId, HostedJob>,
     /// Killed executors whose exit has not been observed yet.
-    pub(super) dying: BTreeMap<ExecutorId, GenerationId>,
+    pub(super) dying: BTreeMap<ExecutorId, AttemptGroupId>,
     /// Jobs whose files are removed once their last executor exits.
     pub(super) released: BTreeSet<JobId>,
     /// Retired generations of hosted jobs. Their files are removed once their executors exit.
-    pub(super) retired: BTreeSet<GenerationId>,
+    pub(super) retired: BTreeSet<AttemptGroupId>,
     pub(super) fetching: BTreeSet<BlobId>,
     pub(super) last_executor: u64,
 }
@@ -107,8 +107,8 @@ impl Agent {
 
     /// Lists the hosted generations, ordered by job and attempt number.
     #[must_use]
-    pub fn overview(&self) -> Vec<GenerationOverview> {
-        let overview = |generation: &Generation| GenerationOverview {
+    pub fn overview(&self) -> Vec<AttemptGroupOverview> {
+        let overview = |generation: &AttemptGroup| AttemptGroupOverview {
             generation: generation.name(),
             spec: Arc::clone(&generation.spec),
             progress: generation.progress.clone(),
@@ -120,7 +120,7 @@ impl Agent {
     /// Counts the slots with non-terminal attempts.
     #[must_use]
     pub fn slots_used(&self) -> usize {
-        self.generations().flat_map(Generation::slots).collect::<BTreeSet<_>>().len()
+        self.generations().flat_map(AttemptGroup::slots).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns whether any job is here. Only jobs have deadlines.
@@ -143,17 +143,17 @@ impl Agent {
 
     pub(super) fn report_of(&self, wanted: impl Fn(JobId) -> bool) -> Report {
         let generations = || self.generations().filter(|generation| wanted(generation.name().job));
-        let executor = |generation: &Generation| {
+        let executor = |generation: &AttemptGroup| {
             let report =
                 |process_id| ExecutorProcess { job: generation.job(), attempt: generation.name().attempt, process_id };
             generation.phase.process_id().map(report)
         };
         Report {
-            attempts: generations().flat_map(Generation::attempt_reports).collect(),
+            attempts: generations().flat_map(AttemptGroup::attempt_reports).collect(),
             executors: generations().filter_map(executor).collect(),
-            finalized: generations().filter_map(Generation::outcome).collect(),
+            finalized: generations().filter_map(AttemptGroup::outcome).collect(),
             hosted: self.jobs.keys().copied().filter(|job| wanted(*job)).collect(),
-            checkpoints: generations().flat_map(Generation::unconfirmed).collect(),
+            checkpoints: generations().flat_map(AttemptGroup::unconfirmed).collect(),
         }
     }
 
@@ -175,7 +175,7 @@ impl Agent {
                 self.contact = LeaderConnection::Lost { since: now };
                 if mutant::active(Mutant::ResultDroppedAtFlap) {
                     let hosted = self.jobs.values_mut().flat_map(|job| job.generations.values_mut());
-                    hosted.for_each(Generation::forget_ended);
+                    hosted.for_each(AttemptGroup::forget_ended);
                 }
             }
             Event::SessionLost => {}
@@ -199,26 +199,26 @@ impl Agent {
             Event::Shutdown => self.end_all("the task manager was shut down", &mut outbox),
         }
         if cfg!(debug_assertions) {
-            self.generations().for_each(Generation::check_invariants);
+            self.generations().for_each(AttemptGroup::check_invariants);
         }
         outbox.into_actions()
     }
 
     /// Iterates in order of job and attempt number.
-    pub(super) fn generations(&self) -> impl Iterator<Item = &Generation> {
+    pub(super) fn generations(&self) -> impl Iterator<Item = &AttemptGroup> {
         self.jobs.values().flat_map(|job| job.generations.values())
     }
 
-    pub(super) fn generation(&mut self, name: GenerationId) -> Option<&mut Generation> {
+    pub(super) fn generation(&mut self, name: AttemptGroupId) -> Option<&mut AttemptGroup> {
         self.jobs.get_mut(&name.job)?.generations.get_mut(&name.attempt)
     }
 
-    pub(super) fn generation_of(&mut self, id: &ExecutionAttemptId) -> Option<&mut Generation> {
-        self.generation(GenerationId { job: id.job, attempt: id.attempt })
+    pub(super) fn generation_of(&mut self, id: &ExecutionAttemptId) -> Option<&mut AttemptGroup> {
+        self.generation(AttemptGroupId { job: id.job, attempt: id.attempt })
     }
 
     /// Finds the generation that `executor` serves. Returns `None` once the executor is killed or has exited.
-    pub(super) fn served_by(&mut self, executor: ExecutorId) -> Option<&mut Generation> {
+    pub(super) fn served_by(&mut self, executor: ExecutorId) -> Option<&mut AttemptGroup> {
         let mut generations = self.jobs.values_mut().flat_map(|job| job.generations.values_mut());
         generations.find(|generation| generation.phase.executor() == Some(executor))
     }

@@ -6,7 +6,7 @@ use tidemill_model::id::BlobId;
 use tidemill_model::time::Timestamp;
 
 use super::agent::Agent;
-use super::generation::Generation;
+use super::generation::AttemptGroup;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CachedArtifact {
@@ -21,7 +21,7 @@ impl Agent {
     /// jobs and artifacts being fetched.
     #[must_use]
     pub fn surplus_artifacts(&self, mut cached: Vec<CachedArtifact>) -> Vec<BlobId> {
-        let hosted = self.generations().filter_map(|generation: &Generation| generation.spec.artifact());
+        let hosted = self.generations().filter_map(|generation: &AttemptGroup| generation.spec.artifact());
         let in_use: BTreeSet<BlobId> = hosted.chain(self.fetching.iter().copied()).collect();
         let mut size_bytes: u64 = cached.iter().map(|cached| cached.size_bytes).sum();
         cached.retain(|cached| !in_use.contains(&cached.artifact));

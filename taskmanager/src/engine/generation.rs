@@ -16,15 +16,15 @@ use tidemill_model::protocol::{CollectedRecords, ExecutorCommand, Progress};
 use tidemill_model::time::Instant;
 
 pub(crate) use self::finalization::FinalizationOutcome;
-use self::finalization::HostedFinalization;
+use self::finalization::FinalizationState;
 use super::action::Action;
-use super::executor_lifecycle::{ExecutorId, ExecutorPhase, GenerationId};
+use super::executor_lifecycle::{AttemptGroupId, ExecutorId, ExecutorPhase};
 use super::hosted_attempt::{AttemptState, HostedAttempt};
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
 
 #[derive(Debug)]
-pub(crate) struct Generation {
+pub(crate) struct AttemptGroup {
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) attempt: AttemptNumber,
     pub(crate) phase: ExecutorPhase,
@@ -37,12 +37,12 @@ pub(crate) struct Generation {
     attempts: BTreeMap<ExecutionVertexId, HostedAttempt>,
     /// Deployment to send once the executor is ready; `start` lists the unsent attempts.
     deployment: Option<JobDeployment>,
-    finalization: Option<HostedFinalization>,
+    finalization: Option<FinalizationState>,
     /// Acknowledgements of checkpoints that no leader has completed or aborted yet.
     pub(super) acknowledged: BTreeMap<(ExecutionVertexId, CheckpointId), SubtaskState>,
 }
 
-impl Generation {
+impl AttemptGroup {
     pub(crate) fn new(spec: Arc<JobSpec>, attempt: AttemptNumber) -> Self {
         Self {
             spec,
@@ -58,8 +58,8 @@ impl Generation {
         }
     }
 
-    pub(crate) fn name(&self) -> GenerationId {
-        GenerationId { job: self.job(), attempt: self.attempt }
+    pub(crate) fn name(&self) -> AttemptGroupId {
+        AttemptGroupId { job: self.job(), attempt: self.attempt }
     }
 
     pub(crate) fn job(&self) -> JobId {
@@ -71,7 +71,7 @@ impl Generation {
     }
 
     pub(crate) fn needs_executor(&self) -> bool {
-        let unfinished = matches!(self.finalization, Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_)));
+        let unfinished = matches!(self.finalization, Some(FinalizationState::Wanted(_) | FinalizationState::Sent(_)));
         unfinished || self.attempts.values().any(HostedAttempt::is_live)
     }
 
@@ -147,11 +147,11 @@ impl Generation {
                 outbox.push(Action::SendToExecutor { executor, command: ExecutorCommand::Deploy(deployment) });
             }
         }
-        if let Some(HostedFinalization::Wanted(finalization)) = &self.finalization {
+        if let Some(FinalizationState::Wanted(finalization)) = &self.finalization {
             let finalization = finalization.clone();
             let command = ExecutorCommand::Finalize(finalization.clone());
             outbox.push(Action::SendToExecutor { executor, command });
-            self.finalization = Some(HostedFinalization::Sent(finalization));
+            self.finalization = Some(FinalizationState::Sent(finalization));
         }
     }
 
@@ -215,7 +215,7 @@ impl Generation {
 
     /// Returns whether an abort waits for its executor, and so holds up the job's end.
     pub(crate) fn removal_waits(&self) -> bool {
-        matches!(self.finalization, Some(HostedFinalization::Wanted(Finalization::Abort { .. })))
+        matches!(self.finalization, Some(FinalizationState::Wanted(Finalization::Abort { .. })))
     }
 
     /// Discards a terminal state that the leader has replicated.
@@ -322,7 +322,7 @@ impl Generation {
             let id = ExecutionAttemptId { job, vertex, attempt: number };
             outbox.report(id, ExecutionState::Terminal(terminal));
         }
-        if let Some(HostedFinalization::Wanted(finalization) | HostedFinalization::Sent(finalization)) =
+        if let Some(FinalizationState::Wanted(finalization) | FinalizationState::Sent(finalization)) =
             &self.finalization
         {
             self.settle(finalization.clone(), Some(failure.clone()), outbox);
@@ -333,7 +333,7 @@ impl Generation {
     pub(crate) fn check_invariants(&self) {
         let live = self.attempts.values().any(HostedAttempt::is_live);
         assert!(!live || self.phase != ExecutorPhase::Exited, "{}: live attempts without an executor", self.name());
-        let sent = matches!(self.finalization, Some(HostedFinalization::Sent(_)));
+        let sent = matches!(self.finalization, Some(FinalizationState::Sent(_)));
         assert!(!sent || self.phase.ready().is_some(), "{}: finalization sent to no executor", self.name());
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId};
 use tidemill_model::job::JobSpec;
 
-use super::generation::Generation;
+use super::generation::AttemptGroup;
 
 /// Number of retired generations whose data connections are refused immediately. Connections for older generations get
 /// `NotYet` and retry without success.
@@ -15,7 +15,7 @@ const REMEMBERED_GENERATIONS: usize = 64;
 /// A job's generations. Several can coexist, because a failover replaces only one region's attempts.
 #[derive(Debug, Default)]
 pub(crate) struct HostedJob {
-    pub(crate) generations: BTreeMap<AttemptNumber, Generation>,
+    pub(crate) generations: BTreeMap<AttemptNumber, AttemptGroup>,
     /// Guarantee `no-zombie`: each subtask's highest attempt number deployed here, retained until the job is released.
     known: BTreeMap<ExecutionVertexId, AttemptNumber>,
     /// The newest retired generations.
@@ -24,9 +24,9 @@ pub(crate) struct HostedJob {
 
 impl HostedJob {
     /// Gets or creates a generation.
-    pub(crate) fn generation(&mut self, spec: JobSpec, number: AttemptNumber) -> &mut Generation {
+    pub(crate) fn generation(&mut self, spec: JobSpec, number: AttemptNumber) -> &mut AttemptGroup {
         self.retired.remove(&number);
-        self.generations.entry(number).or_insert_with(|| Generation::new(Arc::new(spec), number))
+        self.generations.entry(number).or_insert_with(|| AttemptGroup::new(Arc::new(spec), number))
     }
 
     pub(crate) fn newest(&self) -> Option<AttemptNumber> {
@@ -50,7 +50,7 @@ impl HostedJob {
     }
 
     /// Removes and returns settled generations. Retains the newest generation, which may have to finalize the job.
-    pub(crate) fn take_settled(&mut self) -> Vec<Generation> {
+    pub(crate) fn take_settled(&mut self) -> Vec<AttemptGroup> {
         let newest = self.newest();
         let settled: Vec<AttemptNumber> = self
             .generations

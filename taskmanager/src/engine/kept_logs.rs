@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::executor_lifecycle::GenerationId;
+use super::executor_lifecycle::AttemptGroupId;
 
 /// Minimum accounted size of a generation's logs, in bytes. Bounds the number of tiny logs, which slow down directory
 /// scans.
@@ -11,8 +11,8 @@ const SIZE_MIN: u64 = 64 << 10;
 
 /// Log files of one generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct KeptLogs {
-    pub generation: GenerationId,
+pub struct RetainedLogFiles {
+    pub generation: AttemptGroupId,
     pub size_bytes: u64,
     /// Time since the last write.
     pub age: Duration,
@@ -31,8 +31,8 @@ pub struct LogLimits {
 impl LogLimits {
     /// Selects closed logs to delete: expired logs first, then the oldest until the rest fit.
     #[must_use]
-    pub fn surplus(&self, mut kept: Vec<KeptLogs>) -> Vec<GenerationId> {
-        let size = |logs: &KeptLogs| logs.size_bytes.max(SIZE_MIN);
+    pub fn surplus(&self, mut kept: Vec<RetainedLogFiles>) -> Vec<AttemptGroupId> {
+        let size = |logs: &RetainedLogFiles| logs.size_bytes.max(SIZE_MIN);
         let mut size_bytes: u64 = kept.iter().map(size).sum();
         kept.retain(|logs| !logs.open);
         kept.sort_by_key(|logs| (Reverse(logs.age), logs.generation));
@@ -54,12 +54,12 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    fn logs(attempt: u32, size_bytes: u64, hours: u32) -> KeptLogs {
-        let generation = GenerationId { job: JobId(Uuid::nil()), attempt: AttemptNumber(attempt) };
-        KeptLogs { generation, size_bytes, age: HOUR * hours, open: false }
+    fn logs(attempt: u32, size_bytes: u64, hours: u32) -> RetainedLogFiles {
+        let generation = AttemptGroupId { job: JobId(Uuid::nil()), attempt: AttemptNumber(attempt) };
+        RetainedLogFiles { generation, size_bytes, age: HOUR * hours, open: false }
     }
 
-    fn surplus(size_bytes: u64, kept: &[KeptLogs]) -> Vec<u32> {
+    fn surplus(size_bytes: u64, kept: &[RetainedLogFiles]) -> Vec<u32> {
         let limits = LogLimits { size_bytes, age: HOUR * 24 };
         limits.surplus(kept.to_vec()).iter().map(|generation| generation.attempt.0).collect()
     }
@@ -74,14 +74,14 @@ mod tests {
 
     #[test]
     fn running_processes_logs_are_kept_and_counted() {
-        let open = KeptLogs { open: true, ..logs(0, 5 << 20, 30) };
+        let open = RetainedLogFiles { open: true, ..logs(0, 5 << 20, 30) };
         assert_eq!(surplus(6 << 20, &[open, logs(1, 1 << 20, 2)]), [] as [u32; 0]);
         assert_eq!(surplus(5 << 20, &[open, logs(1, 1 << 20, 2)]), [1]);
     }
 
     #[test]
     fn number_of_kept_logs_is_limited() {
-        let kept: Vec<KeptLogs> = (0..100).map(|attempt| logs(attempt, 10, 100 - attempt)).collect();
+        let kept: Vec<RetainedLogFiles> = (0..100).map(|attempt| logs(attempt, 10, 100 - attempt)).collect();
         assert_eq!(surplus(10 * SIZE_MIN, &kept).len(), 90);
     }
 }

@@ -24,7 +24,9 @@ use super::metrics::Metrics;
 use super::process::Spawner;
 use super::spawn::{TaskKind, spawn};
 use super::{clock, collected};
-use crate::engine::{Action, Admission, Agent, Event, ExecutorId, GenerationId, GenerationOverview, Handshake};
+use crate::engine::{
+    Action, Agent, AttemptGroupId, AttemptGroupOverview, ConnectionAdmission, Event, ExecutorId, Handshake,
+};
 
 /// Interval between deadline checks. The engine's timeouts are seconds or longer.
 const TICK: Duration = Duration::from_millis(100);
@@ -39,7 +41,7 @@ pub(crate) struct Status {
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) connected: bool,
     pub(crate) slots_used: usize,
-    pub(crate) generations: Vec<GenerationOverview>,
+    pub(crate) generations: Vec<AttemptGroupOverview>,
 }
 
 impl Status {
@@ -72,7 +74,7 @@ pub(crate) enum ConnectionDecision {
     Refused(String),
 }
 
-pub(crate) enum Input {
+pub(crate) enum AgentMessage {
     Event(Event),
     /// `reported` fires once the report is queued, and is dropped if the agent refuses the leader.
     SessionOpened {
@@ -92,8 +94,8 @@ pub(crate) struct AgentLoop {
     directory: Arc<Directory>,
     artifacts: Arc<Artifacts>,
     spawner: Spawner,
-    sender: mpsc::Sender<Input>,
-    inbox: mpsc::Receiver<Input>,
+    sender: mpsc::Sender<AgentMessage>,
+    inbox: mpsc::Receiver<AgentMessage>,
     status: watch::Sender<Status>,
     metrics: Arc<Metrics>,
     session: Option<SessionHandle>,
@@ -104,8 +106,8 @@ pub(crate) struct AgentLoop {
 
 /// Both ends of the inbox, and the outputs for status, metrics and events.
 pub(crate) struct Channels {
-    pub(crate) sender: mpsc::Sender<Input>,
-    pub(crate) inbox: mpsc::Receiver<Input>,
+    pub(crate) sender: mpsc::Sender<AgentMessage>,
+    pub(crate) inbox: mpsc::Receiver<AgentMessage>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) witness: EventObserver,
@@ -163,7 +165,7 @@ impl AgentLoop {
                 biased;
                 Some(input) = self.inbox.recv() => {
                     // The leader may answer the failures with a new deployment here.
-                    if !matches!(input, Input::Event(Event::Commanded(_))) {
+                    if !matches!(input, AgentMessage::Event(Event::Commanded(_))) {
                         self.receive(input);
                     }
                 }
@@ -175,9 +177,9 @@ impl AgentLoop {
         }
     }
 
-    fn receive(&mut self, input: Input) {
+    fn receive(&mut self, input: AgentMessage) {
         match input {
-            Input::SessionOpened { handle, event, reported } => {
+            AgentMessage::SessionOpened { handle, event, reported } => {
                 self.session = Some(handle);
                 self.step(event);
                 if self.session.is_some() {
@@ -185,11 +187,11 @@ impl AgentLoop {
                     let _ended = reported.send(());
                 }
             }
-            Input::Admit { handshake, reply } => {
+            AgentMessage::Admit { handshake, reply } => {
                 // The connection may already be closed.
                 let _left = reply.send(self.rule(&handshake));
             }
-            Input::Event(event) => {
+            AgentMessage::Event(event) => {
                 self.forget(&event);
                 self.count(&event);
                 self.step(event);
@@ -224,9 +226,9 @@ impl AgentLoop {
 
     fn rule(&self, handshake: &Handshake) -> ConnectionDecision {
         match self.agent.admit(handshake) {
-            Admission::NotYet => ConnectionDecision::NotYet,
-            Admission::Refused(reason) => ConnectionDecision::Refused(reason),
-            Admission::Accepted(executor) => match self.executors.get(&executor) {
+            ConnectionAdmission::NotYet => ConnectionDecision::NotYet,
+            ConnectionAdmission::Refused(reason) => ConnectionDecision::Refused(reason),
+            ConnectionAdmission::Accepted(executor) => match self.executors.get(&executor) {
                 Some(handle) => ConnectionDecision::Pass(handle.connections()),
                 None => ConnectionDecision::NotYet,
             },
@@ -306,7 +308,7 @@ impl AgentLoop {
                 }
             }
             Action::RemoveJobFiles { job } => remove_files(self.directory.job(job)),
-            Action::RemoveGenerationFiles { generation: GenerationId { job, attempt } } => {
+            Action::RemoveGenerationFiles { generation: AttemptGroupId { job, attempt } } => {
                 remove_files(self.directory.executor(job, attempt));
             }
             Action::DropSession { reason } => {
@@ -340,7 +342,7 @@ impl AgentLoop {
         let inbox = self.sender.clone();
         let task = spawn(TaskKind::Transfer, name, async move {
             let event = transfer.await;
-            let _agent_ended = inbox.send(Input::Event(event)).await;
+            let _agent_ended = inbox.send(AgentMessage::Event(event)).await;
         });
         task.abort_handle()
     }

@@ -48,7 +48,7 @@ async fn hash(records: Bytes) -> BlobId {
 }
 
 /// A failed upload to one coordinator.
-enum Refusal {
+enum UploadFailure {
     /// Not retryable.
     Final(String),
     Passing(String),
@@ -61,16 +61,23 @@ async fn put(blob: BlobId, records: &Bytes, coordinators: &Coordinators) -> Resu
         for address in coordinators.leader_first() {
             match put_at(blob, records, &address, coordinators).await {
                 Ok(()) => return Ok(()),
-                Err(Refusal::Final(reason)) => return Err(format!("cannot store collected records: {reason}")),
-                Err(Refusal::Passing(reason)) => warn!(%blob, %address, "cannot store collected records: {reason}"),
+                Err(UploadFailure::Final(reason)) => return Err(format!("cannot store collected records: {reason}")),
+                Err(UploadFailure::Passing(reason)) => {
+                    warn!(%blob, %address, "cannot store collected records: {reason}")
+                }
             }
         }
         pause(&mut backoff).await;
     }
 }
 
-async fn put_at(blob: BlobId, records: &Bytes, address: &str, coordinators: &Coordinators) -> Result<(), Refusal> {
-    let passing = |error: tonic::Status| Refusal::Passing(error.to_string());
+async fn put_at(
+    blob: BlobId,
+    records: &Bytes,
+    address: &str,
+    coordinators: &Coordinators,
+) -> Result<(), UploadFailure> {
+    let passing = |error: tonic::Status| UploadFailure::Passing(error.to_string());
     let mut client = coordinators.client(address).map_err(passing)?;
     let first = pb::BlobChunk { id: convert::blob_bytes(blob), data: Bytes::new() };
     let records = records.clone();
@@ -83,9 +90,9 @@ async fn put_at(blob: BlobId, records: &Bytes, address: &str, coordinators: &Coo
     client.put_blob(chunks).await.map(drop).map_err(|status| {
         // User errors are permanent, for example a blob larger than `blob.max-size`.
         if convert::error_detail(&status).is_some_and(|detail| detail.kind() == pb::ErrorKind::User) {
-            Refusal::Final(status.message().to_owned())
+            UploadFailure::Final(status.message().to_owned())
         } else {
-            Refusal::Passing(status.to_string())
+            UploadFailure::Passing(status.to_string())
         }
     })
 }

@@ -27,9 +27,9 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(10);
 
 /// The group below which the task manager may create groups.
 #[derive(Debug, Clone)]
-pub(crate) struct DelegatedGroup(PathBuf);
+pub(crate) struct DelegatedCgroup(PathBuf);
 
-impl DelegatedGroup {
+impl DelegatedCgroup {
     /// Moves this process into its sub-group, and ends what an earlier task manager has left. Returns `None` if no
     /// usable group is delegated.
     pub(super) async fn enter() -> Option<Self> {
@@ -45,7 +45,7 @@ impl DelegatedGroup {
         }
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             if entry.file_name().as_encoded_bytes().starts_with(EXECUTOR.as_bytes()) {
-                ExecutorGroup(entry.path()).remove().await;
+                ExecutorCgroup(entry.path()).remove().await;
             }
         }
         info!("executors get control groups in {folder:?}");
@@ -53,8 +53,8 @@ impl DelegatedGroup {
     }
 
     /// Creates a group with `limits`. Also returns the file into which a process writes `0` to enter the group.
-    pub(super) fn create(&self, name: &str, limits: Limits) -> io::Result<(ExecutorGroup, File)> {
-        let group = ExecutorGroup(self.0.join(format!("{EXECUTOR}{name}")));
+    pub(super) fn create(&self, name: &str, limits: Limits) -> io::Result<(ExecutorCgroup, File)> {
+        let group = ExecutorCgroup(self.0.join(format!("{EXECUTOR}{name}")));
         fs::create_dir(&group.0)?;
         if let Some(bytes) = limits.memory_bytes {
             group.write("memory.max", bytes)?;
@@ -96,9 +96,9 @@ fn read(folder: &Path, file: &str) -> String {
 
 /// The group of an executor and its descendants. Dropping it removes it if it is empty.
 #[derive(Debug)]
-pub(super) struct ExecutorGroup(PathBuf);
+pub(super) struct ExecutorCgroup(PathBuf);
 
-impl ExecutorGroup {
+impl ExecutorCgroup {
     fn write(&self, file: &str, value: u64) -> io::Result<()> {
         fs::write(self.0.join(file), value.to_string())
     }
@@ -133,7 +133,7 @@ impl ExecutorGroup {
     }
 }
 
-impl Drop for ExecutorGroup {
+impl Drop for ExecutorCgroup {
     fn drop(&mut self) {
         let _gone_or_busy = fs::remove_dir(&self.0);
     }

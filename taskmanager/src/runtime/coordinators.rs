@@ -8,7 +8,7 @@ use tidemill_model::config::{COORDINATOR_ADDRESSES, Configuration, DEFAULT_COORD
 use tidemill_proto::data_socket::PEER_TIMEOUT_MIN;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
-use tidemill_security::{Channels, Guard};
+use tidemill_security::{Channels, SecurityContext};
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -23,7 +23,7 @@ struct State {
 
 #[derive(Debug)]
 pub(crate) struct Coordinators {
-    pub(crate) guard: Guard,
+    pub(crate) guard: SecurityContext,
     pub(crate) channels: Channels,
     forwarding: Channels,
     configured: Vec<String>,
@@ -34,7 +34,7 @@ pub(crate) struct Coordinators {
 }
 
 impl Coordinators {
-    pub(crate) fn new(configuration: &Configuration, guard: Guard) -> Self {
+    pub(crate) fn new(configuration: &Configuration, guard: SecurityContext) -> Self {
         Self {
             channels: Channels::new(guard.clone()),
             forwarding: Channels::new(guard.clone()).forwarding(),

@@ -10,16 +10,16 @@ use tidemill_proto::data_socket::PEER_TIMEOUT_DEFAULT;
 use tidemill_proto::pb::data_handshake_answer::Answer;
 use tidemill_proto::{convert, pb};
 use tidemill_security::access::RECORDS;
-use tidemill_security::{AcceptedConnection, Port, Refusal, Stream};
+use tidemill_security::{AcceptedConnection, AccessDenied, Port, Stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::agent_loop::{ConnectionDecision, Input};
+use super::agent_loop::{AgentMessage, ConnectionDecision};
 use super::executor::Connection;
-use super::gate::Gate;
+use super::gate::AccessGate;
 use super::metrics::{Metrics, RefusalReason};
 use super::{frame, relay};
 use crate::engine::Handshake;
@@ -33,12 +33,22 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 type RelayedConnection = (Stream, TcpStream);
 
 /// Accepts connections until the task is aborted.
-pub(crate) async fn run(listener: TcpListener, gate: Gate, inbox: mpsc::Sender<Input>, metrics: Arc<Metrics>) {
+pub(crate) async fn run(
+    listener: TcpListener,
+    gate: AccessGate,
+    inbox: mpsc::Sender<AgentMessage>,
+    metrics: Arc<Metrics>,
+) {
     let connection = |accepted| serve(accepted, gate.clone(), inbox.clone(), Arc::clone(&metrics));
     Port::new(listener, gate.guard.clone(), RECORDS).serve(std::future::pending(), connection).await;
 }
 
-async fn serve(accepted: AcceptedConnection, gate: Gate, inbox: mpsc::Sender<Input>, metrics: Arc<Metrics>) {
+async fn serve(
+    accepted: AcceptedConnection,
+    gate: AccessGate,
+    inbox: mpsc::Sender<AgentMessage>,
+    metrics: Arc<Metrics>,
+) {
     let error = match timeout(HANDSHAKE_TIMEOUT, receive(accepted, &gate, &inbox, &metrics)).await {
         Ok(Ok(None)) => return,
         // The dialling side notices a cut sooner.
@@ -54,8 +64,8 @@ async fn serve(accepted: AcceptedConnection, gate: Gate, inbox: mpsc::Sender<Inp
 /// Fails if no valid handshake arrives or the peer disconnects.
 async fn receive(
     accepted: AcceptedConnection,
-    gate: &Gate,
-    inbox: &mpsc::Sender<Input>,
+    gate: &AccessGate,
+    inbox: &mpsc::Sender<AgentMessage>,
     metrics: &Metrics,
 ) -> io::Result<Option<RelayedConnection>> {
     let Some((mut socket, peer)) = accepted.open_for_records().await? else { return Ok(None) };
@@ -65,7 +75,7 @@ async fn receive(
     match gate.admit(&peer, RECORDS, &HeaderMap::new()) {
         Ok(()) => {}
         // The peer is probably about to renew its certificate. Without an answer, it dials again for a while.
-        Err(Refusal::Certificate(_)) => return Ok(None),
+        Err(AccessDenied::Certificate(_)) => return Ok(None),
         Err(refusal) => return last_words(socket, Answer::Refused, &refusal.to_string()).await,
     }
     let version = handshake.protocol_version;
@@ -103,13 +113,13 @@ async fn receive(
     }
 }
 
-async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<Input>) -> ConnectionDecision {
+async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<AgentMessage>) -> ConnectionDecision {
     let handshake = match decode_handshake(handshake) {
         Ok(handshake) => handshake,
         Err(error) => return ConnectionDecision::Refused(error.to_string()),
     };
     let (reply, ruling) = oneshot::channel();
-    if inbox.send(Input::Admit { handshake, reply }).await.is_err() {
+    if inbox.send(AgentMessage::Admit { handshake, reply }).await.is_err() {
         return ConnectionDecision::NotYet;
     }
     ruling.await.unwrap_or(ConnectionDecision::NotYet)

@@ -11,7 +11,7 @@ use tidemill_proto::pb::join_client::JoinClient;
 use tidemill_proto::{convert, pb};
 use tidemill_security::prepare::join_file;
 use tidemill_security::{
-    Channels, Error, Guard, Member, MemberRole, PrivateKey, REVOKED, Tls, Token, UNTRUSTED, clock, files,
+    Channels, Error, Member, MemberRole, PrivateKey, REVOKED, SecurityContext, Tls, Token, UNTRUSTED, clock, files,
 };
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 use tracing::{debug, info, warn};
 
 use super::coordinators::Coordinators;
-use super::gate::{Gate, Policy};
+use super::gate::{AccessGate, Policy};
 use super::spawn::fail;
 
 const FILE: &str = "credentials";
@@ -122,8 +122,8 @@ impl Enrolment {
         Member { role: MemberRole::TaskManager, name: self.name.clone() }
     }
 
-    pub(crate) fn gate(&self) -> Gate {
-        Gate { guard: self.guard().clone(), policy: self.policy.subscribe() }
+    pub(crate) fn gate(&self) -> AccessGate {
+        AccessGate { guard: self.guard().clone(), policy: self.policy.subscribe() }
     }
 
     /// Returns the signal that starts an enrolment without a join token.
@@ -171,12 +171,12 @@ impl Enrolment {
         let addresses = self.coordinators.leader_first();
         let channels = match self.channels.take() {
             Some(channels) => channels,
-            None => Channels::new(Guard::client(self.identity(&addresses).await?)),
+            None => Channels::new(SecurityContext::client(self.identity(&addresses).await?)),
         };
         let answer = match (ask(&channels, &addresses, self.request()).await, self.offered.clone()) {
             // The cluster was restored from before a rotation, or this task manager has missed too many.
             (Err(status), Some(trust)) if status.message().contains(UNTRUSTED) => {
-                let applicant = Guard::client(Tls::applicant(trust, &self.credentials.key).map_err(failed)?);
+                let applicant = SecurityContext::client(Tls::applicant(trust, &self.credentials.key).map_err(failed)?);
                 ask(&Channels::new(applicant), &addresses, pb::EnrollRequest { renew: true, ..self.request() }).await?
             }
             (answer, _) => answer?,
@@ -263,7 +263,7 @@ impl Enrolment {
         Ok(())
     }
 
-    fn guard(&self) -> &Guard {
+    fn guard(&self) -> &SecurityContext {
         &self.coordinators.guard
     }
 }

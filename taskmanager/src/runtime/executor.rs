@@ -21,11 +21,11 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
-use super::agent_loop::Input;
+use super::agent_loop::AgentMessage;
 use super::coordinators::Coordinators;
-use super::masking::{Mask, edit_texts};
-use super::plain_connections::PlainConnections;
-use super::process::{LeaderInputs, Process, SpawnedExecutor, Spawner};
+use super::masking::{SecretMasker, edit_texts};
+use super::plain_connections::PlaintextConnections;
+use super::process::{LeaderProvidedConfig, Process, SpawnedExecutor, Spawner};
 use super::relay::Relay;
 use super::secrets::{self, Secrets};
 use super::spawn::{TaskKind, spawn};
@@ -61,7 +61,7 @@ impl ExecutorHandle {
         start: ExecutorStart,
         spawner: Spawner,
         coordinators: Arc<Coordinators>,
-        inbox: mpsc::Sender<Input>,
+        inbox: mpsc::Sender<AgentMessage>,
     ) -> Self {
         let (commands, command_queue) = mpsc::channel(COMMAND_CAPACITY);
         let (connections, connection_queue) = mpsc::channel(CONNECTION_CAPACITY);
@@ -70,7 +70,7 @@ impl ExecutorHandle {
         let queues = Queues { commands: command_queue, connections: connection_queue, kill: kill_signal };
         spawn(TaskKind::Executor, executor, async move {
             let event = supervise(start, spawner, coordinators, queues, &inbox).await;
-            let _agent_ended = inbox.send(Input::Event(event)).await;
+            let _agent_ended = inbox.send(AgentMessage::Event(event)).await;
         });
         Self { commands, connections, kill }
     }
@@ -126,7 +126,7 @@ async fn supervise(
     spawner: Spawner,
     coordinators: Arc<Coordinators>,
     mut queues: Queues,
-    inbox: &mpsc::Sender<Input>,
+    inbox: &mpsc::Sender<AgentMessage>,
 ) -> Event {
     let executor = start.executor;
     let job = start.spec.id;
@@ -141,14 +141,14 @@ async fn supervise(
             return Event::ExecutorStartFailed { executor, failure: lost(format!("cannot start executor: {reason}")) };
         }
     };
-    let mask = Mask::new(&secrets);
-    let fetched = LeaderInputs { secrets, peer_timeout: coordinators.peer_timeout() };
+    let mask = SecretMasker::new(&secrets);
+    let fetched = LeaderProvidedConfig { secrets, peer_timeout: coordinators.peer_timeout() };
     let SpawnedExecutor { process_id, process, control, unsent, connections } =
         match spawner.spawn(start, fetched).await {
             Ok(spawned) => spawned,
             Err(failure) => return Event::ExecutorStartFailed { executor, failure },
         };
-    let _agent_ended = inbox.send(Input::Event(Event::ExecutorStarted { executor, process_id })).await;
+    let _agent_ended = inbox.send(AgentMessage::Event(Event::ExecutorStarted { executor, process_id })).await;
     let control = match UnixStream::from_std(control) {
         Ok(control) => control,
         Err(error) => {
@@ -163,7 +163,7 @@ async fn supervise(
         masking.text(text);
     };
     let commands = spawn(TaskKind::Executor, executor, write_commands(writer, unsent, queues.commands, relay));
-    let plain = PlainConnections::new(coordinators.guard.clone(), job);
+    let plain = PlaintextConnections::new(coordinators.guard.clone(), job);
     let passing = spawn(TaskKind::Executor, executor, pass_connections(connections, queues.connections, plain));
     let events = spawn(TaskKind::Executor, executor, read_events(executor, reader, inbox.clone(), edit));
     let exited = process.wait(queues.kill, &mask).await;
@@ -184,7 +184,7 @@ async fn supervise(
 }
 
 /// Kills and reaps a process that cannot be supervised.
-async fn end(executor: ExecutorId, process: Process, failure: Failure, mask: &Mask) -> Event {
+async fn end(executor: ExecutorId, process: Process, failure: Failure, mask: &SecretMasker) -> Event {
     let (kill, signal) = watch::channel(true);
     let _ended = process.wait(signal, mask).await;
     drop(kill);
@@ -215,7 +215,7 @@ async fn write_commands(
 async fn read_events(
     executor: ExecutorId,
     mut reader: OwnedReadHalf,
-    inbox: mpsc::Sender<Input>,
+    inbox: mpsc::Sender<AgentMessage>,
     edit: impl Fn(&mut String),
 ) {
     loop {
@@ -238,13 +238,13 @@ async fn read_events(
                 (ExecutorMessage::Refused(failure), false)
             }
         };
-        if inbox.send(Input::Event(Event::ExecutorSent { executor, message })).await.is_err() || !good {
+        if inbox.send(AgentMessage::Event(Event::ExecutorSent { executor, message })).await.is_err() || !good {
             return;
         }
     }
 }
 
-async fn pass_connections(socket: OwnedFd, mut queue: mpsc::Receiver<Connection>, mut plain: PlainConnections) {
+async fn pass_connections(socket: OwnedFd, mut queue: mpsc::Receiver<Connection>, mut plain: PlaintextConnections) {
     let Ok(socket) = process::watch(socket, Interest::WRITABLE) else { return };
     while let Some(connection) = plain.end_at_closing_during(queue.recv()).await {
         let bytes = connection.handshake.encode_to_vec();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::HeaderMap;
 use tidemill_model::security::{Digest, Role};
-use tidemill_security::{Accounts, Guard, Peer, Refusal};
+use tidemill_security::{AccessDenied, Accounts, Peer, SecurityContext};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -27,17 +27,17 @@ impl Accounts for Policy {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Gate {
-    pub(crate) guard: Guard,
+pub(crate) struct AccessGate {
+    pub(crate) guard: SecurityContext,
     pub(crate) policy: watch::Receiver<Policy>,
 }
 
-impl Gate {
+impl AccessGate {
     /// Decides on a request, and logs a refusal.
-    pub(crate) fn admit(&self, peer: &Peer, path: &str, headers: &HeaderMap) -> Result<(), Refusal> {
+    pub(crate) fn admit(&self, peer: &Peer, path: &str, headers: &HeaderMap) -> Result<(), AccessDenied> {
         let admitted = self.guard.admit(peer, path, headers, &*self.policy.borrow());
-        let admitted =
-            admitted.map_err(|refusal| if refusal == Refusal::UnknownToken { Refusal::NoViewer } else { refusal });
+        let admitted = admitted
+            .map_err(|refusal| if refusal == AccessDenied::UnknownToken { AccessDenied::NoViewer } else { refusal });
         admitted.map(drop).inspect_err(|refusal| {
             if self.guard.count_refusal() {
                 warn!(address = %peer.address, path = format!("{path:.100}"), reason = refusal.to_string(), "refused");

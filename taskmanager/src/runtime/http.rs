@@ -7,19 +7,19 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_TYPE, HeaderName};
 use axum::http::{Request, Response, StatusCode};
 use axum::routing::get;
-use tidemill_security::{Guard, Peer, Port, serve_http};
+use tidemill_security::{Peer, Port, SecurityContext, serve_http};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tonic::body::Body;
 use tower::ServiceExt;
 
 use super::agent_loop::Status;
-use super::gate::Gate;
+use super::gate::AccessGate;
 use super::metrics::Metrics;
 
 #[derive(Clone)]
-struct PageState {
-    guard: Guard,
+struct HttpState {
+    guard: SecurityContext,
     metrics: Arc<Metrics>,
     status: watch::Receiver<Status>,
     /// The leader's reason for avoiding this task manager; `None`: not avoided.
@@ -29,7 +29,7 @@ struct PageState {
 /// Serves until the process ends.
 pub(crate) async fn run(
     listener: TcpListener,
-    gate: Gate,
+    gate: AccessGate,
     metrics: Arc<Metrics>,
     status: watch::Receiver<Status>,
     avoided: watch::Receiver<Option<String>>,
@@ -39,13 +39,13 @@ pub(crate) async fn run(
         .route("/ready", get(ready))
         .route("/metrics", get(show))
         .merge(tidemill_failpoint::http::routes())
-        .with_state(PageState { guard: gate.guard.clone(), metrics, status, avoided });
+        .with_state(HttpState { guard: gate.guard.clone(), metrics, status, avoided });
     let port = Port::new(listener, gate.guard.clone(), "HTTP");
     let answer = move |peer, request| answer(gate.clone(), router.clone(), peer, request);
     port.serve(std::future::pending(), |accepted| serve_http(accepted, answer.clone())).await;
 }
 
-async fn answer(gate: Gate, router: Router, peer: Arc<Peer>, request: Request<Body>) -> Response<Body> {
+async fn answer(gate: AccessGate, router: Router, peer: Arc<Peer>, request: Request<Body>) -> Response<Body> {
     if let Err(refusal) = gate.admit(&peer, request.uri().path(), request.headers()) {
         return refusal.to_http(&peer);
     }
@@ -53,7 +53,7 @@ async fn answer(gate: Gate, router: Router, peer: Arc<Peer>, request: Request<Bo
     response.map(Body::new)
 }
 
-async fn ready(State(shown): State<PageState>) -> (StatusCode, String) {
+async fn ready(State(shown): State<HttpState>) -> (StatusCode, String) {
     let reason = if shown.status.borrow().connected {
         shown
             .avoided
@@ -69,6 +69,6 @@ async fn ready(State(shown): State<PageState>) -> (StatusCode, String) {
     }
 }
 
-async fn show(State(shown): State<PageState>) -> ([(HeaderName, &'static str); 1], String) {
+async fn show(State(shown): State<HttpState>) -> ([(HeaderName, &'static str); 1], String) {
     ([(CONTENT_TYPE, tidemill_metrics::CONTENT_TYPE)], shown.metrics.render(&shown.status.borrow(), &shown.guard))
 }

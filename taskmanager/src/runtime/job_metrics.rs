@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidemill_metrics::{Labels, Page, job_labels, shortened};
+use tidemill_metrics::{Labels, MetricsPage, job_labels, shortened};
 use tidemill_model::id::{JobId, JobVertexId};
 use tidemill_model::status::{MetricValue, ProcessFigures, SubtaskFigures, UserMetric, VertexFigures};
 
@@ -56,12 +56,12 @@ fn series(status: &Status, name: &str, by_subtask: bool) -> Vec<(Labels, VertexF
 }
 
 /// Adds the figures without a name in Flink to `own`, and returns the page of the others.
-pub(super) fn register(own: &mut Page, status: &Status, name: &str, by_subtask: bool) -> Page {
+pub(super) fn register(own: &mut MetricsPage, status: &Status, name: &str, by_subtask: bool) -> MetricsPage {
     let series = series(status, name, by_subtask);
     let values = |figure: fn(&VertexFigures) -> Option<f64>| {
         series.iter().filter_map(move |(labels, figures)| Some((labels.clone(), figure(figures)?)))
     };
-    let mut flink = Page::new("flink_taskmanager_job_task");
+    let mut flink = MetricsPage::new("flink_taskmanager_job_task");
     for (name, help, figure) in FLINK {
         flink.fractions(name, help, values(figure));
     }
@@ -72,7 +72,7 @@ pub(super) fn register(own: &mut Page, status: &Status, name: &str, by_subtask: 
     flink
 }
 
-fn register_executors(page: &mut Page, status: &Status) {
+fn register_executors(page: &mut MetricsPage, status: &Status) {
     let values = |figure: fn(&ProcessFigures) -> u64| {
         let running = status.generations.iter().filter(|overview| overview.process_id.is_some());
         running.filter_map(move |overview| {
@@ -88,7 +88,7 @@ fn register_executors(page: &mut Page, status: &Status) {
 }
 
 /// Exports counters as gauges, as Flink does: they may fall. The label `metric` separates names that become equal.
-fn register_users(page: &mut Page, series: &[(Labels, VertexFigures)]) {
+fn register_users(page: &mut MetricsPage, series: &[(Labels, VertexFigures)]) {
     let mut numbers: BTreeMap<String, BTreeMap<Labels, f64>> = BTreeMap::new();
     let mut histograms: BTreeMap<String, Vec<_>> = BTreeMap::new();
     for (labels, figures) in series {

@@ -9,13 +9,13 @@ use tracing::warn;
 
 /// One file of a log.
 #[derive(Debug)]
-struct Part {
+struct LogSegment {
     start: u64,
     length: u64,
     path: PathBuf,
 }
 
-impl Part {
+impl LogSegment {
     fn end(&self) -> u64 {
         self.start + self.length
     }
@@ -42,7 +42,7 @@ impl LogFiles {
     }
 
     /// Lists the files by offset. A missing directory counts as empty.
-    fn parts(&self) -> io::Result<Vec<Part>> {
+    fn parts(&self) -> io::Result<Vec<LogSegment>> {
         let entries = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
@@ -56,7 +56,7 @@ impl LogFiles {
             match fs::metadata(&path) {
                 // Rotation removed the file concurrently.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                metadata => parts.push(Part { start, length: metadata?.len(), path }),
+                metadata => parts.push(LogSegment { start, length: metadata?.len(), path }),
             }
         }
         parts.sort_by_key(|part| part.start);

@@ -22,7 +22,7 @@ use tracing::warn;
 
 use super::log_files::{LogFiles, LogWriter};
 use super::spawn::{TaskKind, spawn};
-use crate::engine::{GenerationId, KeptLogs, LogLimits};
+use crate::engine::{AttemptGroupId, LogLimits, RetainedLogFiles};
 
 /// Interval between scans for expired logs.
 const LOOK: Duration = Duration::from_secs(600);
@@ -40,7 +40,7 @@ pub(crate) struct Logs {
     stream_bytes: u64,
     limits: LogLimits,
     /// Number of writing processes per generation.
-    open: Mutex<BTreeMap<GenerationId, u32>>,
+    open: Mutex<BTreeMap<AttemptGroupId, u32>>,
     closed: Notify,
 }
 
@@ -55,7 +55,7 @@ impl Logs {
     }
 
     /// Opens the logs for a new process. The returned value protects them from deletion.
-    pub(crate) fn open(self: &Arc<Self>, generation: GenerationId) -> Arc<OpenLogs> {
+    pub(crate) fn open(self: &Arc<Self>, generation: AttemptGroupId) -> Arc<OpenLogs> {
         *self.opened().entry(generation).or_default() += 1;
         Arc::new(OpenLogs { logs: Arc::clone(self), generation })
     }
@@ -67,7 +67,7 @@ impl Logs {
         let mut logs = Vec::new();
         for attempt in attempts.into_iter().take(LISTED_ATTEMPTS).map(AttemptNumber) {
             for stream in LogStream::ALL {
-                let (start, end) = self.files(GenerationId { job, attempt }, stream).extent()?;
+                let (start, end) = self.files(AttemptGroupId { job, attempt }, stream).extent()?;
                 if start < end {
                     logs.push(JobLog { attempt, stream, start, end });
                 }
@@ -79,7 +79,7 @@ impl Logs {
     /// Reads a log as [`LogFiles::read`] does.
     pub(crate) fn read(&self, job: JobId, place: LogPlace, limit: u64) -> io::Result<(u64, Vec<u8>)> {
         let LogPlace { attempt, stream, offset } = place;
-        self.files(GenerationId { job, attempt }, stream).read(offset, limit)
+        self.files(AttemptGroupId { job, attempt }, stream).read(offset, limit)
     }
 
     /// Enforces the retention limits periodically and whenever a log is closed.
@@ -100,7 +100,7 @@ impl Logs {
     fn tidy(&self) -> io::Result<()> {
         // Hold the lock throughout, so that a concurrently opened log is not deleted.
         let open = self.opened();
-        for GenerationId { job, attempt } in self.limits.surplus(self.kept(&open)?) {
+        for AttemptGroupId { job, attempt } in self.limits.surplus(self.kept(&open)?) {
             let folder = self.folder.join(job.to_string());
             fs::remove_dir_all(folder.join(attempt.to_string()))?;
             if !open.keys().any(|generation| generation.job == job) {
@@ -111,27 +111,27 @@ impl Logs {
         Ok(())
     }
 
-    fn kept(&self, open: &BTreeMap<GenerationId, u32>) -> io::Result<Vec<KeptLogs>> {
+    fn kept(&self, open: &BTreeMap<AttemptGroupId, u32>) -> io::Result<Vec<RetainedLogFiles>> {
         let mut kept = Vec::new();
         for job in named::<JobId>(&self.folder)? {
             for attempt in named(&self.folder.join(job.to_string()))?.into_iter().map(AttemptNumber) {
-                let generation = GenerationId { job, attempt };
+                let generation = AttemptGroupId { job, attempt };
                 let (size_bytes, age) = size_and_age(&self.generation_folder(generation))?;
-                kept.push(KeptLogs { generation, size_bytes, age, open: open.contains_key(&generation) });
+                kept.push(RetainedLogFiles { generation, size_bytes, age, open: open.contains_key(&generation) });
             }
         }
         Ok(kept)
     }
 
-    fn generation_folder(&self, GenerationId { job, attempt }: GenerationId) -> PathBuf {
+    fn generation_folder(&self, AttemptGroupId { job, attempt }: AttemptGroupId) -> PathBuf {
         self.folder.join(job.to_string()).join(attempt.to_string())
     }
 
-    fn files(&self, generation: GenerationId, stream: LogStream) -> LogFiles {
+    fn files(&self, generation: AttemptGroupId, stream: LogStream) -> LogFiles {
         LogFiles::new(self.generation_folder(generation), stream)
     }
 
-    fn opened(&self) -> MutexGuard<'_, BTreeMap<GenerationId, u32>> {
+    fn opened(&self) -> MutexGuard<'_, BTreeMap<AttemptGroupId, u32>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -170,7 +170,7 @@ fn size_and_age(folder: &Path) -> io::Result<(u64, Duration)> {
 #[derive(Debug)]
 pub(crate) struct OpenLogs {
     logs: Arc<Logs>,
-    generation: GenerationId,
+    generation: AttemptGroupId,
 }
 
 impl OpenLogs {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     fn write(logs: &Arc<Logs>, attempt: u32, text: &str) -> Arc<OpenLogs> {
-        let open = logs.open(GenerationId { job: JOB, attempt: AttemptNumber(attempt) });
+        let open = logs.open(AttemptGroupId { job: JOB, attempt: AttemptNumber(attempt) });
         LogWriter::new(open.files(LogStream::Stdout), 1 << 20).write(text.as_bytes());
         open
     }

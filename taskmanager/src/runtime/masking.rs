@@ -18,9 +18,9 @@ const IN_URLS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// The forms in which messages quote the secrets, longest first.
 #[derive(Clone)]
-pub(super) struct Mask(Vec<String>);
+pub(super) struct SecretMasker(Vec<String>);
 
-impl Mask {
+impl SecretMasker {
     pub(super) fn new(secrets: &Secrets) -> Self {
         Self::of(secrets.values().map(|value| String::from_utf8_lossy(&value.0).into_owned()))
     }
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_secret_is_masked_however_it_is_quoted() {
-        let mask = Mask::of(
+        let mask = SecretMasker::of(
             ["a\"b c/d", "pg://ann:sesame@db/shop", "line one\nline two", "no"].map(str::to_owned).into_iter(),
         );
         let mut text = r#"a"b c/d, a\"b c/d, a%22b%20c%2Fd, pg://ann:sesame@db/shop, sesame, line two, no"#.to_owned();

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use prometheus_client::metrics::family::Family;
-use tidemill_metrics::{Labels, Page, Total, free_bytes};
+use tidemill_metrics::{Labels, MetricsPage, MonotonicCounter, free_bytes};
 use tidemill_model::execution::FailureKind;
 use tidemill_model::id::JobId;
-use tidemill_security::Guard;
+use tidemill_security::SecurityContext;
 
 use super::agent_loop::Status;
 
@@ -56,11 +56,11 @@ pub(crate) struct Metrics {
     /// `taskmanager.dir`.
     directory: PathBuf,
     /// Heartbeats sent to leaders.
-    pub(crate) heartbeats: Total,
+    pub(crate) heartbeats: MonotonicCounter,
     /// Sessions that ended without the agent closing them.
-    pub(crate) session_losses: Total,
-    refused_connections: Family<Labels, Total>,
-    failed_attempts: Family<Labels, Total>,
+    pub(crate) session_losses: MonotonicCounter,
+    refused_connections: Family<Labels, MonotonicCounter>,
+    failed_attempts: Family<Labels, MonotonicCounter>,
 }
 
 impl Metrics {
@@ -73,8 +73,8 @@ impl Metrics {
         for kind in KINDS {
             drop(failed_attempts.get_or_create(&by_kind(kind)));
         }
-        let heartbeats = Total::default();
-        let session_losses = Total::default();
+        let heartbeats = MonotonicCounter::default();
+        let session_losses = MonotonicCounter::default();
         Self {
             name,
             by_subtask,
@@ -97,8 +97,8 @@ impl Metrics {
     }
 
     /// Renders the `/metrics` page.
-    pub(crate) fn render(&self, status: &Status, guard: &Guard) -> String {
-        let mut page = Page::new("tidemill_taskmanager");
+    pub(crate) fn render(&self, status: &Status, guard: &SecurityContext) -> String {
+        let mut page = MetricsPage::new("tidemill_taskmanager");
         let executors = status.generations.iter().filter(|generation| generation.process_id.is_some()).count();
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         for (name, help, value) in [
@@ -110,7 +110,11 @@ impl Metrics {
         ] {
             page.gauge(name, help, value);
         }
-        page.metric("access_denied_total", "Requests refused for lack of rights", Total::from(guard.refusals()));
+        page.metric(
+            "access_denied_total",
+            "Requests refused for lack of rights",
+            MonotonicCounter::from(guard.refusals()),
+        );
         let expiries =
             guard.expiries().into_iter().map(|it| (vec![("certificate", it.name.to_owned())], it.ends.as_secs()));
         page.gauges("certificate_expiry_timestamp_seconds", "Expiry time of a certificate in use", expiries);
@@ -130,7 +134,7 @@ impl Metrics {
 }
 
 /// Adds the record counts. Each executor counts from 0, so the totals are labelled by attempt.
-fn register_records(page: &mut Page, status: &Status) {
+fn register_records(page: &mut MetricsPage, status: &Status) {
     let by_job = |job: JobId| vec![("job_id", job.to_string())];
     let attempts: BTreeMap<Labels, _> = status
         .generations
@@ -165,7 +169,7 @@ fn by_kind(kind: FailureKind) -> Labels {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{GenerationId, GenerationOverview};
+    use crate::engine::{AttemptGroupId, AttemptGroupOverview};
     use tidemill_model::id::{AttemptNumber, JobId};
     use tidemill_model::job::{JobSpec, Program};
     use tidemill_model::protocol::Progress;
@@ -177,8 +181,8 @@ mod tests {
         metrics.refuse_connection(RefusalReason::Version);
         metrics.fail_attempt(FailureKind::ConnectionLost);
         let progress = Progress { records_in: 7, records_out: 5, ..Progress::default() };
-        let generation = |attempt| GenerationOverview {
-            generation: GenerationId { job: JobId(uuid::Uuid::nil()), attempt: AttemptNumber(attempt) },
+        let generation = |attempt| AttemptGroupOverview {
+            generation: AttemptGroupId { job: JobId(uuid::Uuid::nil()), attempt: AttemptNumber(attempt) },
             spec: std::sync::Arc::new(JobSpec {
                 id: JobId(uuid::Uuid::nil()),
                 name: "job".to_owned(),
@@ -191,7 +195,7 @@ mod tests {
         };
         let generations = vec![generation(0), generation(3)];
         let status = Status { slots_used: 2, generations, ..Status::default() };
-        let text = metrics.render(&status, &Guard::default());
+        let text = metrics.render(&status, &SecurityContext::default());
         for line in [
             "tidemill_taskmanager_slots 4",
             "tidemill_taskmanager_slots_used 2",

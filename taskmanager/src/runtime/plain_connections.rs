@@ -4,18 +4,18 @@ use std::net::{Shutdown, TcpStream};
 use std::pin::pin;
 
 use tidemill_model::id::JobId;
-use tidemill_security::{Guard, PlainUse};
+use tidemill_security::{PlaintextRegistration, SecurityContext};
 
 #[derive(Debug)]
-pub(crate) struct PlainConnections {
-    guard: Guard,
+pub(crate) struct PlaintextConnections {
+    guard: SecurityContext,
     job: JobId,
     /// Second descriptors of the executor's sockets. The executor shuts a socket down to end it, so they delay nothing.
-    sockets: Vec<(TcpStream, PlainUse)>,
+    sockets: Vec<(TcpStream, PlaintextRegistration)>,
 }
 
-impl PlainConnections {
-    pub(crate) fn new(guard: Guard, job: JobId) -> Self {
+impl PlaintextConnections {
+    pub(crate) fn new(guard: SecurityContext, job: JobId) -> Self {
         Self { guard, job, sockets: Vec::new() }
     }
 

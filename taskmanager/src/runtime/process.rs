@@ -27,17 +27,17 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::oneshot;
 
-use super::control_groups::{DelegatedGroup, ExecutorGroup};
+use super::control_groups::{DelegatedCgroup, ExecutorCgroup};
 use super::directory::Directory;
 use super::executor_user::ExecutorUser;
 use super::log_files::LogFiles;
 use super::logs::{Logs, OpenLogs};
-use super::masking::Mask;
+use super::masking::SecretMasker;
 use super::secrets::Secrets;
 use super::spawn::PanicGuard;
 use super::usage_watch::{Limits, UsageWatch};
 use super::{confinement, frame, process_tree};
-use crate::engine::{ExecutorExit, ExecutorStart, ExitStatus, GenerationId};
+use crate::engine::{AttemptGroupId, ExecutorExit, ExecutorStart, ExitStatus};
 
 /// The first bytes on descriptor 3: they tell a program that it is an executor.
 pub(crate) const MAGIC: &[u8] = b"TIDEMILL-EXECUTOR-1\n";
@@ -90,11 +90,11 @@ pub(crate) struct ExecutorSettings {
     /// `None`: no limit.
     pub(crate) threads_max: Option<u64>,
     /// `None`: only the watcher enforces limits.
-    pub(crate) delegated: Option<DelegatedGroup>,
+    pub(crate) delegated: Option<DelegatedCgroup>,
 }
 
-struct Request {
-    fetched: LeaderInputs,
+struct SpawnRequest {
+    fetched: LeaderProvidedConfig,
     start: ExecutorStart,
     reply: oneshot::Sender<Result<SpawnedExecutor, Failure>>,
 }
@@ -103,7 +103,7 @@ struct Request {
 /// kernel sends when the spawning *thread* exits.
 #[derive(Debug, Clone)]
 pub(crate) struct Spawner {
-    requests: SyncSender<Request>,
+    requests: SyncSender<SpawnRequest>,
     user: u32,
 }
 
@@ -131,23 +131,27 @@ impl Spawner {
         self.user
     }
 
-    pub(crate) async fn spawn(&self, start: ExecutorStart, fetched: LeaderInputs) -> Result<SpawnedExecutor, Failure> {
+    pub(crate) async fn spawn(
+        &self,
+        start: ExecutorStart,
+        fetched: LeaderProvidedConfig,
+    ) -> Result<SpawnedExecutor, Failure> {
         let (reply, answer) = oneshot::channel();
         let overloaded = |_| io_failure("cannot start executor: too many starts are pending".into());
-        self.requests.try_send(Request { start, fetched, reply }).map_err(overloaded)?;
+        self.requests.try_send(SpawnRequest { start, fetched, reply }).map_err(overloaded)?;
         answer.await.map_err(|_| io_failure("cannot start executor: the spawning thread has ended".into()))?
     }
 }
 
 fn serve(
-    inbox: &Receiver<Request>,
+    inbox: &Receiver<SpawnRequest>,
     directory: &Directory,
     logs: &Arc<Logs>,
     task_manager: TaskManagerId,
     settings: &ExecutorSettings,
 ) {
-    for Request { start, fetched, reply } in inbox {
-        let logs = logs.open(GenerationId { job: start.spec.id, attempt: start.attempt });
+    for SpawnRequest { start, fetched, reply } in inbox {
+        let logs = logs.open(AttemptGroupId { job: start.spec.id, attempt: start.attempt });
         if let Err(Ok(mut orphan)) = reply.send(spawn(&start, directory, logs, task_manager, settings, fetched)) {
             // The requesting task is gone, so the process would run unsupervised.
             orphan.process.kill();
@@ -166,7 +170,7 @@ fn spawn(
     logs: Arc<OpenLogs>,
     task_manager: TaskManagerId,
     settings: &ExecutorSettings,
-    fetched: LeaderInputs,
+    fetched: LeaderProvidedConfig,
 ) -> Result<SpawnedExecutor, Failure> {
     let failed = |step: &'static str| {
         move |error: io::Error| io_failure(format!("cannot start executor: failed to {step}: {error}"))
@@ -219,7 +223,7 @@ fn spawn(
 }
 
 /// What an executor needs from the leader, besides its job.
-pub(crate) struct LeaderInputs {
+pub(crate) struct LeaderProvidedConfig {
     pub(crate) secrets: Secrets,
     pub(crate) peer_timeout: Duration,
 }
@@ -229,7 +233,7 @@ fn write_first_frames(
     start: &ExecutorStart,
     task_manager: TaskManagerId,
     folders: (&Path, Option<&Path>),
-    fetched: LeaderInputs,
+    fetched: LeaderProvidedConfig,
 ) -> io::Result<Bytes> {
     let (folder, local_state) = folders;
     let launch = ExecutorLaunch {
@@ -342,7 +346,7 @@ pub(crate) struct Process {
     logs: Arc<OpenLogs>,
     limits: Limits,
     /// `None` if no control group is delegated.
-    group: Option<ExecutorGroup>,
+    group: Option<ExecutorCgroup>,
     _lifeline: io::PipeWriter,
 }
 
@@ -352,7 +356,7 @@ impl Process {
         logs: Arc<OpenLogs>,
         limits: Limits,
         lifeline: io::PipeWriter,
-        group: Option<ExecutorGroup>,
+        group: Option<ExecutorCgroup>,
     ) -> io::Result<Self> {
         let opened = i32::try_from(child.id())
             .ok()
@@ -371,7 +375,7 @@ impl Process {
 
     /// Kills the process group, including children of the user's program.
     fn kill(&self) {
-        self.group.iter().for_each(ExecutorGroup::kill);
+        self.group.iter().for_each(ExecutorCgroup::kill);
         // Fails only if the group no longer exists.
         let _gone = rustix::process::kill_process_group(self.pid, Signal::KILL);
         // The program may have left its group.
@@ -382,7 +386,7 @@ impl Process {
     pub(super) async fn wait(
         mut self,
         mut kill: tokio::sync::watch::Receiver<bool>,
-        mask: &Mask,
+        mask: &SecretMasker,
     ) -> io::Result<ExecutorExit> {
         let stdout = self.child.stdout.take();
         let stderr = self.child.stderr.take();
@@ -432,7 +436,7 @@ pub(crate) fn watch(descriptor: OwnedFd, interest: Interest) -> io::Result<Async
 }
 
 /// Returns the last lines of a log, or an empty string if it cannot be read.
-fn last_words(log: &LogFiles, mask: &Mask) -> String {
+fn last_words(log: &LogFiles, mask: &SecretMasker) -> String {
     let mut text = String::from_utf8_lossy(&log.last(MASKED_BYTES).unwrap_or_default()).into_owned();
     mask.text(&mut text);
     let text = String::from_utf8_lossy(&text.as_bytes()[text.len().saturating_sub(LAST_WORDS_BYTES)..]);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tidemill_model::execution::{Schedule, TaskManagerLocation};
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_proto::{convert, data_socket, pb};
-use tidemill_security::{AcceptedConnection, ExpectedMember, Guard, Port, Stream};
+use tidemill_security::{AcceptedConnection, ExpectedMember, Port, SecurityContext, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -35,14 +35,14 @@ pub(crate) struct Relay {
 
 /// The addresses that a relay has replaced with its own.
 #[derive(Debug)]
-pub(crate) struct RealAddresses {
+pub(crate) struct RelayedPeerAddresses {
     relay: SocketAddr,
     peers: watch::Receiver<Peers>,
 }
 
 #[derive(Debug, Clone)]
-struct Outbound {
-    guard: Guard,
+struct OutboundRelayContext {
+    guard: SecurityContext,
     job: JobId,
     /// The executor's user.
     user: u32,
@@ -51,19 +51,24 @@ struct Outbound {
 }
 
 impl Relay {
-    pub(crate) async fn start(guard: Guard, job: JobId, user: u32, peer_timeout: Duration) -> io::Result<Self> {
+    pub(crate) async fn start(
+        guard: SecurityContext,
+        job: JobId,
+        user: u32,
+        peer_timeout: Duration,
+    ) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let relay = Self { address: listener.local_addr()?, peers: watch::Sender::default() };
-        let outbound = Outbound { guard, job, user, peers: relay.peers.subscribe(), peer_timeout };
+        let outbound = OutboundRelayContext { guard, job, user, peers: relay.peers.subscribe(), peer_timeout };
         let mut alive = relay.peers.subscribe();
         let dropped = async move { while alive.changed().await.is_ok() {} };
-        let port = Port::new(listener, Guard::default(), "executors");
+        let port = Port::new(listener, SecurityContext::default(), "executors");
         spawn(TaskKind::Connection, job, port.serve(dropped, move |accepted| outbound.clone().serve(accepted)));
         Ok(relay)
     }
 
-    pub(crate) fn real_addresses(&self) -> RealAddresses {
-        RealAddresses { relay: self.address, peers: self.peers.subscribe() }
+    pub(crate) fn real_addresses(&self) -> RelayedPeerAddresses {
+        RelayedPeerAddresses { relay: self.address, peers: self.peers.subscribe() }
     }
 
     /// Remembers the peers' addresses, and replaces them with the relay's.
@@ -75,7 +80,7 @@ impl Relay {
     }
 }
 
-impl RealAddresses {
+impl RelayedPeerAddresses {
     /// Puts the peers' addresses back into an executor's message, which names each peer as `name (address)`.
     pub(crate) fn restore(&self, text: &mut String) {
         for TaskManagerLocation { name, data_address, .. } in self.peers.borrow().values() {
@@ -84,7 +89,7 @@ impl RealAddresses {
     }
 }
 
-impl Outbound {
+impl OutboundRelayContext {
     /// After a failure, the executor sees a closed connection and dials again.
     async fn serve(self, accepted: AcceptedConnection) {
         let Ok(Some((local, handshake, peer))) = timeout(HANDSHAKE_TIMEOUT, self.admit(accepted)).await else { return };
@@ -153,7 +158,7 @@ mod tests {
 
     #[tokio::test]
     async fn messages_name_the_peers_real_address() {
-        let relay = Relay::start(Guard::default(), JobId(Uuid::nil()), 0, Duration::ZERO).await.unwrap();
+        let relay = Relay::start(SecurityContext::default(), JobId(Uuid::nil()), 0, Duration::ZERO).await.unwrap();
         let id = TaskManagerId(Uuid::nil());
         let peer = TaskManagerLocation { id, name: TaskManagerName("w2".into()), data_address: "b:6121".into() };
         let mut schedule = Schedule { task_managers: BTreeMap::from([(id, peer)]), ..Schedule::default() };

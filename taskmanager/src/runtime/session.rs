@@ -25,7 +25,7 @@ use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
 use super::absence::LeaderAbsence;
-use super::agent_loop::{Input, SessionHandle, Status};
+use super::agent_loop::{AgentMessage, SessionHandle, Status};
 use super::backoff::pause;
 use super::coordinators::Coordinators;
 use super::heartbeats::Heartbeats;
@@ -64,7 +64,7 @@ pub(crate) struct Sessions {
     pub(crate) hello: TaskManagerHello,
     pub(crate) installation: pb::Installation,
     pub(crate) status: watch::Receiver<Status>,
-    pub(crate) inbox: mpsc::Sender<Input>,
+    pub(crate) inbox: mpsc::Sender<AgentMessage>,
     pub(crate) metrics: Arc<Metrics>,
     /// The leader's reason for avoiding this task manager; `None`: not avoided.
     pub(crate) avoided: watch::Sender<Option<String>>,
@@ -170,7 +170,7 @@ impl Sessions {
         match timeout(limit, self.open(address, is_forwarded)).await {
             Err(_) => {
                 // The agent may already consider the session open.
-                let _agent_ended = self.inbox.send(Input::Event(Event::SessionLost)).await;
+                let _agent_ended = self.inbox.send(AgentMessage::Event(Event::SessionLost)).await;
                 Error::NoWelcome { address: address.to_owned(), limit }
             }
             Ok(Err(error)) => error,
@@ -184,7 +184,7 @@ impl Sessions {
                 };
                 self.coordinators.set_leader(None);
                 self.avoided.send_replace(None);
-                let _agent_ended = self.inbox.send(Input::Event(Event::SessionLost)).await;
+                let _agent_ended = self.inbox.send(AgentMessage::Event(Event::SessionLost)).await;
                 let address = address.to_owned();
                 match end {
                     SessionEnd::Lost(reason) => Error::Lost { address, reason },
@@ -237,7 +237,7 @@ impl Sessions {
         let handle = SessionHandle { outbound: outbound.clone(), _dropped: dropped };
         let event = Event::Welcomed { epoch, task_manager, cluster };
         let (reported, report) = oneshot::channel();
-        let opened = self.inbox.send(Input::SessionOpened { handle, event, reported }).await;
+        let opened = self.inbox.send(AgentMessage::SessionOpened { handle, event, reported }).await;
         opened.map_err(|_| broken("the agent has ended"))?;
         // The report must be the first message after `Hello`. A leader that the fence refuses gets no further messages.
         report.await.map_err(|_| Error::Left { address: address.clone() })?;
@@ -325,7 +325,7 @@ async fn receive(message: pb::CoordinatorMessage, sessions: &Sessions) {
         }
         Ok(AddressedCommand { command: TaskManagerCommand::Welcome, .. }) => {}
         Ok(command) => {
-            let _agent_ended = sessions.inbox.send(Input::Event(Event::Commanded(command))).await;
+            let _agent_ended = sessions.inbox.send(AgentMessage::Event(Event::Commanded(command))).await;
         }
         Err(error) => warn!("cannot read message of the leader: {error}"),
     }

@@ -24,16 +24,16 @@ use tidemill_model::protocol::TaskManagerHello;
 use tidemill_model::slot::SlotOffer;
 use tidemill_proto::pb;
 use tidemill_proto::version::RELEASE;
-use tidemill_security::Guard;
+use tidemill_security::SecurityContext;
 use tidemill_startup::{Platform, advertised_host};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
 use super::agent_loop::{AgentLoop, Channels, Status};
-use super::control_groups::DelegatedGroup;
+use super::control_groups::DelegatedCgroup;
 use super::coordinators::Coordinators;
-use super::directory::{self, Directory, LocalState};
+use super::directory::{self, Directory, LocalStateRetention};
 use super::enrolment::Enrolment;
 use super::event_observer::EventObserver;
 use super::executor_user::{self, ExecutorUser};
@@ -147,15 +147,19 @@ impl TaskManager {
             artifact_cache_bytes: configuration.get(&TASKMANAGER_ARTIFACTS_MAX_SIZE),
         };
         let local_state = match configuration.get(&EXECUTION_STATE_RECOVERY_FROM_LOCAL) {
-            true => LocalState::Kept,
-            false => LocalState::None,
+            true => LocalStateRetention::Kept,
+            false => LocalStateRetention::None,
         };
         let directory = Directory::open(&PathBuf::from(configuration.get(&TASKMANAGER_DIR)), local_state)?;
         let name = configuration.get(&TASKMANAGER_RESOURCE_ID).unwrap_or_else(|| data_address.clone());
         let events_dir = configuration.get(&EVENTS_DIR).map(PathBuf::from);
         // The resolved address counts, not the host name.
-        let guard =
-            Guard::new(tidemill_security::Settings::new(configuration, insecure, &bound.ip().to_string(), &host)?);
+        let guard = SecurityContext::new(tidemill_security::Settings::new(
+            configuration,
+            insecure,
+            &bound.ip().to_string(),
+            &host,
+        )?);
         let coordinators = Arc::new(Coordinators::new(configuration, guard.clone()));
         let executor_user =
             configuration.get(&TASKMANAGER_EXECUTOR_USER).map(|user| ExecutorUser::find(&user)).transpose()?;
@@ -170,7 +174,7 @@ impl TaskManager {
             metrics_by_subtask: configuration.get(&tidemill_model::config::METRICS_SUBTASKS),
             drain_timeout: configuration.get(&TASKMANAGER_DRAIN_TIMEOUT),
             enrolment,
-            executors: ExecutorSettings { user: executor_user, threads_max, delegated: DelegatedGroup::enter().await },
+            executors: ExecutorSettings { user: executor_user, threads_max, delegated: DelegatedCgroup::enter().await },
             settings,
             events: EventLog::open(events_dir.as_deref(), EventRole::TaskManager, &name)?,
             name: TaskManagerName(name),

@@ -7,7 +7,7 @@ use std::{fs, io};
 use tidemill_model::config::TASKMANAGER_EXECUTOR_MAX_THREADS;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::control_groups::ExecutorGroup;
+use super::control_groups::ExecutorCgroup;
 use super::process_tree::{field, members};
 
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -106,7 +106,7 @@ impl UsageWatch {
     }
 
     /// Like [`Self::excess`], for a limit that the kernel has enforced between two samples.
-    pub(super) fn excess_in(&mut self, group: &ExecutorGroup) -> Option<String> {
+    pub(super) fn excess_in(&mut self, group: &ExecutorCgroup) -> Option<String> {
         if let Some(limit) = self.limits.memory_bytes.filter(|_| group.ran_out_of_memory()) {
             self.peak_bytes = self.peak_bytes.max(limit);
             return None;

@@ -107,7 +107,7 @@ impl Session {
     }
 }
 
-struct Services {
+struct FakeCoordinatorServices {
     sessions: mpsc::Sender<Session>,
     blobs: Blobs,
     /// Address to redirect sessions to; `None`: this coordinator is the leader.
@@ -115,7 +115,7 @@ struct Services {
 }
 
 #[tonic::async_trait]
-impl TaskManager for Services {
+impl TaskManager for FakeCoordinatorServices {
     type SessionStream = ReceiverStream<Result<pb::CoordinatorMessage, Status>>;
     type ServeLogsStream = ReceiverStream<Result<pb::LogQuestion, Status>>;
 
@@ -148,7 +148,7 @@ fn unused<T>() -> Answer<T> {
 }
 
 #[tonic::async_trait]
-impl Client for Services {
+impl Client for FakeCoordinatorServices {
     type WatchJobStream = BoxStream<pb::JobDetails>;
     type GetBlobStream = BoxStream<pb::BlobChunk>;
     type BackupStream = BoxStream<pb::BackupChunk>;
@@ -258,7 +258,7 @@ impl Coordinator {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         let (sender, sessions) = mpsc::channel(16);
-        let shared = Arc::new(Services { sessions: sender, blobs: Arc::clone(&blobs), leader });
+        let shared = Arc::new(FakeCoordinatorServices { sessions: sender, blobs: Arc::clone(&blobs), leader });
         let server = tonic::transport::Server::builder()
             .add_service(TaskManagerServer::from_arc(Arc::clone(&shared)))
             .add_service(ClientServer::from_arc(shared))

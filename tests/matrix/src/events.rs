@@ -71,7 +71,7 @@ pub(crate) struct Events {
 
 /// A split with its read position.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Part {
+pub(crate) struct EventSplit {
     index: u32,
     of: u32,
     next: usize,
@@ -85,8 +85,8 @@ pub(crate) fn events_of_part(index: u32, of: u32) -> Vec<Event> {
 
 impl Source for Events {
     type Out = Event;
-    type Split = Part;
-    type Enumerator = Parts;
+    type Split = EventSplit;
+    type Enumerator = EventSplitEnumerator;
     type Reader = PartReader;
 
     fn boundedness(&self) -> Boundedness {
@@ -98,11 +98,11 @@ impl Source for Events {
         usize::MAX
     }
 
-    fn enumerator(&self, readers: u32, restored: Option<bool>) -> Result<Parts, UserError> {
-        Ok(Parts { readers, are_found: restored.unwrap_or(false) })
+    fn enumerator(&self, readers: u32, restored: Option<bool>) -> Result<EventSplitEnumerator, UserError> {
+        Ok(EventSplitEnumerator { readers, are_found: restored.unwrap_or(false) })
     }
 
-    fn reader(&self, part: Part) -> Result<PartReader, UserError> {
+    fn reader(&self, part: EventSplit) -> Result<PartReader, UserError> {
         if part.has_waited {
             self.halt.restored()?;
         }
@@ -111,31 +111,31 @@ impl Source for Events {
     }
 }
 
-pub(crate) struct Parts {
+pub(crate) struct EventSplitEnumerator {
     readers: u32,
     are_found: bool,
 }
 
-impl SplitEnumerator for Parts {
-    type Split = Part;
+impl SplitEnumerator for EventSplitEnumerator {
+    type Split = EventSplit;
     type State = bool;
 
     fn state(&self) -> bool {
         self.are_found
     }
 
-    fn discover(&mut self) -> Result<Discovery<Part>, UserError> {
+    fn discover(&mut self) -> Result<Discovery<EventSplit>, UserError> {
         if std::mem::replace(&mut self.are_found, true) {
             return Ok(Discovery::Done);
         }
-        let part = |index| Part { index, of: self.readers, next: 0, has_waited: false };
+        let part = |index| EventSplit { index, of: self.readers, next: 0, has_waited: false };
         Ok(Discovery::Splits((0..self.readers).map(part).collect()))
     }
 }
 
 pub(crate) struct PartReader {
     events: Vec<Event>,
-    part: Part,
+    part: EventSplit,
     halt: MidpointHalt,
     /// Number of barriers seen at the midpoint.
     barriers: Cell<u32>,
@@ -149,7 +149,7 @@ impl PartReader {
 
 impl SplitReader for PartReader {
     type Out = Event;
-    type Split = Part;
+    type Split = EventSplit;
 
     fn read<O: SourceOutput<Event>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
         if self.is_in_the_middle() && !self.part.has_waited && self.halt.holds(self.part.index, self.barriers.get())? {
@@ -161,9 +161,9 @@ impl SplitReader for PartReader {
         Ok(Reading::More)
     }
 
-    fn split(&self) -> Part {
+    fn split(&self) -> EventSplit {
         let has_waited = self.is_in_the_middle();
         self.barriers.set(self.barriers.get() + u32::from(has_waited));
-        Part { has_waited, ..self.part.clone() }
+        EventSplit { has_waited, ..self.part.clone() }
     }
 }

@@ -12,7 +12,7 @@ use tidemill::{DataStream, Environment, JobExecutionResult, Pipe, WatermarkStrat
 use crate::events::{DISORDER_MS, Event, Events, LaggingWatermarks};
 use crate::halt::{MidpointAction, MidpointHalt};
 use crate::rows::row;
-use crate::valve::Valve;
+use crate::valve::MidpointThrottle;
 
 /// First argument that selects the job role.
 pub(crate) const JOB: &str = "job";
@@ -75,7 +75,7 @@ impl Job {
         source: &str,
         records: DataStream<P>,
     ) -> DataStream<impl Pipe<Out = P::Out> + use<P>> {
-        records.process(Valve::new(self.halt(source, 1))).uid(&format!("{source}-valve"))
+        records.process(MidpointThrottle::new(self.halt(source, 1))).uid(&format!("{source}-valve"))
     }
 
     /// Returns the folder from which the runner reads the result.

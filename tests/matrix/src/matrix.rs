@@ -17,7 +17,7 @@ use crate::program::{LaunchOptions, Program};
 use crate::report::{Report, compare};
 use crate::row::Row;
 use crate::rows;
-use crate::setting::{Deployment, ExecutionScenario, Setting};
+use crate::setting::{Deployment, ExecutionScenario, RunConfiguration};
 
 /// Number of concurrent jobs. Jobs spend most of their time waiting.
 const AT_A_TIME: usize = 4;
@@ -29,7 +29,7 @@ const TASK_MANAGERS: (u32, u32) = (2, 6);
 pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
     let mut combinations = Vec::new();
     for (number, row) in rows::all().enumerate() {
-        let possible = Setting::all().into_iter().filter(|setting| row.forbids(*setting).is_none());
+        let possible = RunConfiguration::all().into_iter().filter(|setting| row.forbids(*setting).is_none());
         let wanted = possible.filter(|setting| {
             let name = format!("{} {setting}", row.name);
             words.iter().all(|word| name.contains(word))
@@ -46,7 +46,7 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
     let coordinators = cluster.processes.addresses().join(",");
     let mut report = Report::new(&combinations);
     let run = |(row, setting)| {
-        let combination = Combination { row, setting, client: &client, coordinators: &coordinators, folders: &folders };
+        let combination = MatrixCase { row, setting, client: &client, coordinators: &coordinators, folders: &folders };
         async move { (row, setting, combination.run().await) }
     };
     let mut ended = stream::iter(combinations.into_iter().map(run)).buffer_unordered(AT_A_TIME);
@@ -57,27 +57,27 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
 }
 
 /// Picks up to two settings for a row: an embedded failure, and a setting that varies by row.
-fn few(number: usize, possible: &[Setting]) -> Vec<Setting> {
+fn few(number: usize, possible: &[RunConfiguration]) -> Vec<RunConfiguration> {
     let failures = possible
         .iter()
         .filter(|setting| setting.course == ExecutionScenario::Failure && setting.place == Deployment::Embedded);
     let failures = failures.copied().collect::<Vec<_>>();
-    let mut few: Vec<Setting> = failures.get(number % failures.len().max(1)).copied().into_iter().collect();
+    let mut few: Vec<RunConfiguration> = failures.get(number % failures.len().max(1)).copied().into_iter().collect();
     // Seven is coprime to the number of settings, so consecutive rows cover all settings.
     few.extend(possible.get(number * 7 % possible.len().max(1)).filter(|setting| !few.contains(setting)));
     few
 }
 
 /// A row in one setting.
-struct Combination<'a> {
+struct MatrixCase<'a> {
     row: &'static Row,
-    setting: Setting,
+    setting: RunConfiguration,
     client: &'a JobClient,
     coordinators: &'a str,
     folders: &'a TempDir,
 }
 
-impl Combination<'_> {
+impl MatrixCase<'_> {
     async fn run(&self) -> Result<()> {
         let folder = tempfile::tempdir_in(self.folders)?;
         (self.row.prepare)(folder.path(), self.setting)?;

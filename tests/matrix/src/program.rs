@@ -12,7 +12,7 @@ use tidemill_test_servers::poll;
 use crate::halt::MidpointAction;
 use crate::job::JOB;
 use crate::row::Row;
-use crate::setting::{Backend, Setting};
+use crate::setting::{Backend, RunConfiguration};
 
 /// Settings for frequent checkpoints and many immediate restarts.
 const CHECKPOINTS: [&str; 5] = [
@@ -29,7 +29,7 @@ const TEMPORARY: &str = "temporary";
 /// Launch parameters of a job.
 pub(crate) struct LaunchOptions<'a> {
     pub(crate) row: &'a Row,
-    pub(crate) setting: Setting,
+    pub(crate) setting: RunConfiguration,
     pub(crate) parallelism: u32,
     /// Folder for all files of the row's jobs.
     pub(crate) folder: &'a Path,

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::events::{Event, events, events_of_part};
-use crate::setting::Setting;
+use crate::setting::RunConfiguration;
 
 /// Formats records as a job writes them.
 pub(crate) fn lines<T: Debug>(records: impl IntoIterator<Item = T>) -> Vec<String> {
@@ -20,7 +20,7 @@ pub(crate) fn by_key() -> BTreeMap<u64, Vec<Event>> {
 }
 
 /// Returns an aggregate's results: one per key in batch mode, one per event in streaming mode.
-pub(crate) fn updates<T: Debug>(setting: Setting, of: impl Fn(&[Event]) -> T) -> Vec<String> {
+pub(crate) fn updates<T: Debug>(setting: RunConfiguration, of: impl Fn(&[Event]) -> T) -> Vec<String> {
     let keys = by_key().into_values();
     lines(keys.flat_map(|events| {
         let first = if setting.is_streaming() { 1 } else { events.len() };
@@ -29,7 +29,7 @@ pub(crate) fn updates<T: Debug>(setting: Setting, of: impl Fn(&[Event]) -> T) ->
 }
 
 /// Returns the events before and after the midpoint.
-pub(crate) fn halves(setting: Setting) -> [Vec<Event>; 2] {
+pub(crate) fn halves(setting: RunConfiguration) -> [Vec<Event>; 2] {
     let parts = (0..setting.parallelism_before()).map(|index| events_of_part(index, setting.parallelism_before()));
     let mut halves = [Vec::new(), Vec::new()];
     for part in parts {

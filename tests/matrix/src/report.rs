@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Error, Result, bail};
 
 use crate::row::{Guarantee, Row};
-use crate::setting::{ExecutionScenario, Setting};
+use crate::setting::{ExecutionScenario, RunConfiguration};
 
 const NAME_WIDTH: usize = 32;
 
@@ -21,18 +21,18 @@ pub(crate) struct Report {
 struct Tally {
     left: usize,
     passed: usize,
-    failures: Vec<(Setting, Error)>,
+    failures: Vec<(RunConfiguration, Error)>,
 }
 
 impl Report {
-    pub(crate) fn new(combinations: &[(&'static Row, Setting)]) -> Self {
+    pub(crate) fn new(combinations: &[(&'static Row, RunConfiguration)]) -> Self {
         let mut rows = BTreeMap::<&'static str, Tally>::new();
         combinations.iter().for_each(|(row, _)| rows.entry(row.name).or_default().left += 1);
         Self { rows, failed: 0, passed: 0 }
     }
 
     /// Records an outcome. Prints the row's line after its last combination.
-    pub(crate) fn add(&mut self, row: &'static Row, setting: Setting, outcome: Result<()>) {
+    pub(crate) fn add(&mut self, row: &'static Row, setting: RunConfiguration, outcome: Result<()>) {
         let tally = self.rows.entry(row.name).or_default();
         match outcome {
             Ok(()) => tally.passed += 1,
@@ -65,7 +65,7 @@ impl Report {
 }
 
 /// Compares the output with the expected lines, ignoring order.
-pub(crate) fn compare(found: &[String], expected: &[String], row: &Row, setting: Setting) -> Result<()> {
+pub(crate) fn compare(found: &[String], expected: &[String], row: &Row, setting: RunConfiguration) -> Result<()> {
     let disturbed = matches!(setting.course, ExecutionScenario::Failure | ExecutionScenario::Savepoint);
     let guarantee = if disturbed { row.guarantee } else { Guarantee::Exact };
     // Actual minus expected occurrences of each line.

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 
 use crate::job::Job;
-use crate::setting::{ExecutionScenario, Setting};
+use crate::setting::{ExecutionScenario, RunConfiguration};
 
 pub(crate) struct Row {
     /// Name in reports and filters.
@@ -13,11 +13,11 @@ pub(crate) struct Row {
     /// Covered methods of the public API, as `Type::method`.
     pub(crate) tries: &'static [&'static str],
     /// Creates external input in the job's folder.
-    pub(crate) prepare: fn(&Path, Setting) -> Result<()>,
+    pub(crate) prepare: fn(&Path, RunConfiguration) -> Result<()>,
     /// Builds and runs the job.
     pub(crate) run: fn(&Job) -> Result<()>,
     /// Expected output lines, in any order.
-    pub(crate) expected: fn(Setting) -> Vec<String>,
+    pub(crate) expected: fn(RunConfiguration) -> Vec<String>,
     pub(crate) guarantee: Guarantee,
     /// Whether the runner must stop the job.
     pub(crate) endless: bool,
@@ -27,7 +27,7 @@ pub(crate) struct Row {
 
 impl Row {
     /// Returns why the row excludes the setting; `None` if the setting is supported.
-    pub(crate) fn forbids(&self, setting: Setting) -> Option<&'static str> {
+    pub(crate) fn forbids(&self, setting: RunConfiguration) -> Option<&'static str> {
         self.except.iter().find(|(course, _)| *course == setting.course).map(|(_, reason)| *reason)
     }
 

@@ -29,14 +29,14 @@ pub(crate) enum Backend {
 
 /// One combination of the columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Setting {
+pub(crate) struct RunConfiguration {
     pub(crate) place: Deployment,
     pub(crate) course: ExecutionScenario,
     pub(crate) backend: Backend,
     pub(crate) parallelism: u32,
 }
 
-impl Setting {
+impl RunConfiguration {
     pub(crate) fn all() -> Vec<Self> {
         let mut all = Vec::new();
         for course in [
@@ -78,7 +78,7 @@ impl fmt::Display for ExecutionScenario {
     }
 }
 
-impl fmt::Display for Setting {
+impl fmt::Display for RunConfiguration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let place = match self.place {
             Deployment::Embedded => "embedded",

@@ -14,21 +14,21 @@ use crate::halt::{MidpointAction, MidpointHalt};
 const RECORDS_PER_MILLISECOND: u32 = 16;
 
 #[derive(Clone)]
-pub(crate) struct Valve {
+pub(crate) struct MidpointThrottle {
     halt: MidpointHalt,
     is_open: bool,
     passed: u32,
     barriers: Arc<AtomicU32>,
 }
 
-impl Valve {
+impl MidpointThrottle {
     pub(crate) fn new(halt: MidpointHalt) -> Self {
         let is_open = halt.middle == MidpointAction::Nothing;
         Self { halt, is_open, passed: 0, barriers: Arc::default() }
     }
 }
 
-impl<T: Data> ProcessFunction<T> for Valve {
+impl<T: Data> ProcessFunction<T> for MidpointThrottle {
     type Out = T;
 
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {

@@ -254,7 +254,7 @@ fn large(env: &Environment, keys: u64, output: PathBuf) -> Result<()> {
     env.generate_sequence(0.., Some(50_000))
         .uid("numbers")
         .key_by(move |n: &u64| *n % keys)
-        .process(Large::default())
+        .process(LargeStateFunction::default())
         .uid("large")
         .for_each(write)
         .uid("output");
@@ -263,11 +263,11 @@ fn large(env: &Environment, keys: u64, output: PathBuf) -> Result<()> {
 }
 
 #[derive(Clone, Default)]
-struct Large {
+struct LargeStateFunction {
     kilobyte: ValueState<String>,
 }
 
-impl KeyedProcessFunction<u64, u64> for Large {
+impl KeyedProcessFunction<u64, u64> for LargeStateFunction {
     type Out = u64;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {

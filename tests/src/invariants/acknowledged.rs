@@ -6,7 +6,7 @@ use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
 use super::NewestState;
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -24,12 +24,12 @@ pub(crate) struct AcknowledgedInvariant {
 }
 
 impl AcknowledgedInvariant {
-    pub(super) fn observe(&mut self, truth: &NewestState, fact: &Fact<'_>) -> Result<(), Violation> {
-        if let Fact::SubmissionAcknowledged { job } = fact {
+    pub(super) fn observe(&mut self, truth: &NewestState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        if let ObservedEvent::SubmissionAcknowledged { job } = fact {
             self.submitted.insert(*job);
-        } else if let Fact::CancellationAcknowledged { job } = fact {
+        } else if let ObservedEvent::CancellationAcknowledged { job } = fact {
             self.canceled.insert(*job);
-        } else if !matches!(fact, Fact::Applied { .. }) {
+        } else if !matches!(fact, ObservedEvent::Applied { .. }) {
             return Ok(());
         }
         if let Some(job) = self.submitted.iter().find(|job| truth.job(**job).is_none()) {

@@ -8,8 +8,8 @@ use tidemill_model::checkpoint::CheckpointAction;
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch};
 use tidemill_model::protocol::TaskManagerCommand;
 
-use super::milestone::Milestone;
-use crate::sim::fact::Fact;
+use super::milestone::CheckpointLogEffect;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -32,15 +32,15 @@ pub enum Violation {
 
 /// The epoch that used each id, and each job's highest completed and void ids.
 #[derive(Debug, Default)]
-pub(crate) struct CheckpointIds {
+pub(crate) struct CheckpointIdInvariant {
     used: BTreeMap<(JobId, CheckpointId), LeaderEpoch>,
     completed: BTreeMap<JobId, CheckpointId>,
     void: BTreeMap<JobId, CheckpointId>,
 }
 
-impl CheckpointIds {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Sent { epoch, command: TaskManagerCommand::Checkpoint(command), state, .. } = fact else {
+impl CheckpointIdInvariant {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Sent { epoch, command: TaskManagerCommand::Checkpoint(command), state, .. } = fact else {
             return Ok(());
         };
         let Some(attempt) = command.attempts.first().filter(|_| matches!(command.action, CheckpointAction::Trigger(_)))
@@ -61,13 +61,13 @@ impl CheckpointIds {
     }
 
     /// Called once per entry, when the first replica applies it.
-    pub(super) fn decided(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
+    pub(super) fn decided(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
         let Some(job) = command.body.job() else { return Ok(()) };
         let Some(state) = before.jobs.get(&job) else { return Ok(()) };
-        let (checkpoint, attempts) = match Milestone::of(&command.body) {
-            Some(Milestone::Completed(checkpoint, attempts)) => (checkpoint, attempts),
-            Some(Milestone::Replaced) => {
+        let (checkpoint, attempts) = match CheckpointLogEffect::of(&command.body) {
+            Some(CheckpointLogEffect::Completed(checkpoint, attempts)) => (checkpoint, attempts),
+            Some(CheckpointLogEffect::Replaced) => {
                 self.void.insert(job, state.checkpoints.reserved);
                 return Ok(());
             }

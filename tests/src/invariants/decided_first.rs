@@ -9,7 +9,7 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, JobId, TaskManagerId}
 use tidemill_model::job::JobStatus;
 use tidemill_model::protocol::TaskManagerCommand;
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -29,7 +29,7 @@ pub enum Violation {
 
 /// Checks a leader's commands against its replica's applied state.
 #[derive(Debug, Default)]
-pub(super) struct DecidedFirstInvariant {
+pub(super) struct PersistBeforeActInvariant {
     deployed: BTreeSet<(TaskManagerId, ExecutionAttemptId)>,
     /// Placements from all applied schedules.
     scheduled: BTreeSet<(TaskManagerId, ExecutionAttemptId)>,
@@ -37,12 +37,12 @@ pub(super) struct DecidedFirstInvariant {
     ended: BTreeSet<ExecutionAttemptId>,
 }
 
-impl DecidedFirstInvariant {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        if let Fact::Applied { command, response: Response::Done, .. } = fact {
+impl PersistBeforeActInvariant {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        if let ObservedEvent::Applied { command, response: Response::Done, .. } = fact {
             self.applied(&command.body);
         }
-        let Fact::Sent { task_manager, command, state, .. } = fact else { return Ok(()) };
+        let ObservedEvent::Sent { task_manager, command, state, .. } = fact else { return Ok(()) };
         let task_manager = *task_manager;
         match command {
             TaskManagerCommand::Welcome

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use tidemill_model::id::{LeaderEpoch, TaskManagerId};
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -21,18 +21,18 @@ pub enum Violation {
 
 /// The highest epoch that each incarnation has seen.
 #[derive(Debug, Default)]
-pub(crate) struct Fence {
+pub(crate) struct FencingInvariant {
     highest: BTreeMap<TaskManagerId, LeaderEpoch>,
 }
 
-impl Fence {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        if let Fact::Reported { task_manager, epoch, fence } = fact
+impl FencingInvariant {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        if let ObservedEvent::Reported { task_manager, epoch, fence } = fact
             && fence < epoch
         {
             return Err(Violation::ReportedFirst { task_manager: *task_manager, epoch: *epoch, fence: *fence });
         }
-        let Fact::Directed { task_manager, addressee, epoch, before, after, command, refused } = fact else {
+        let ObservedEvent::Directed { task_manager, addressee, epoch, before, after, command, refused } = fact else {
             return Ok(());
         };
         let task_manager = *task_manager;

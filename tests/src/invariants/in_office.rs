@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidemill_coordinator::engine::replicated::{CommandBody, Response};
 use tidemill_model::id::{LeaderEpoch, NodeId};
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -17,13 +17,15 @@ pub enum Violation {
 
 /// Each replica's last applied index and current epoch.
 #[derive(Debug, Default)]
-pub(crate) struct InOfficeInvariant {
+pub(crate) struct CurrentEpochInvariant {
     current: BTreeMap<NodeId, (u64, LeaderEpoch)>,
 }
 
-impl InOfficeInvariant {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Applied { node, index, term, command, response, before, after } = fact else { return Ok(()) };
+impl CurrentEpochInvariant {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Applied { node, index, term, command, response, before, after } = fact else {
+            return Ok(());
+        };
         let (last, current) = self.current.entry(*node).or_default();
         if index < last {
             // The replica restarted and replays the log from the beginning.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidemill_model::checkpoint::AbortReason;
 use tidemill_model::id::JobId;
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a checkpoint of job {job} was aborted although only masters of other jobs had failed: {reason}")]
@@ -22,12 +22,12 @@ pub(crate) struct JobIsolation {
 }
 
 impl JobIsolation {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        if let Fact::MasterPanicked { job } = fact {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        if let ObservedEvent::MasterPanicked { job } = fact {
             self.panicked.insert(*job);
         }
-        self.streams_disturbed |= matches!(fact, Fact::StreamsDisturbed);
-        if let Fact::CheckpointAborted { job, reason: reason @ AbortReason::StreamBroken { .. } } = fact
+        self.streams_disturbed |= matches!(fact, ObservedEvent::StreamsDisturbed);
+        if let ObservedEvent::CheckpointAborted { job, reason: reason @ AbortReason::StreamBroken { .. } } = fact
             && !self.streams_disturbed
             && !self.panicked.contains(job)
         {

@@ -24,7 +24,7 @@ pub mod transactions;
 mod truth;
 pub mod undisturbed;
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 pub(crate) use truth::NewestState;
 
@@ -108,25 +108,25 @@ impl Violation {
 pub(crate) struct Invariants {
     pub(crate) truth: NewestState,
     acknowledged: acknowledged::AcknowledgedInvariant,
-    checkpoint_ids: checkpoint_ids::CheckpointIds,
-    decided_first: decided_first::DecidedFirstInvariant,
-    fence: fence::Fence,
-    in_office: in_office::InOfficeInvariant,
+    checkpoint_ids: checkpoint_ids::CheckpointIdInvariant,
+    decided_first: decided_first::PersistBeforeActInvariant,
+    fence: fence::FencingInvariant,
+    in_office: in_office::CurrentEpochInvariant,
     job_isolation: job_isolation::JobIsolation,
-    no_zombie: no_zombie::NoZombie,
-    one_execution: one_execution::OneExecution,
+    no_zombie: no_zombie::NoZombieInvariant,
+    one_execution: one_execution::SingleExecutionInvariant,
     one_leader: one_leader::OneLeader,
-    output: output::Output,
+    output: output::OutputInvariant,
     replicas_agree: replicas_agree::ReplicasAgree,
-    restores: restores::Restores,
-    terminal: terminal::Terminal,
+    restores: restores::RestoreInvariant,
+    terminal: terminal::TerminalStatusInvariant,
     transactions: transactions::Transactions,
-    undisturbed: undisturbed::UndisturbedInvariant,
+    undisturbed: undisturbed::NoSpuriousRestartInvariant,
 }
 
 impl Invariants {
     /// Checks one fact against all invariants.
-    pub(crate) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
+    pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         let news = self.truth.observe(fact);
         self.replicas_agree.observe(fact)?;
         self.one_leader.observe(fact)?;

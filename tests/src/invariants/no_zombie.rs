@@ -7,7 +7,7 @@ use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 use tidemill_model::id::{ExecutionAttemptId, JobId};
 use tidemill_model::job::JobStatus;
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -17,13 +17,13 @@ pub enum Violation {
 
 /// Attempts that task managers reported as failed or cancelled.
 #[derive(Debug, Default)]
-pub(crate) struct NoZombie {
+pub(crate) struct NoZombieInvariant {
     failed: BTreeSet<ExecutionAttemptId>,
 }
 
-impl NoZombie {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) {
-        if let Fact::Told {
+impl NoZombieInvariant {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) {
+        if let ObservedEvent::Told {
             attempt,
             state: ExecutionState::Terminal(TerminalState::Failed(_) | TerminalState::Canceled),
         } = fact
@@ -33,8 +33,8 @@ impl NoZombie {
     }
 
     /// Called once per entry, when the first replica applies it.
-    pub(super) fn decided(&self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
+    pub(super) fn decided(&self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
         let (CommandBody::FailOver { job, cause, .. } | CommandBody::FailJob { job, cause }) = &command.body else {
             return Ok(());
         };

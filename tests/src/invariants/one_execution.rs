@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tidemill_model::id::{ExecutionAttemptId, TaskManagerId};
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -13,13 +13,13 @@ pub enum Violation {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct OneExecution {
+pub(crate) struct SingleExecutionInvariant {
     started: BTreeMap<ExecutionAttemptId, TaskManagerId>,
 }
 
-impl OneExecution {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        if let Fact::TaskStarted { attempt, task_manager } = fact
+impl SingleExecutionInvariant {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        if let ObservedEvent::TaskStarted { attempt, task_manager } = fact
             && let Some(first) = self.started.insert(*attempt, *task_manager)
         {
             return Err(Violation::Again { attempt: *attempt, first, second: *task_manager });

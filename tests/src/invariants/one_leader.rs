@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tidemill_coordinator::engine::replicated::{CommandBody, Response};
 use tidemill_model::id::{LeaderEpoch, NodeId};
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -29,14 +29,14 @@ pub(crate) struct OneLeader {
 }
 
 impl OneLeader {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        if let Fact::LeadershipBegan { node, epoch } = fact {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        if let ObservedEvent::LeadershipBegan { node, epoch } = fact {
             return match self.leaders.insert(*epoch, *node) {
                 Some(first) => Err(Violation::Twice { epoch: *epoch, first, second: *node }),
                 None => Ok(()),
             };
         }
-        if let Fact::Applied { index, term, command, response: Response::Started(epoch), .. } = fact {
+        if let ObservedEvent::Applied { index, term, command, response: Response::Started(epoch), .. } = fact {
             if let CommandBody::LeaderStarted { term: elected, .. } = &command.body
                 && elected != term
             {

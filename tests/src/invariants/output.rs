@@ -7,7 +7,7 @@ use tidemill_model::id::{ExecutionAttemptId, JobId};
 use tidemill_model::job::JobStatus;
 
 use super::NewestState;
-use crate::sim::fact::{Fact, WrittenRecord};
+use crate::sim::fact::{ObservedEvent, WrittenRecord};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -22,13 +22,13 @@ pub enum Violation {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Output {
+pub(crate) struct OutputInvariant {
     published: BTreeSet<JobId>,
 }
 
-impl Output {
-    pub(super) fn observe(&mut self, truth: &NewestState, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Published { job, attempts, content, expected } = fact else { return Ok(()) };
+impl OutputInvariant {
+    pub(super) fn observe(&mut self, truth: &NewestState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Published { job, attempts, content, expected } = fact else { return Ok(()) };
         let job = *job;
         if !self.published.insert(job) {
             return Err(Violation::Twice { job });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidemill_coordinator::engine::replicated::{ClusterState, Command, Response};
 use tidemill_model::id::NodeId;
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -30,8 +30,8 @@ pub(crate) struct ReplicasAgree {
 }
 
 impl ReplicasAgree {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Applied { node, index, term, command, response, .. } = fact else { return Ok(()) };
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Applied { node, index, term, command, response, .. } = fact else { return Ok(()) };
         let Some((known_term, known, answer)) = self.applied.get(index) else {
             self.applied.insert(*index, (*term, (*command).clone(), (*response).clone()));
             return Ok(());

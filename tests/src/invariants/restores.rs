@@ -9,8 +9,8 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, Jo
 use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::savepoint::description;
 
-use super::milestone::Milestone;
-use crate::sim::fact::Fact;
+use super::milestone::CheckpointLogEffect;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -29,24 +29,24 @@ pub enum Violation {
 
 /// Each job's newest completed checkpoint, and the checkpoint that each replaced subtask must restore.
 #[derive(Debug, Default)]
-pub(crate) struct Restores {
+pub(crate) struct RestoreInvariant {
     newest: BTreeMap<JobId, CheckpointId>,
     replaced: BTreeMap<(JobId, ExecutionVertexId), CheckpointId>,
     /// The files of completed checkpoints that are retained.
     needed: BTreeMap<JobId, BTreeMap<CheckpointId, BTreeSet<String>>>,
 }
 
-impl Restores {
+impl RestoreInvariant {
     /// Called once per entry, when the first replica applies it.
-    pub(super) fn decided(&mut self, fact: &Fact<'_>) {
-        let Fact::Applied { command, response: Response::Done, before, after, .. } = fact else { return };
+    pub(super) fn decided(&mut self, fact: &ObservedEvent<'_>) {
+        let ObservedEvent::Applied { command, response: Response::Done, before, after, .. } = fact else { return };
         let Some(job) = command.body.job() else { return };
         let (Some(before), Some(after)) = (before.jobs.get(&job), after.jobs.get(&job)) else { return };
-        match Milestone::of(&command.body) {
-            Some(Milestone::Completed(id, _)) => {
+        match CheckpointLogEffect::of(&command.body) {
+            Some(CheckpointLogEffect::Completed(id, _)) => {
                 self.newest.insert(job, id);
             }
-            Some(Milestone::Replaced) => {
+            Some(CheckpointLogEffect::Replaced) => {
                 let replaced = after.awaiting.difference(&before.awaiting);
                 for &vertex in replaced {
                     match self.newest.get(&job) {
@@ -66,11 +66,13 @@ impl Restores {
         self.needed.insert(job, retained);
     }
 
-    pub(super) fn observe(&self, fact: &Fact<'_>) -> Result<(), Violation> {
-        if let Fact::Deleted { job, paths } = fact {
+    pub(super) fn observe(&self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        if let ObservedEvent::Deleted { job, paths } = fact {
             return self.deleted(*job, paths);
         }
-        let Fact::Sent { command: TaskManagerCommand::Deploy { deployment, .. }, .. } = fact else { return Ok(()) };
+        let ObservedEvent::Sent { command: TaskManagerCommand::Deploy { deployment, .. }, .. } = fact else {
+            return Ok(());
+        };
         let named = deployment.restore.as_ref().map(|restore| restore.checkpoint);
         for &attempt in &deployment.start {
             let newest = self.replaced.get(&(attempt.job, attempt.vertex)).copied();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -22,16 +22,16 @@ pub enum Violation {
 
 /// Jobs with published output or a cancelled commit, and the terminal statuses that clients have read.
 #[derive(Debug, Default)]
-pub(crate) struct Terminal {
+pub(crate) struct TerminalStatusInvariant {
     published: BTreeSet<JobId>,
     unwanted: BTreeSet<JobId>,
     read: BTreeMap<JobId, JobStatus>,
 }
 
-impl Terminal {
+impl TerminalStatusInvariant {
     /// Called once per entry, when the first replica applies it.
-    pub(super) fn decided(&self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Applied { command, before, after, .. } = fact else { return Ok(()) };
+    pub(super) fn decided(&self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Applied { command, before, after, .. } = fact else { return Ok(()) };
         let Some(job) = command.body.job() else { return Ok(()) };
         let status = |state: &tidemill_coordinator::engine::replicated::ClusterState| {
             state.jobs.get(&job).map(|job| job.status.clone())
@@ -56,14 +56,14 @@ impl Terminal {
         Ok(())
     }
 
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        if let Fact::Published { job, .. } = fact {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        if let ObservedEvent::Published { job, .. } = fact {
             self.published.insert(*job);
         }
-        if let Fact::CommitUnwanted { job } = fact {
+        if let ObservedEvent::CommitUnwanted { job } = fact {
             self.unwanted.insert(*job);
         }
-        let Fact::StatusRead { job, status } = fact else { return Ok(()) };
+        let ObservedEvent::StatusRead { job, status } = fact else { return Ok(()) };
         if let Some(first) = self.read.get(job)
             && Some(first) != *status
         {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, JobId};
 
-use crate::sim::fact::{Fact, WrittenRecord};
+use crate::sim::fact::{ObservedEvent, WrittenRecord};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -25,8 +25,8 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Committed { sink, records } = fact else { return Ok(()) };
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Committed { sink, records } = fact else { return Ok(()) };
         for &record in *records {
             let before = self.last.insert((sink.job, sink.vertex, record.source), record);
             let follows = match before {

@@ -3,7 +3,7 @@
 use tidemill_coordinator::engine::replicated::{ClusterState, JobState};
 use tidemill_model::id::JobId;
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 /// The newest state on any replica.
 #[derive(Debug, Default)]
@@ -14,8 +14,8 @@ pub(crate) struct NewestState {
 
 impl NewestState {
     /// Updates the state. Returns true if the fact is the first application of an entry.
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) -> bool {
-        if let Fact::Applied { index, after, .. } = fact
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> bool {
+        if let ObservedEvent::Applied { index, after, .. } = fact
             && *index > self.index
         {
             self.index = *index;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidemill_coordinator::engine::replicated::{CommandBody, Response};
 use tidemill_model::id::JobId;
 
-use crate::sim::fact::Fact;
+use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -17,15 +17,15 @@ pub enum Violation {
 
 /// Faults that have affected workers or a job's tasks.
 #[derive(Debug, Default)]
-pub(crate) struct UndisturbedInvariant {
+pub(crate) struct NoSpuriousRestartInvariant {
     workers_disturbed: bool,
     jobs_disturbed: BTreeSet<JobId>,
 }
 
-impl UndisturbedInvariant {
+impl NoSpuriousRestartInvariant {
     /// Called once per entry, when the first replica applies it.
-    pub(super) fn decided(&self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let Fact::Applied { command, response: Response::Done, .. } = fact else { return Ok(()) };
+    pub(super) fn decided(&self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+        let ObservedEvent::Applied { command, response: Response::Done, .. } = fact else { return Ok(()) };
         let own = command.body.job().is_some_and(|job| self.jobs_disturbed.contains(&job));
         if self.workers_disturbed || own {
             return Ok(());
@@ -43,11 +43,11 @@ impl UndisturbedInvariant {
         Ok(())
     }
 
-    pub(super) fn observe(&mut self, fact: &Fact<'_>) {
-        if let Fact::CommitUnwanted { job } = fact {
+    pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) {
+        if let ObservedEvent::CommitUnwanted { job } = fact {
             self.jobs_disturbed.insert(*job);
         }
-        let Fact::WorkersDisturbed { job } = fact else { return };
+        let ObservedEvent::WorkersDisturbed { job } = fact else { return };
         self.workers_disturbed |= job.is_none();
         self.jobs_disturbed.extend(*job);
     }

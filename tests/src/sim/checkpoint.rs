@@ -14,8 +14,8 @@ use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage};
 use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorId};
 
 use super::executor::io_failure;
-use super::fact::Fact;
-use super::plan::Profile;
+use super::fact::ObservedEvent;
+use super::plan::FaultScope;
 use super::storage::{Snapshot, Transaction};
 use super::task::{Task, TaskLocation, TaskWork};
 use super::world::World;
@@ -70,10 +70,10 @@ impl World {
     /// Snapshots a source immediately. Sinks wait for the barriers instead.
     fn trigger(&mut self, at: TaskLocation, task: &mut Task, checkpoint: CheckpointId) {
         let TaskWork::Source { next, .. } = task.work else { return };
-        let faulty = self.nemesis.active && self.plan.profile == Profile::Everything && self.random.chance(25);
+        let faulty = self.nemesis.active && self.plan.profile == FaultScope::Everything && self.random.chance(25);
         if !task.running || faulty {
             // Declining restarts the tasks if the job tolerates no failed checkpoint.
-            self.watch.observe(&Fact::WorkersDisturbed { job: Some(task.attempt.job) });
+            self.watch.observe(&ObservedEvent::WorkersDisturbed { job: Some(task.attempt.job) });
             let reason = if task.running { "the storage is full" } else { "it does not run yet" };
             let outcome = CheckpointOutcome::Declined(reason.to_owned());
             return self.report(at, task.attempt, checkpoint, outcome);
@@ -154,7 +154,7 @@ impl World {
 
     pub(super) fn commit(&mut self, transaction: Transaction) {
         if let Some(records) = self.storage.commit(transaction) {
-            self.note(&Fact::Committed { sink: transaction.sink, records: &records });
+            self.note(&ObservedEvent::Committed { sink: transaction.sink, records: &records });
         }
     }
 

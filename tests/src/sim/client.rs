@@ -10,7 +10,7 @@ use tidemill_model::job::{JobStatus, StopMode};
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::Proposer;
 use super::event::{Actor, Event, Mail};
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::network::Process;
 use super::plan::Job;
 use super::raft::Node;
@@ -153,7 +153,7 @@ impl World {
             }
             NextRequest::Submit => CommandBody::SubmitJob { spec: Box::new(spec.clone()) },
             NextRequest::Cancel if self.commits(to, request.job) => {
-                self.note(&Fact::CommitUnwanted { job: request.job });
+                self.note(&ObservedEvent::CommitUnwanted { job: request.job });
                 let event = Mail::Master(JobMasterEvent::CommitUnwanted);
                 self.post_later(to, epoch, Actor::Master(request.job), event);
                 return self.reply_to(&request, Reply::Again(None));
@@ -216,14 +216,14 @@ impl World {
             (NextRequest::Submit, Response::Submitted { .. }) => {
                 client.wish = NextRequest::Watch;
                 client.submission_acknowledged = true;
-                self.note(&Fact::SubmissionAcknowledged { job });
+                self.note(&ObservedEvent::SubmissionAcknowledged { job });
             }
             (NextRequest::Submit, Response::BlobMissing(_)) => client.wish = NextRequest::StoreArtifact,
             (NextRequest::Cancel, Response::Done) => {
                 client.wish = NextRequest::Watch;
                 client.wants_cancel = false;
                 client.cancellation_acknowledged = true;
-                self.note(&Fact::CancellationAcknowledged { job });
+                self.note(&ObservedEvent::CancellationAcknowledged { job });
             }
             (NextRequest::Suspend, Response::Done) => {
                 client.wish = NextRequest::Watch;
@@ -244,7 +244,7 @@ impl World {
 
     fn status(&mut self, index: usize, status: Option<JobStatus>) {
         let job = self.clients[index].job.spec.id;
-        self.note(&Fact::StatusRead { job, status: status.as_ref() });
+        self.note(&ObservedEvent::StatusRead { job, status: status.as_ref() });
         match status.filter(JobStatus::is_terminal) {
             Some(status) => {
                 let client = &mut self.clients[index];

@@ -13,7 +13,7 @@ use tidemill_model::time::Timestamp;
 use super::client::{Reply, Request};
 use super::clock::{MILLISECOND, Time};
 use super::event::{Actor, Event, Mail};
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::leader::Leadership;
 use super::network::Process;
 use super::raft::{Message, Node, ProposalId, Replica};
@@ -60,7 +60,7 @@ struct PendingRead {
 
 /// The reason why a proposal failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ProposalLoss {
+enum ProposalFailure {
     NotLeader,
     Unknown,
 }
@@ -200,7 +200,7 @@ impl World {
         let over: Vec<ProposalId> =
             coordinator.waiting.iter().filter(|(_, waiting)| Some(waiting.term) != leads).map(|(&id, _)| id).collect();
         for proposal in over {
-            self.resolve(node, proposal, Err(ProposalLoss::Unknown));
+            self.resolve(node, proposal, Err(ProposalFailure::Unknown));
         }
         match &self.coordinators[node].shell {
             LeadershipLoop::Leading(leadership) if leads != Some(leadership.term) => self.end_leadership(node),
@@ -227,7 +227,7 @@ impl World {
         let command = Rc::new(Command { epoch, stamp: coordinator.stamp(now), body });
         let Some(term) = coordinator.replica.leads(now) else {
             let waiting = PendingProposal { term: 0, proposer };
-            return self.answer(node, waiting, Err(ProposalLoss::NotLeader));
+            return self.answer(node, waiting, Err(ProposalFailure::NotLeader));
         };
         coordinator.waiting.insert(proposal, PendingProposal { term, proposer });
         self.echo.remember(&command);
@@ -251,7 +251,7 @@ impl World {
             return;
         }
         if !self.coordinators[node].replica.append(command, proposal) {
-            return self.resolve(node, proposal, Err(ProposalLoss::NotLeader));
+            return self.resolve(node, proposal, Err(ProposalFailure::NotLeader));
         }
         self.after_raft(node);
     }
@@ -272,7 +272,7 @@ impl World {
             let term = entry.term;
             let node_id = node_id(node);
             let after = &coordinator.state;
-            self.watch.observe(&Fact::Applied {
+            self.watch.observe(&ObservedEvent::Applied {
                 node: node_id,
                 index,
                 term,
@@ -314,13 +314,13 @@ impl World {
         }
     }
 
-    fn resolve(&mut self, node: Node, proposal: ProposalId, outcome: Result<Response, ProposalLoss>) {
+    fn resolve(&mut self, node: Node, proposal: ProposalId, outcome: Result<Response, ProposalFailure>) {
         if let Some(waiting) = self.coordinators[node].waiting.remove(&proposal) {
             self.answer(node, waiting, outcome);
         }
     }
 
-    fn answer(&mut self, node: Node, waiting: PendingProposal, outcome: Result<Response, ProposalLoss>) {
+    fn answer(&mut self, node: Node, waiting: PendingProposal, outcome: Result<Response, ProposalFailure>) {
         let decided = outcome.ok().filter(|response| !matches!(response, Response::Stale { .. }));
         let PendingProposal { term, proposer } = waiting;
         match (proposer, decided) {

@@ -16,9 +16,9 @@ use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorExit, ExecutorId
 
 use super::clock::{MILLISECOND, Time};
 use super::event::{Event, ExecutorTimer};
-use super::fact::Fact;
-use super::plan::{Profile, SINKS};
-use super::storage::Publication;
+use super::fact::ObservedEvent;
+use super::plan::{FaultScope, SINKS};
+use super::storage::PublishOutcome;
 use super::task::{Task, expected_output};
 use super::world::World;
 
@@ -175,7 +175,7 @@ impl World {
     pub(crate) fn task_stopped(&mut self, place: usize, attempt: ExecutionAttemptId) {
         self.excuse_if_ended(attempt);
         let task_manager = self.places[place].id;
-        self.note(&Fact::TaskStopped { attempt, task_manager });
+        self.note(&ObservedEvent::TaskStopped { attempt, task_manager });
     }
 
     fn obey(&mut self, place: usize, executor: ExecutorId) {
@@ -208,7 +208,7 @@ impl World {
             process.hosted.insert(attempt);
             process.tasks.insert(attempt.vertex, task);
             self.excuse_if_ended(attempt);
-            self.note(&Fact::TaskStarted { attempt, task_manager });
+            self.note(&ObservedEvent::TaskStarted { attempt, task_manager });
             self.say_state(place, executor, attempt, ExecutionState::Initializing);
         }
         let Some(process) = self.executor(place, executor) else { return };
@@ -245,7 +245,7 @@ impl World {
     fn cancel(&mut self, place: usize, executor: ExecutorId, attempts: &[ExecutionAttemptId]) {
         for &attempt in attempts {
             // Some user code ignores cancellation, so the agent must kill its executor.
-            let stuck = self.plan.profile == Profile::Everything && self.nemesis.active && self.random.chance(30);
+            let stuck = self.plan.profile == FaultScope::Everything && self.nemesis.active && self.random.chance(30);
             let Some(process) = self.executor(place, executor) else { return };
             let runs = process.tasks.get(&attempt.vertex).is_some_and(|task| task.attempt == attempt);
             if runs && !stuck {
@@ -260,7 +260,7 @@ impl World {
         let Some(process) = self.executor(place, executor) else { return };
         let spec = Arc::clone(&process.spec);
         let step = FinalizationKind::of(&finalization);
-        let failure = if self.nemesis.active && self.plan.profile == Profile::Everything && self.random.chance(60) {
+        let failure = if self.nemesis.active && self.plan.profile == FaultScope::Everything && self.random.chance(60) {
             Some(io_failure("the disk is full"))
         } else if self.now < self.storage.away_until {
             Some(io_failure("the destination is away"))
@@ -289,7 +289,7 @@ impl World {
 
     fn publish(&mut self, job: JobId, attempts: Vec<ExecutionAttemptId>) -> Option<Failure> {
         match self.storage.publish(job, &attempts) {
-            Publication::Done => {
+            PublishOutcome::Done => {
                 for transaction in self.storage.of_attempts(&attempts) {
                     self.commit(transaction);
                 }
@@ -298,11 +298,11 @@ impl World {
                 let content = self.storage.content(job);
                 let expected = planned.map(expected_output).unwrap_or_default();
                 let attempts = &attempts;
-                self.note(&Fact::Published { job, attempts, content: &content, expected: &expected });
+                self.note(&ObservedEvent::Published { job, attempts, content: &content, expected: &expected });
                 None
             }
-            Publication::Repeated => None,
-            Publication::Missing => Some(io_failure("something that was to be published is not there")),
+            PublishOutcome::Repeated => None,
+            PublishOutcome::Missing => Some(io_failure("something that was to be published is not there")),
         }
     }
 }

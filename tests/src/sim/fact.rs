@@ -8,7 +8,7 @@ use tidemill_model::job::JobStatus;
 use tidemill_model::protocol::TaskManagerCommand;
 
 #[derive(Debug)]
-pub enum Fact<'a> {
+pub enum ObservedEvent<'a> {
     /// A replica has applied an entry.
     Applied {
         node: NodeId,

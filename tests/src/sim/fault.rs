@@ -3,9 +3,9 @@
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::event::{ConnectionId, Event};
 use super::executor::io_failure;
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::network::Process;
-use super::plan::{Plan, Profile};
+use super::plan::{FaultScope, SimulationPlan};
 use super::raft::Node;
 use super::random::SplitMix64;
 use super::session::Session;
@@ -39,12 +39,12 @@ enum Kind {
     ResetStream,
     JumpWallClock,
     PanicMaster,
-    OfWorker(WorkerKind),
+    OfWorker(WorkerFaultKind),
 }
 
 /// Faults of task managers, executors and tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum WorkerKind {
+enum WorkerFaultKind {
     CrashTaskManager,
     PauseTaskManager,
     CutTaskManager,
@@ -71,13 +71,13 @@ const COORDINATOR_FAULTS: [(Kind, u64); 15] = [
     (Kind::PanicMaster, 8),
 ];
 
-const WORKER_FAULTS: [(WorkerKind, u64); 6] = [
-    (WorkerKind::CrashTaskManager, 22),
-    (WorkerKind::PauseTaskManager, 12),
-    (WorkerKind::CutTaskManager, 12),
-    (WorkerKind::CutTaskManagerFromOne, 10),
-    (WorkerKind::KillExecutor, 18),
-    (WorkerKind::FailTask, 14),
+const WORKER_FAULTS: [(WorkerFaultKind, u64); 6] = [
+    (WorkerFaultKind::CrashTaskManager, 22),
+    (WorkerFaultKind::PauseTaskManager, 12),
+    (WorkerFaultKind::CutTaskManager, 12),
+    (WorkerFaultKind::CutTaskManagerFromOne, 10),
+    (WorkerFaultKind::KillExecutor, 18),
+    (WorkerFaultKind::FailTask, 14),
 ];
 
 /// Chooses the faults.
@@ -92,13 +92,13 @@ pub(crate) struct Nemesis {
 }
 
 impl Nemesis {
-    pub(crate) fn new(plan: &Plan, random: SplitMix64) -> Self {
+    pub(crate) fn new(plan: &SimulationPlan, random: SplitMix64) -> Self {
         Self { random, until: plan.duration, active: true, open: Vec::new() }
     }
 
-    fn choose(&mut self, profile: Profile) -> Kind {
+    fn choose(&mut self, profile: FaultScope) -> Kind {
         let mut kinds = COORDINATOR_FAULTS.to_vec();
-        if profile == Profile::Everything {
+        if profile == FaultScope::Everything {
             kinds.extend(WORKER_FAULTS.map(|(kind, weight)| (Kind::OfWorker(kind), weight)));
         }
         let total = kinds.iter().map(|(_, weight)| weight).sum();
@@ -134,7 +134,7 @@ impl World {
         let kind = self.nemesis.choose(self.plan.profile);
         self.watch.fault(self.now, &format!("{kind:?}"));
         if kind != Kind::PanicMaster {
-            self.note(&Fact::StreamsDisturbed);
+            self.note(&ObservedEvent::StreamsDisturbed);
         }
         self.inflict(kind);
         let gap = match self.nemesis.random.below(4) {
@@ -234,26 +234,26 @@ impl World {
         }
     }
 
-    fn disturb_workers(&mut self, kind: WorkerKind, length: Time) {
-        self.note(&Fact::WorkersDisturbed { job: None });
+    fn disturb_workers(&mut self, kind: WorkerFaultKind, length: Time) {
+        self.note(&ObservedEvent::WorkersDisturbed { job: None });
         let place = self.nemesis.random.index(self.places.len());
         match kind {
-            WorkerKind::CrashTaskManager => self.crash_for(Process::TaskManager(place), length),
-            WorkerKind::PauseTaskManager => self.pause_for(Process::TaskManager(place), length),
-            WorkerKind::CutTaskManagerFromOne => {
+            WorkerFaultKind::CrashTaskManager => self.crash_for(Process::TaskManager(place), length),
+            WorkerFaultKind::PauseTaskManager => self.pause_for(Process::TaskManager(place), length),
+            WorkerFaultKind::CutTaskManagerFromOne => {
                 let node = self.some_leader();
                 let cut = both_ways(Process::TaskManager(place), Process::Coordinator(node));
                 self.open_fault(Fault::Cut(cut), length);
             }
-            WorkerKind::KillExecutor => {
+            WorkerFaultKind::KillExecutor => {
                 let executors: Vec<_> = self.places[place].executors.keys().copied().collect();
                 if let Some(executor) = self.nemesis.random.pick(&executors) {
                     let signal = if self.nemesis.random.chance(500) { 9 } else { 6 };
                     self.kill_executor(place, executor, signal);
                 }
             }
-            WorkerKind::FailTask => self.fail_some_task(place),
-            WorkerKind::CutTaskManager => {
+            WorkerFaultKind::FailTask => self.fail_some_task(place),
+            WorkerFaultKind::CutTaskManager => {
                 let nodes = 0..self.coordinators.len();
                 let cut = nodes.flat_map(|node| both_ways(Process::TaskManager(place), Process::Coordinator(node)));
                 let cut = cut.collect();

@@ -16,7 +16,7 @@ use tidemill_model::id::{JobId, LeaderEpoch};
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::{LeadershipLoop, Proposer};
 use super::event::{Actor, ConnectionId, Event, Mail, StorageRequest, ToTaskManager};
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::raft::Node;
 use super::world::{World, node_id};
 
@@ -104,7 +104,7 @@ impl World {
             known: Vec::new(),
         };
         self.coordinators[node].shell = LeadershipLoop::Leading(Box::new(leadership));
-        self.note(&Fact::LeadershipBegan { node: node_id(node), epoch });
+        self.note(&ObservedEvent::LeadershipBegan { node: node_id(node), epoch });
         self.echo(node, epoch);
         // Job masters must register before task managers report, or running attempts would look unwanted.
         let unfinished: Vec<JobId> = self.coordinators[node].state.unfinished().map(|job| job.spec.id).collect();

@@ -1,7 +1,7 @@
 //! Performs the leader's actions: messages, session closes, port probes and storage requests.
 
 use tidemill_coordinator::engine::leader::{
-    CheckpointNote, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId, StorageAnswer,
+    CheckpointTransition, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId, StorageAnswer,
 };
 use tidemill_coordinator::engine::replicated::{CommandBody, Garbage, JobState};
 use tidemill_model::id::{JobId, LeaderEpoch, TaskManagerId};
@@ -10,7 +10,7 @@ use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::Proposer;
 use super::event::{Actor, Event, Mail, StorageRequest, ToTaskManager};
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::network::Process;
 use super::raft::Node;
 use super::world::World;
@@ -52,9 +52,9 @@ impl World {
         }
     }
 
-    pub(super) fn noted(&mut self, job: JobId, note: &CheckpointNote) {
-        if let CheckpointNote::Aborted(_, reason) = note {
-            self.note(&Fact::CheckpointAborted { job, reason });
+    pub(super) fn noted(&mut self, job: JobId, note: &CheckpointTransition) {
+        if let CheckpointTransition::Aborted(_, reason) = note {
+            self.note(&ObservedEvent::CheckpointAborted { job, reason });
         }
     }
 
@@ -83,7 +83,7 @@ impl World {
         let answer = match request {
             StorageRequest::Describe(id) if self.nemesis.active && self.random.chance(20) => {
                 // This failure restarts the tasks if the job tolerates no failed checkpoint.
-                self.watch.observe(&Fact::WorkersDisturbed { job: Some(job) });
+                self.watch.observe(&ObservedEvent::WorkersDisturbed { job: Some(job) });
                 StorageAnswer::Described(id, Err("the storage is full".to_owned()))
             }
             StorageRequest::Describe(id) => {
@@ -98,7 +98,7 @@ impl World {
                     Garbage::Folder => self.storage.files_of(job),
                 };
                 self.storage.delete(job, &paths);
-                self.note(&Fact::Deleted { job, paths: &paths });
+                self.note(&ObservedEvent::Deleted { job, paths: &paths });
                 StorageAnswer::Deleted(garbage)
             }
         };
@@ -123,7 +123,7 @@ impl World {
         let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
         let Some(&connection) = leadership.sessions.get(&session) else { return };
         let state = &self.coordinators[node].state;
-        self.watch.observe(&Fact::Sent { epoch, task_manager, command: &command, state });
+        self.watch.observe(&ObservedEvent::Sent { epoch, task_manager, command: &command, state });
         self.send_down(connection, ToTaskManager::Command(AddressedCommand { epoch, task_manager, command }));
     }
 }

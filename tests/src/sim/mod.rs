@@ -44,11 +44,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::invariants::{Invariants, Violation};
 
-pub use plan::Profile;
+pub use plan::FaultScope;
 pub use scenario::Scenario;
-pub use totals::Totals;
+pub use totals::SimulationStats;
 
-use self::plan::Plan;
+use self::plan::SimulationPlan;
 use self::trace::Trace;
 use self::watch::Observers;
 use self::world::World;
@@ -66,7 +66,7 @@ pub struct Outcome {
     pub seed: u64,
     /// Hash of the trace, equal for all runs of a seed.
     pub hash: u64,
-    pub totals: Totals,
+    pub totals: SimulationStats,
     /// `None` if the run passed.
     pub failure: Option<Failure>,
 }
@@ -103,11 +103,11 @@ impl fmt::Display for Failure {
 /// # Panics
 ///
 /// When a thread cannot be joined.
-pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
+pub fn simulate_all(first: u64, count: u64) -> (SimulationStats, Vec<Failure>) {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let next = AtomicU64::new(first);
     let run = || {
-        let mut totals = Totals::default();
+        let mut totals = SimulationStats::default();
         let mut failures = Vec::new();
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -119,11 +119,11 @@ pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
             failures.extend(outcome.failure);
         }
     };
-    let parts: Vec<(Totals, Vec<Failure>)> = std::thread::scope(|scope| {
+    let parts: Vec<(SimulationStats, Vec<Failure>)> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(run)).collect();
         workers.into_iter().map(|worker| worker.join().expect("a simulation catches its panics")).collect()
     });
-    let mut totals = Totals::default();
+    let mut totals = SimulationStats::default();
     let mut failures = Vec::new();
     for (part, failed) in parts {
         totals += &part;
@@ -135,15 +135,15 @@ pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
 
 /// Runs one seed.
 pub fn simulate(seed: u64, telling: TraceMode) -> Outcome {
-    run(Plan::of(seed), telling)
+    run(SimulationPlan::of(seed), telling)
 }
 
 /// Runs a directed scenario.
 pub fn play(scenario: Scenario, telling: TraceMode) -> Outcome {
-    run(Plan::of_scenario(scenario), telling)
+    run(SimulationPlan::of_scenario(scenario), telling)
 }
 
-fn run(plan: Plan, telling: TraceMode) -> Outcome {
+fn run(plan: SimulationPlan, telling: TraceMode) -> Outcome {
     let seed = plan.seed;
     let scenario = plan.scenario;
     let watch = Observers::new(Invariants::default(), Trace::new(telling == TraceMode::Aloud));

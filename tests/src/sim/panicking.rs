@@ -11,7 +11,7 @@ use tidemill_model::id::{JobId, LeaderEpoch};
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::{LeadershipLoop, Proposer};
 use super::event::{Actor, Event};
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::raft::Node;
 use super::world::World;
 
@@ -56,7 +56,7 @@ impl World {
         master.panics.retain(|at| now - at < RESTART_WINDOW);
         master.panics.push(now);
         master.mailbox.drain(..lost.min(master.mailbox.len()));
-        self.note(&Fact::MasterPanicked { job });
+        self.note(&ObservedEvent::MasterPanicked { job });
         true
     }
 

@@ -22,7 +22,7 @@ const PARALLELISM: u64 = 3;
 
 /// The processes that faults may hit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Profile {
+pub enum FaultScope {
     /// Only coordinators and their links; running jobs must be unaffected.
     Coordinators,
     Everything,
@@ -41,9 +41,9 @@ pub(crate) struct Job {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
+pub(crate) struct SimulationPlan {
     pub(crate) seed: u64,
-    pub(crate) profile: Profile,
+    pub(crate) profile: FaultScope,
     pub(crate) coordinators: usize,
     pub(crate) task_managers: usize,
     pub(crate) slots: u32,
@@ -62,10 +62,10 @@ pub(crate) struct Plan {
     spare: u64,
 }
 
-impl Plan {
+impl SimulationPlan {
     pub(crate) fn of(seed: u64) -> Self {
         let mut random = SplitMix64::new(seed ^ 0x7D3E_11A7_0F5E_ED00);
-        let profile = if random.chance(350) { Profile::Coordinators } else { Profile::Everything };
+        let profile = if random.chance(350) { FaultScope::Coordinators } else { FaultScope::Everything };
         let coordinators = random.pick(&[3, 3, 3, 3, 5, 1]).expect("not empty");
         let task_managers = 2 + random.index(3);
         let slots = 2 + u32::from(random.chance(500));
@@ -91,7 +91,7 @@ impl Plan {
             quiet_start: random.between(200, 2500) * MILLISECOND,
             duration: random.between(18, 32) * SECOND,
             reconcile_timeout: Duration::from_secs(10),
-            orphan_timeout: Duration::from_secs(if random.chance(200) && profile == Profile::Everything {
+            orphan_timeout: Duration::from_secs(if random.chance(200) && profile == FaultScope::Everything {
                 15
             } else {
                 600

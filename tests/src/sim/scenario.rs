@@ -11,9 +11,9 @@ use tidemill_model::job_graph::Partitioning;
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::LeadershipLoop;
 use super::event::{Event, Mail};
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::network::Process;
-use super::plan::{Plan, Profile};
+use super::plan::{FaultScope, SimulationPlan};
 use super::world::World;
 
 /// Polling interval for a scenario's trigger, shorter than most messages wait in a mailbox.
@@ -61,7 +61,7 @@ impl fmt::Display for Scenario {
     }
 }
 
-impl Plan {
+impl SimulationPlan {
     /// Tells whether a resumed executor must write a file before it is killed. Executors then obey at once, and no
     /// snapshot is inline.
     pub(crate) fn forces_late_writes(&self) -> bool {
@@ -71,12 +71,12 @@ impl Plan {
     /// Builds a fixed cluster with one or two checkpointing jobs. Only the timing remains random.
     pub(crate) fn of_scenario(scenario: Scenario) -> Self {
         let (coordinators, profile) = match scenario {
-            Scenario::LeaderStopped => (1, Profile::Coordinators),
-            Scenario::JobEndedMeanwhile => (3, Profile::Everything),
-            Scenario::DestinationAway => (3, Profile::Coordinators),
+            Scenario::LeaderStopped => (1, FaultScope::Coordinators),
+            Scenario::JobEndedMeanwhile => (3, FaultScope::Everything),
+            Scenario::DestinationAway => (3, FaultScope::Coordinators),
             Scenario::MasterPanicsOverGrant
             | Scenario::MasterPanicsOverCommit
-            | Scenario::MasterPanicsBesideCheckpoint => (1, Profile::Coordinators),
+            | Scenario::MasterPanicsBesideCheckpoint => (1, FaultScope::Coordinators),
         };
         let mut plan = Self::of(0);
         plan.scenario = Some(scenario);
@@ -142,7 +142,7 @@ impl World {
 
     fn stop_for_long(&mut self, scenario: Scenario, process: Process) {
         self.watch.fault(self.now, &scenario.to_string());
-        self.note(&Fact::StreamsDisturbed);
+        self.note(&ObservedEvent::StreamsDisturbed);
         self.pause(process);
         self.after(8 * SECOND + 300 * MILLISECOND, Event::Resume(process));
     }

@@ -32,7 +32,7 @@ pub(crate) enum Session {
 
 /// State of leader discovery.
 #[derive(Debug)]
-pub(crate) struct Search {
+pub(crate) struct LeaderDiscovery {
     pub(crate) session: Session,
     /// Incremented on each state change to invalidate earlier timers.
     generation: u64,
@@ -44,7 +44,7 @@ pub(crate) struct Search {
     backoff: Time,
 }
 
-impl Search {
+impl LeaderDiscovery {
     pub(crate) fn new(turn: Node) -> Self {
         let session = Session::Pausing;
         let timeout = WELCOME_TIMEOUTS.0;

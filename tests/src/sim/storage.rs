@@ -31,7 +31,7 @@ pub(crate) enum Snapshot {
 
 /// The result of publishing output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Publication {
+pub(crate) enum PublishOutcome {
     Done,
     /// The output was already published.
     Repeated,
@@ -101,15 +101,15 @@ impl Storage {
     }
 
     /// Marks a job's output as published. The caller commits the transactions.
-    pub(crate) fn publish(&mut self, job: JobId, attempts: &[ExecutionAttemptId]) -> Publication {
+    pub(crate) fn publish(&mut self, job: JobId, attempts: &[ExecutionAttemptId]) -> PublishOutcome {
         if self.published.contains(&job) {
-            return Publication::Repeated;
+            return PublishOutcome::Repeated;
         }
         if attempts.iter().any(|attempt| !self.begun.contains(attempt)) {
-            return Publication::Missing;
+            return PublishOutcome::Missing;
         }
         self.published.insert(job);
-        Publication::Done
+        PublishOutcome::Done
     }
 
     /// Returns a job's committed records, sorted.

@@ -11,7 +11,7 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, Su
 use tidemill_model::job_graph::{JobGraph, Partitioning};
 use tidemill_taskmanager::engine::ExecutorId;
 
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::plan::{Job, SINKS, SOURCES};
 use super::storage::{Transaction, WrittenRecord};
 use super::world::World;
@@ -164,7 +164,7 @@ impl World {
         let TaskWork::Source { next, records, poison } = &mut task.work else { return None };
         for _ in 0..budget {
             if *poison == Some(*next) {
-                self.watch.observe(&Fact::WorkersDisturbed { job: Some(attempt.job) });
+                self.watch.observe(&ObservedEvent::WorkersDisturbed { job: Some(attempt.job) });
                 return Some(failed(attempt, FailureKind::Panic, "poison"));
             }
             if *records == Some(*next) {

@@ -16,10 +16,10 @@ use uuid::Uuid;
 use super::clock::{MILLISECOND, Time};
 use super::event::{ConnectionId, Event, ToCoordinator};
 use super::executor::Executor;
-use super::fact::Fact;
-use super::plan::Plan;
+use super::fact::ObservedEvent;
+use super::plan::SimulationPlan;
 use super::random::SplitMix64;
-use super::session::Search;
+use super::session::LeaderDiscovery;
 use super::world::{ProcessState, World};
 
 const TICK: Time = 100 * MILLISECOND;
@@ -40,17 +40,17 @@ pub(crate) struct TaskManagerMachine {
     pub(crate) agent: Agent,
     /// The agent's end of a session.
     pub(crate) handle: Option<ConnectionId>,
-    pub(crate) search: Search,
+    pub(crate) search: LeaderDiscovery,
     pub(crate) executors: BTreeMap<ExecutorId, Executor>,
     pub(crate) random: SplitMix64,
 }
 
 impl TaskManagerMachine {
-    pub(crate) fn new(place: usize, plan: &Plan, life: ProcessState, mut random: SplitMix64) -> Self {
+    pub(crate) fn new(place: usize, plan: &SimulationPlan, life: ProcessState, mut random: SplitMix64) -> Self {
         let offer = SlotOffer { count: plan.slots, memory_bytes: 1 << 20 };
         let id = incarnation(place, life.boot);
         let agent = Agent::new(settings(id, offer, plan), life.clock.instant(0));
-        let search = Search::new(random.index(plan.coordinators));
+        let search = LeaderDiscovery::new(random.index(plan.coordinators));
         let address = format!("tm-{place}:6121");
         let reports_jobs = place > 0 || !plan.outdated;
         let handle = None;
@@ -59,11 +59,11 @@ impl TaskManagerMachine {
     }
 
     /// Starts a new incarnation with empty state.
-    pub(crate) fn restart(&mut self, now: Time, plan: &Plan) {
+    pub(crate) fn restart(&mut self, now: Time, plan: &SimulationPlan) {
         self.id = incarnation(self.place, self.life.boot);
         self.agent = Agent::new(settings(self.id, self.offer, plan), self.life.clock.instant(now));
         self.handle = None;
-        self.search = Search::new(self.random.index(plan.coordinators));
+        self.search = LeaderDiscovery::new(self.random.index(plan.coordinators));
     }
 
     pub(crate) fn hello(&self) -> TaskManagerHello {
@@ -79,7 +79,7 @@ impl TaskManagerMachine {
     }
 }
 
-fn settings(task_manager: TaskManagerId, offer: SlotOffer, plan: &Plan) -> Settings {
+fn settings(task_manager: TaskManagerId, offer: SlotOffer, plan: &SimulationPlan) -> Settings {
     Settings {
         task_manager,
         offer,
@@ -130,14 +130,22 @@ impl World {
         let actions = self.places[place].agent.step(now, event);
         let refused = actions.iter().any(|action| matches!(action, Action::DropSession { .. }));
         let after = self.places[place].agent.fence();
-        self.note(&Fact::Directed { task_manager: id, addressee: to, epoch, before, after, command: None, refused });
+        self.note(&ObservedEvent::Directed {
+            task_manager: id,
+            addressee: to,
+            epoch,
+            before,
+            after,
+            command: None,
+            refused,
+        });
         if actions.iter().any(|action| matches!(action, Action::SendToCoordinator(TaskManagerMessage::Report(_)))) {
-            self.note(&Fact::Reported { task_manager: id, epoch, fence: after });
+            self.note(&ObservedEvent::Reported { task_manager: id, epoch, fence: after });
         }
         for action in &actions {
             let Action::SendToCoordinator(TaskManagerMessage::Report(report)) = action else { continue };
             for told in &report.attempts {
-                self.note(&Fact::Told { attempt: told.attempt, state: &told.state });
+                self.note(&ObservedEvent::Told { attempt: told.attempt, state: &told.state });
             }
         }
         for action in actions {
@@ -165,7 +173,7 @@ impl World {
         let refused = actions.iter().any(|action| matches!(action, Action::Refuse { .. }));
         let after = self.places[place].agent.fence();
         let command = Some(&command);
-        self.note(&Fact::Directed { task_manager: id, addressee: to, epoch, before, after, command, refused });
+        self.note(&ObservedEvent::Directed { task_manager: id, addressee: to, epoch, before, after, command, refused });
         for action in actions {
             self.carry_out(place, action);
         }
@@ -200,7 +208,7 @@ impl World {
             Action::KillExecutor { executor } => self.kill_executor(place, executor, 9),
             Action::SendToCoordinator(outbound) => {
                 if let TaskManagerMessage::Attempt(report) = &outbound {
-                    self.note(&Fact::Told { attempt: report.attempt, state: &report.state });
+                    self.note(&ObservedEvent::Told { attempt: report.attempt, state: &report.state });
                 }
                 // By design, each task manager tries only once to remove staged output.
                 let failed = |outcome: &&FinalizationReport| {

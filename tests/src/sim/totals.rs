@@ -8,11 +8,11 @@ use tidemill_coordinator::engine::replicated::{CommandBody, Response};
 use tidemill_model::id::LeaderEpoch;
 use tidemill_model::protocol::TaskManagerCommand;
 
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 
 /// Counts of one or many simulations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Totals {
+pub struct SimulationStats {
     pub seeds: u64,
     pub events: u64,
     /// Simulated time, in seconds.
@@ -43,10 +43,10 @@ pub struct Totals {
     epoch: LeaderEpoch,
 }
 
-impl Totals {
-    pub(crate) fn observe(&mut self, fact: &Fact<'_>) {
+impl SimulationStats {
+    pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>) {
         match fact {
-            Fact::Applied { index, command, response, .. } if *index > self.highest => {
+            ObservedEvent::Applied { index, command, response, .. } if *index > self.highest => {
                 self.highest = *index;
                 *self.applied.entry(command.body.name()).or_default() += 1;
                 if let Response::Stale { .. } = response {
@@ -57,28 +57,28 @@ impl Totals {
                     self.adopted += u64::from(*adopted);
                 }
             }
-            Fact::LeadershipBegan { .. } => self.leaderships += 1,
-            Fact::Directed { refused: true, command, .. } => {
+            ObservedEvent::LeadershipBegan { .. } => self.leaderships += 1,
+            ObservedEvent::Directed { refused: true, command, .. } => {
                 *self.refused.entry(command.map_or("Welcome", command_name)).or_default() += 1;
             }
-            Fact::Reported { .. } => self.reports += 1,
-            Fact::TaskStarted { .. } => self.tasks += 1,
-            Fact::Published { .. } => self.published += 1,
-            Fact::StatusRead { .. } => self.reads += 1,
-            Fact::Applied { .. }
-            | Fact::Sent { .. }
-            | Fact::Directed { .. }
-            | Fact::TaskStopped { .. }
-            | Fact::Committed { .. }
-            | Fact::Deleted { .. }
-            | Fact::Told { .. }
-            | Fact::SubmissionAcknowledged { .. }
-            | Fact::CancellationAcknowledged { .. }
-            | Fact::CommitUnwanted { .. }
-            | Fact::MasterPanicked { .. }
-            | Fact::CheckpointAborted { .. }
-            | Fact::StreamsDisturbed
-            | Fact::WorkersDisturbed { .. } => {}
+            ObservedEvent::Reported { .. } => self.reports += 1,
+            ObservedEvent::TaskStarted { .. } => self.tasks += 1,
+            ObservedEvent::Published { .. } => self.published += 1,
+            ObservedEvent::StatusRead { .. } => self.reads += 1,
+            ObservedEvent::Applied { .. }
+            | ObservedEvent::Sent { .. }
+            | ObservedEvent::Directed { .. }
+            | ObservedEvent::TaskStopped { .. }
+            | ObservedEvent::Committed { .. }
+            | ObservedEvent::Deleted { .. }
+            | ObservedEvent::Told { .. }
+            | ObservedEvent::SubmissionAcknowledged { .. }
+            | ObservedEvent::CancellationAcknowledged { .. }
+            | ObservedEvent::CommitUnwanted { .. }
+            | ObservedEvent::MasterPanicked { .. }
+            | ObservedEvent::CheckpointAborted { .. }
+            | ObservedEvent::StreamsDisturbed
+            | ObservedEvent::WorkersDisturbed { .. } => {}
         }
     }
 
@@ -102,7 +102,7 @@ fn command_name(command: &TaskManagerCommand) -> &'static str {
     }
 }
 
-impl AddAssign<&Totals> for Totals {
+impl AddAssign<&SimulationStats> for SimulationStats {
     fn add_assign(&mut self, other: &Self) {
         let add = |into: &mut BTreeMap<&'static str, u64>, from: &BTreeMap<&'static str, u64>| {
             for (name, count) in from {
@@ -127,7 +127,7 @@ impl AddAssign<&Totals> for Totals {
     }
 }
 
-impl fmt::Display for Totals {
+impl fmt::Display for SimulationStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |counts: &BTreeMap<&'static str, u64>| {
             let texts: Vec<String> = counts.iter().map(|(name, count)| format!("{name} {count}")).collect();

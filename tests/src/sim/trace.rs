@@ -2,7 +2,7 @@
 
 use super::clock::Time;
 use super::event::Event;
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::random::mix;
 
 /// A running hash of events and facts. Also prints facts if `verbose` is set.
@@ -35,7 +35,7 @@ impl Trace {
         }
     }
 
-    pub(crate) fn fact(&mut self, now: Time, fact: &Fact<'_>) {
+    pub(crate) fn fact(&mut self, now: Time, fact: &ObservedEvent<'_>) {
         self.add(weight(fact));
         if self.verbose
             && let Some(line) = line(fact)
@@ -84,64 +84,76 @@ fn tag(event: &Event) -> u64 {
 }
 
 /// Returns a fact's contribution to the hash.
-fn weight(fact: &Fact<'_>) -> u64 {
+fn weight(fact: &ObservedEvent<'_>) -> u64 {
     match fact {
-        Fact::Applied { node, index, term, command, .. } => {
+        ObservedEvent::Applied { node, index, term, command, .. } => {
             mix(node.0 ^ (index << 8) ^ (term << 40)) ^ command.body.name().len() as u64 ^ (command.epoch.0 << 16)
         }
-        Fact::LeadershipBegan { epoch, .. } => mix(epoch.0),
-        Fact::Sent { epoch, .. } => epoch.0 << 3,
-        Fact::Directed { epoch, after, .. } => (epoch.0 << 5) ^ after.0,
-        Fact::Reported { epoch, .. } => epoch.0 << 7,
-        Fact::TaskStarted { attempt, .. } | Fact::TaskStopped { attempt, .. } | Fact::Told { attempt, .. } => {
+        ObservedEvent::LeadershipBegan { epoch, .. } => mix(epoch.0),
+        ObservedEvent::Sent { epoch, .. } => epoch.0 << 3,
+        ObservedEvent::Directed { epoch, after, .. } => (epoch.0 << 5) ^ after.0,
+        ObservedEvent::Reported { epoch, .. } => epoch.0 << 7,
+        ObservedEvent::TaskStarted { attempt, .. }
+        | ObservedEvent::TaskStopped { attempt, .. }
+        | ObservedEvent::Told { attempt, .. } => {
             u64::from(attempt.attempt.0) << 20
                 | u64::from(attempt.vertex.vertex.0) << 10
                 | u64::from(attempt.vertex.subtask.0)
         }
-        Fact::Published { attempts, .. } => attempts.len() as u64,
-        Fact::Committed { records, .. } => (records.len() as u64) << 9,
-        Fact::Deleted { paths, .. } => (paths.len() as u64) << 11,
-        Fact::SubmissionAcknowledged { .. } => 11,
-        Fact::CancellationAcknowledged { .. } => 12,
-        Fact::CommitUnwanted { .. } => 15,
-        Fact::StatusRead { status, .. } => status.map_or(13, |status| status.name().len() as u64),
-        Fact::WorkersDisturbed { .. } => 14,
-        Fact::MasterPanicked { .. } => 16,
-        Fact::CheckpointAborted { .. } => 17,
-        Fact::StreamsDisturbed => 18,
+        ObservedEvent::Published { attempts, .. } => attempts.len() as u64,
+        ObservedEvent::Committed { records, .. } => (records.len() as u64) << 9,
+        ObservedEvent::Deleted { paths, .. } => (paths.len() as u64) << 11,
+        ObservedEvent::SubmissionAcknowledged { .. } => 11,
+        ObservedEvent::CancellationAcknowledged { .. } => 12,
+        ObservedEvent::CommitUnwanted { .. } => 15,
+        ObservedEvent::StatusRead { status, .. } => status.map_or(13, |status| status.name().len() as u64),
+        ObservedEvent::WorkersDisturbed { .. } => 14,
+        ObservedEvent::MasterPanicked { .. } => 16,
+        ObservedEvent::CheckpointAborted { .. } => 17,
+        ObservedEvent::StreamsDisturbed => 18,
     }
 }
 
 /// Formats a fact, or returns `None` for facts too noisy to print.
-fn line(fact: &Fact<'_>) -> Option<String> {
+fn line(fact: &ObservedEvent<'_>) -> Option<String> {
     Some(match fact {
-        Fact::Applied { node, index, term, command, response, .. } => {
+        ObservedEvent::Applied { node, index, term, command, response, .. } => {
             format!("node {node}: applied {index} (term {term}) {command} -> {response}")
         }
-        Fact::LeadershipBegan { node, epoch } => format!("node {node}: leads, epoch {epoch}"),
-        Fact::Sent { command: tidemill_model::protocol::TaskManagerCommand::HeartbeatAnswer { .. }, .. } => {
+        ObservedEvent::LeadershipBegan { node, epoch } => format!("node {node}: leads, epoch {epoch}"),
+        ObservedEvent::Sent {
+            command: tidemill_model::protocol::TaskManagerCommand::HeartbeatAnswer { .. }, ..
+        } => {
             return None;
         }
-        Fact::Sent { epoch, task_manager, command, .. } => format!("epoch {epoch}: to {task_manager}: {command}"),
-        Fact::Directed { task_manager, epoch, refused: true, .. } => {
+        ObservedEvent::Sent { epoch, task_manager, command, .. } => {
+            format!("epoch {epoch}: to {task_manager}: {command}")
+        }
+        ObservedEvent::Directed { task_manager, epoch, refused: true, .. } => {
             format!("task manager {task_manager}: refused a command of epoch {epoch}")
         }
-        Fact::Directed { .. } => return None,
-        Fact::Reported { task_manager, epoch, .. } => format!("task manager {task_manager}: reported to epoch {epoch}"),
-        Fact::TaskStarted { attempt, task_manager } => format!("task manager {task_manager}: started {attempt}"),
-        Fact::TaskStopped { attempt, task_manager } => format!("task manager {task_manager}: stopped {attempt}"),
-        Fact::Told { attempt, state } => format!("{attempt} is {}", state.name()),
-        Fact::Published { job, .. } => format!("job {job}: output published"),
-        Fact::Committed { sink, records } => format!("{sink}: {} records are visible", records.len()),
-        Fact::Deleted { job, paths } => format!("job {job}: deleted {}", paths.join(" ")),
-        Fact::SubmissionAcknowledged { job } => format!("client of {job}: accepted"),
-        Fact::CancellationAcknowledged { job } => format!("client of {job}: cancellation accepted"),
-        Fact::CommitUnwanted { job } => format!("client of {job}: wants no more tries to publish"),
-        Fact::StatusRead { job, status } => {
+        ObservedEvent::Directed { .. } => return None,
+        ObservedEvent::Reported { task_manager, epoch, .. } => {
+            format!("task manager {task_manager}: reported to epoch {epoch}")
+        }
+        ObservedEvent::TaskStarted { attempt, task_manager } => {
+            format!("task manager {task_manager}: started {attempt}")
+        }
+        ObservedEvent::TaskStopped { attempt, task_manager } => {
+            format!("task manager {task_manager}: stopped {attempt}")
+        }
+        ObservedEvent::Told { attempt, state } => format!("{attempt} is {}", state.name()),
+        ObservedEvent::Published { job, .. } => format!("job {job}: output published"),
+        ObservedEvent::Committed { sink, records } => format!("{sink}: {} records are visible", records.len()),
+        ObservedEvent::Deleted { job, paths } => format!("job {job}: deleted {}", paths.join(" ")),
+        ObservedEvent::SubmissionAcknowledged { job } => format!("client of {job}: accepted"),
+        ObservedEvent::CancellationAcknowledged { job } => format!("client of {job}: cancellation accepted"),
+        ObservedEvent::CommitUnwanted { job } => format!("client of {job}: wants no more tries to publish"),
+        ObservedEvent::StatusRead { job, status } => {
             format!("client of {job}: read {}", status.map_or("nothing", |status| status.name()))
         }
-        Fact::MasterPanicked { job } => format!("job {job}: its master panicked"),
-        Fact::CheckpointAborted { job, reason } => format!("job {job}: checkpoint aborted: {reason}"),
-        Fact::WorkersDisturbed { .. } | Fact::StreamsDisturbed => return None,
+        ObservedEvent::MasterPanicked { job } => format!("job {job}: its master panicked"),
+        ObservedEvent::CheckpointAborted { job, reason } => format!("job {job}: checkpoint aborted: {reason}"),
+        ObservedEvent::WorkersDisturbed { .. } | ObservedEvent::StreamsDisturbed => return None,
     })
 }

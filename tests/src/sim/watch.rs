@@ -4,8 +4,8 @@ use tidemill_coordinator::engine::replicated::ClusterState;
 use tidemill_model::id::NodeId;
 
 use super::clock::Time;
-use super::fact::Fact;
-use super::totals::Totals;
+use super::fact::ObservedEvent;
+use super::totals::SimulationStats;
 use super::trace::Trace;
 use crate::invariants::{Invariants, Violation};
 
@@ -13,7 +13,7 @@ use crate::invariants::{Invariants, Violation};
 pub(crate) struct Observers {
     pub(crate) now: Time,
     invariants: Invariants,
-    pub(crate) totals: Totals,
+    pub(crate) totals: SimulationStats,
     pub(crate) trace: Trace,
     /// The first violation and its time, if any.
     pub(crate) violation: Option<(Time, Violation)>,
@@ -21,10 +21,10 @@ pub(crate) struct Observers {
 
 impl Observers {
     pub(crate) fn new(invariants: Invariants, trace: Trace) -> Self {
-        Self { now: 0, invariants, totals: Totals::default(), trace, violation: None }
+        Self { now: 0, invariants, totals: SimulationStats::default(), trace, violation: None }
     }
 
-    pub(crate) fn observe(&mut self, fact: &Fact<'_>) {
+    pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>) {
         self.trace.fact(self.now, fact);
         self.totals.observe(fact);
         if self.violation.is_none()

@@ -10,11 +10,11 @@ use super::connection::Connection;
 use super::coordinator::Coordinator;
 use super::echo::PastProposals;
 use super::event::{ConnectionId, Event, ScheduledEvent};
-use super::fact::Fact;
+use super::fact::ObservedEvent;
 use super::fault::Nemesis;
 use super::network::{Network, Process};
 use super::operator::Operator;
-use super::plan::Plan;
+use super::plan::SimulationPlan;
 use super::raft::Node;
 use super::random::SplitMix64;
 use super::scenario::Scenario;
@@ -56,7 +56,7 @@ pub(crate) struct World {
     pub(crate) now: Time,
     sequence: u64,
     queue: BinaryHeap<ScheduledEvent>,
-    pub(crate) plan: Plan,
+    pub(crate) plan: SimulationPlan,
     pub(crate) random: SplitMix64,
     pub(crate) network: Network,
     pub(crate) coordinators: Vec<Coordinator>,
@@ -79,7 +79,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(plan: Plan, watch: Observers) -> Self {
+    pub(crate) fn new(plan: SimulationPlan, watch: Observers) -> Self {
         let mut random = SplitMix64::new(plan.seed);
         let network = Network::new(random.fork());
         let count = plan.coordinators;
@@ -130,7 +130,7 @@ impl World {
         }
         self.start_operator();
         if self.plan.outdated {
-            self.note(&Fact::StreamsDisturbed);
+            self.note(&ObservedEvent::StreamsDisturbed);
         }
         self.after(self.plan.quiet_start, Event::Fault);
         self.after(self.plan.duration, Event::Look);
@@ -322,7 +322,7 @@ impl World {
         !dark && self.network.reaches(from, to) && self.network.reaches(to, from)
     }
 
-    pub(crate) fn note(&mut self, fact: &Fact<'_>) {
+    pub(crate) fn note(&mut self, fact: &ObservedEvent<'_>) {
         self.watch.observe(fact);
     }
 

@@ -70,12 +70,12 @@ impl Victim {
     }
 }
 
-struct Killer {
+struct KillTestCluster {
     orders: OrdersCluster,
     random: StdRng,
 }
 
-impl Killer {
+impl KillTestCluster {
     async fn start(lines: u64) -> Result<Self> {
         let cluster = TestCluster::start(3, TASK_MANAGERS, 2, &[]).await?;
         let orders = OrdersCluster::new(cluster, JOB, TASK_MANAGERS, lines)?;
@@ -202,7 +202,7 @@ fn counts_by_key(lines: &[String]) -> BTreeMap<&str, Vec<usize>> {
 }
 
 async fn killed_at_any_moment(parallelism: u32, settings: &[&str], (kills, restores): (usize, usize)) -> Result<()> {
-    let mut killer = Killer::start(200_000).await?;
+    let mut killer = KillTestCluster::start(200_000).await?;
     let submitted = killer.orders.submit("out", parallelism, settings).await?;
     let restored = killer.kill_again_and_again(submitted.job, kills).await?;
     killer.orders.release()?;
@@ -230,7 +230,7 @@ async fn random_kills_keep_parallelism_one_exactly_once() -> Result<()> {
 #[tokio::test]
 async fn random_kills_with_rescaling_keep_output_exactly_once() -> Result<()> {
     let lines = 200_000;
-    let mut killer = Killer::start(lines).await?;
+    let mut killer = KillTestCluster::start(lines).await?;
     let client = killer.orders.cluster.client();
     let mut restored = 0;
     let mut from = Vec::new();
@@ -260,7 +260,7 @@ async fn random_kills_with_rescaling_keep_output_exactly_once() -> Result<()> {
 
 /// Runs the kill test with unaligned checkpoints under back-pressure.
 async fn killed_with_full_channels(parallelism: u32) -> Result<()> {
-    let mut killer = Killer::start(400_000).await?;
+    let mut killer = KillTestCluster::start(400_000).await?;
     killer.orders = killer.orders.at(SLOW_RESULTS);
     let unaligned =
         ["execution.checkpointing.unaligned.enabled=true", "execution.checkpointing.aligned-checkpoint-timeout=0 ms"];
@@ -295,7 +295,7 @@ fn numbers(lines: &[String]) -> Result<BTreeMap<&str, BTreeSet<u64>>> {
 #[tokio::test]
 async fn without_alignment_nothing_is_lost() -> Result<()> {
     let lines = 800_000;
-    let mut killer = Killer::start(lines).await?;
+    let mut killer = KillTestCluster::start(lines).await?;
     killer.orders = killer.orders.at(UNEVEN);
     let submitted = killer.orders.submit("out", 4, &["execution.checkpointing.mode=at-least-once"]).await?;
     killer.kill_again_and_again(submitted.job, KILLS_AT_LEAST_ONCE).await?;

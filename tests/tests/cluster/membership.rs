@@ -9,8 +9,8 @@ use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::{JobClient, JobDetails};
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{HeldJob, Numbers, TestCluster, expected_sums, sorted_lines};
-use tidemill_tests::load::Load;
+use tidemill_tests::cluster::{GatedJob, Numbers, TestCluster, expected_sums, sorted_lines};
+use tidemill_tests::load::JobLoadGenerator;
 
 use crate::JOB;
 
@@ -23,7 +23,7 @@ fn placements(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {
 
 /// A running job with its initial details, for comparison at the end.
 struct UndisturbedJob {
-    job: HeldJob,
+    job: GatedJob,
     before: JobDetails,
 }
 
@@ -94,7 +94,7 @@ async fn until_equal(client: &JobClient, count: usize) -> Result<()> {
 async fn a_cluster_grows_from_one_to_five_and_back_while_a_job_runs() -> Result<()> {
     let mut cluster = TestCluster::start(1, 2, 2, &[]).await?;
     let undisturbed = UndisturbedJob::start(&cluster).await?;
-    let load = Load::start(cluster.client());
+    let load = JobLoadGenerator::start(cluster.client());
     for _ in 0..4 {
         let name = cluster.processes.start_another_coordinator().await?;
         let added = done(&cluster, &["cluster", "add", &cluster.processes.raft_address(name)?])?;
@@ -122,7 +122,7 @@ async fn a_cluster_grows_from_one_to_five_and_back_while_a_job_runs() -> Result<
 async fn a_rolling_restart_of_all_coordinators_leaves_a_job_untouched() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
     let undisturbed = UndisturbedJob::start(&cluster).await?;
-    let load = Load::start(cluster.client());
+    let load = JobLoadGenerator::start(cluster.client());
     let mut led = 0;
     for name in (1..=3).map(ProcessName::Coordinator) {
         let leads = cluster.leader().await? == name;
@@ -144,7 +144,7 @@ async fn a_rolling_restart_of_all_coordinators_leaves_a_job_untouched() -> Resul
 #[tokio::test]
 async fn a_new_member_gets_a_snapshot_while_writes_go_on() -> Result<()> {
     let mut cluster = TestCluster::start(1, 0, 1, &["coordinator.raft.snapshot-every=20"]).await?;
-    let load = Load::start(cluster.client());
+    let load = JobLoadGenerator::start(cluster.client());
     // Wait for log compaction, so that the new member needs a snapshot.
     poll("a snapshot that is far into the log", || async {
         metric(&cluster, ProcessName::Coordinator(1), "raft_snapshot_index").await.filter(|&index| index > 100)
@@ -177,7 +177,7 @@ async fn a_wiped_coordinator_is_replaced_and_never_gets_its_old_number() -> Resu
     let refused = tidemill(&cluster, &["cluster", "add", &address])?;
     assert_eq!(refused.status.code(), Some(1));
     let reason = text(&refused.stderr);
-    assert!(reason.contains("has forgotten that member's votes") && reason.contains("replace"), "{reason}");
+    assert!(reason.contains("has no Raft state") && reason.contains("replace"), "{reason}");
     done(&cluster, &["cluster", "replace", &wiped.to_string(), &address])?;
     let new = number(&cluster.client().members().await?).context("it is listed")?;
     assert_ne!(new, old);

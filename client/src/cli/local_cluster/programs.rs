@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::Error;
-use crate::cli::install::{self, COORDINATOR, Server, TASK_MANAGER};
+use crate::cli::install::{self, COORDINATOR, ServerBinary, TASK_MANAGER};
 
 /// The environment variable that names the folder of the servers' binaries.
 pub const BIN_DIR_VARIABLE: &str = "TIDEMILL_BIN_DIR";
@@ -29,10 +29,10 @@ impl Programs {
     }
 }
 
-const SERVERS: [Server; 2] = [TASK_MANAGER, COORDINATOR];
+const SERVERS: [ServerBinary; 2] = [TASK_MANAGER, COORDINATOR];
 
 /// Finds programs where [`Programs::find`] does.
-pub(in crate::cli) fn find_programs<const N: usize>(wanted: [Server; N]) -> Result<[PathBuf; N], Error> {
+pub(in crate::cli) fn find_programs<const N: usize>(wanted: [ServerBinary; N]) -> Result<[PathBuf; N], Error> {
     let dirs = match std::env::var_os(BIN_DIR_VARIABLE) {
         Some(dir) => vec![PathBuf::from(dir)],
         None => {
@@ -43,14 +43,14 @@ pub(in crate::cli) fn find_programs<const N: usize>(wanted: [Server; N]) -> Resu
     find_in(wanted, dirs)
 }
 
-fn find_in<const N: usize>(wanted: [Server; N], dirs: Vec<PathBuf>) -> Result<[PathBuf; N], Error> {
-    let find = |server: Server| {
+fn find_in<const N: usize>(wanted: [ServerBinary; N], dirs: Vec<PathBuf>) -> Result<[PathBuf; N], Error> {
+    let find = |server: ServerBinary| {
         dirs.iter().filter_map(|dir| dir.join(server.name).canonicalize().ok()).find(|path| path.is_file())
     };
     if let Ok(found) = wanted.into_iter().filter_map(find).collect::<Vec<_>>().try_into() {
         return Ok(found);
     }
-    let missing: Vec<Server> = wanted.into_iter().filter(|server| find(*server).is_none()).collect();
+    let missing: Vec<ServerBinary> = wanted.into_iter().filter(|server| find(*server).is_none()).collect();
     let install = install::commands(&missing, dirs.first().map_or(Path::new(""), PathBuf::as_path));
     Err(Error::ProgramMissing { names: missing.iter().map(|server| server.name).collect(), tried: dirs, install })
 }

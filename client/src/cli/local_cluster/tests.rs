@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use tidemill_proto::pb;
 
 use super::*;
-use crate::job_client::tests::standin::{Leadership, Standins};
+use crate::job_client::tests::standin::{FakeCluster, Leadership};
 
 /// Creates a spec whose servers run `script`.
 fn spec(dir: &Path, script: &str) -> LocalClusterSpec {
@@ -42,7 +42,7 @@ async fn cluster_start_initializes_once_and_waits_for_slots() {
     let spec = spec(dir.path(), READY);
     let laid_out = stopped(&spec);
     let listener = tokio::net::TcpListener::bind(laid_out.addresses().remove(0)).await.unwrap();
-    let standins = Standins::start_on(vec![listener], Leadership::NotInitialized);
+    let standins = FakeCluster::start_on(vec![listener], Leadership::NotInitialized);
     for life in 0..2 {
         let register = async {
             let started = async || Some(Layout::load(&spec.dir).unwrap()?.process(ProcessName::TaskManager(1))?.pid);

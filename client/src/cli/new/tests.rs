@@ -7,14 +7,14 @@ use tempfile::TempDir;
 use super::*;
 
 #[derive(Parser)]
-struct Line {
+struct TestCommandLine {
     #[command(flatten)]
     command: NewCommand,
 }
 
 /// Runs `tidemill new` in `dir`.
 fn new(dir: &TempDir, arguments: &[&str]) -> Result<String, Error> {
-    create(&Line::parse_from([&["new"], arguments].concat()).command, &dir.path().canonicalize().unwrap())
+    create(&TestCommandLine::parse_from([&["new"], arguments].concat()).command, &dir.path().canonicalize().unwrap())
 }
 
 fn read(dir: &TempDir, file: &str) -> String {

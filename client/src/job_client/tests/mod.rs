@@ -14,7 +14,7 @@ use tidemill_proto::pb::job_status::Status;
 use tidemill_proto::version::PROTOCOL_VERSION;
 use uuid::Uuid;
 
-use self::standin::{Leadership, Standins, details};
+use self::standin::{FakeCluster, Leadership, details};
 use super::{Error, JobClient, SavepointError};
 
 /// Timeout long enough that no test reaches it on any machine.
@@ -24,11 +24,11 @@ fn job() -> JobId {
     JobId(Uuid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001))
 }
 
-fn client(standins: &Standins) -> JobClient {
+fn client(standins: &FakeCluster) -> JobClient {
     JobClient::new(standins.addresses()).with_timeout(GENEROUS)
 }
 
-fn hurried(standins: &Standins) -> JobClient {
+fn hurried(standins: &FakeCluster) -> JobClient {
     JobClient::new(standins.addresses()).with_timeout(Duration::from_millis(100))
 }
 
@@ -44,7 +44,7 @@ fn finished() -> Status {
 
 #[tokio::test]
 async fn a_named_leader_is_followed_and_remembered() {
-    let standins = Standins::start(3, Leadership::Leader(2)).await;
+    let standins = FakeCluster::start(3, Leadership::Leader(2)).await;
     let client = client(&standins);
     assert_eq!(client.submit_job(&spec()).await, Ok(true));
     assert_eq!(client.submit_job(&spec()).await, Ok(false), "a repeated submission is the same job");
@@ -55,7 +55,7 @@ async fn a_named_leader_is_followed_and_remembered() {
 
 #[tokio::test]
 async fn every_call_of_a_client_names_its_version() {
-    let standins = Standins::start(1, Leadership::Leader(0)).await;
+    let standins = FakeCluster::start(1, Leadership::Leader(0)).await;
     let client = client(&standins);
     client.submit_job(&spec()).await.unwrap();
     client.list_jobs().await.unwrap();
@@ -66,7 +66,7 @@ async fn every_call_of_a_client_names_its_version() {
 
 #[tokio::test]
 async fn a_dead_leader_is_replaced_by_the_one_that_the_others_name() {
-    let mut standins = Standins::start(3, Leadership::Leader(0)).await;
+    let mut standins = FakeCluster::start(3, Leadership::Leader(0)).await;
     let client = client(&standins);
     client.list_jobs().await.unwrap();
     standins.stop(0);
@@ -77,7 +77,7 @@ async fn a_dead_leader_is_replaced_by_the_one_that_the_others_name() {
 
 #[tokio::test]
 async fn a_call_waits_for_an_election() {
-    let standins = Standins::start(3, Leadership::NoLeader).await;
+    let standins = FakeCluster::start(3, Leadership::NoLeader).await;
     let client = client(&standins);
     let elect = async {
         // Wait until every coordinator has refused the client at least once.
@@ -92,7 +92,7 @@ async fn a_call_waits_for_an_election() {
 
 #[tokio::test]
 async fn missing_leader_is_reported_after_the_timeout() {
-    let standins = Standins::start(3, Leadership::NoLeader).await;
+    let standins = FakeCluster::start(3, Leadership::NoLeader).await;
     let error = hurried(&standins).list_jobs().await.unwrap_err();
     assert!(matches!(&error, Error::NoLeader { last, .. } if last.ends_with("an election is held")), "{error}");
     assert!(error.retryable());
@@ -100,7 +100,7 @@ async fn missing_leader_is_reported_after_the_timeout() {
 
 #[tokio::test]
 async fn unreachable_coordinators_error_lists_addresses_and_cause() {
-    let mut standins = Standins::start(2, Leadership::Leader(0)).await;
+    let mut standins = FakeCluster::start(2, Leadership::Leader(0)).await;
     standins.stop(0);
     standins.stop(1);
     let client = hurried(&standins);
@@ -118,7 +118,7 @@ async fn unreachable_coordinators_error_lists_addresses_and_cause() {
 
 #[tokio::test]
 async fn uninitialized_cluster_error_suggests_init_immediately() {
-    let standins = Standins::start(3, Leadership::NotInitialized).await;
+    let standins = FakeCluster::start(3, Leadership::NotInitialized).await;
     let client = client(&standins);
     assert_eq!(client.list_jobs().await, Err(Error::NotInitialized));
     let cluster = client.init_cluster().await.unwrap();
@@ -129,7 +129,7 @@ async fn uninitialized_cluster_error_suggests_init_immediately() {
 
 #[tokio::test]
 async fn unknown_job_returns_not_found() {
-    let standins = Standins::start(3, Leadership::Leader(1)).await;
+    let standins = FakeCluster::start(3, Leadership::Leader(1)).await;
     let client = client(&standins);
     assert!(matches!(client.get_job(job()).await, Err(Error::NotFound(_))));
     assert!(matches!(client.cancel_job(job()).await, Err(Error::NotFound(_))));
@@ -138,7 +138,7 @@ async fn unknown_job_returns_not_found() {
 
 #[tokio::test]
 async fn watch_resumes_on_the_next_leader_without_duplicates() {
-    let standins = Standins::start(3, Leadership::Leader(0)).await;
+    let standins = FakeCluster::start(3, Leadership::Leader(0)).await;
     standins.set_job(details(job(), Status::Running(pb::Empty {})));
     let client = client(&standins);
     let mut seen = Vec::new();
@@ -162,7 +162,7 @@ async fn watch_resumes_on_the_next_leader_without_duplicates() {
 
 #[tokio::test]
 async fn blob_is_uploaded_once_in_chunks_and_verified() {
-    let standins = Standins::start(2, Leadership::Leader(1)).await;
+    let standins = FakeCluster::start(2, Leadership::Leader(1)).await;
     let client = client(&standins);
     let bytes = Bytes::from((0..2_500_000_u32).map(|i| u8::try_from(i % 251).unwrap()).collect::<Vec<_>>());
     let id = client.put_blob(bytes.clone()).await.unwrap();
@@ -174,7 +174,7 @@ async fn blob_is_uploaded_once_in_chunks_and_verified() {
 
 #[tokio::test]
 async fn a_file_becomes_the_same_blob_as_its_bytes() {
-    let standins = Standins::start(1, Leadership::Leader(0)).await;
+    let standins = FakeCluster::start(1, Leadership::Leader(0)).await;
     let client = client(&standins);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), b"to be or not to be").unwrap();
@@ -186,7 +186,7 @@ async fn a_file_becomes_the_same_blob_as_its_bytes() {
 
 #[tokio::test]
 async fn a_corrupt_blob_is_not_handed_out() {
-    let standins = Standins::start(2, Leadership::Leader(1)).await;
+    let standins = FakeCluster::start(2, Leadership::Leader(1)).await;
     let client = hurried(&standins);
     let id = client.put_blob(Bytes::from_static(b"sound")).await.unwrap();
     let key = standins.world.blobs.lock().unwrap().keys().next().unwrap().clone();
@@ -196,7 +196,7 @@ async fn a_corrupt_blob_is_not_handed_out() {
 
 #[tokio::test]
 async fn blob_is_missing_only_if_every_coordinator_lacks_it() {
-    let standins = Standins::start(3, Leadership::Leader(1)).await;
+    let standins = FakeCluster::start(3, Leadership::Leader(1)).await;
     assert!(matches!(client(&standins).get_blob(BlobId([9; 32])).await, Err(Error::NotFound(_))));
     let mut asked = standins.calls("get_blob");
     asked.sort_unstable();
@@ -205,7 +205,7 @@ async fn blob_is_missing_only_if_every_coordinator_lacks_it() {
 
 #[tokio::test]
 async fn cluster_status_includes_each_coordinators_answer() {
-    let mut standins = Standins::start(3, Leadership::Leader(1)).await;
+    let mut standins = FakeCluster::start(3, Leadership::Leader(1)).await;
     standins.stop(2);
     let client = client(&standins);
     let status = client.cluster_status().await;
@@ -217,7 +217,7 @@ async fn cluster_status_includes_each_coordinators_answer() {
 
 #[tokio::test]
 async fn status_follows_the_leader_hint() {
-    let mut standins = Standins::start(3, Leadership::Leader(2)).await;
+    let mut standins = FakeCluster::start(3, Leadership::Leader(2)).await;
     let given = standins.addresses()[..2].to_vec();
     let status = JobClient::new(given.clone()).with_timeout(GENEROUS).leader_status().await.unwrap();
     assert_eq!(status.leader().unwrap().name, "coordinator-2");
@@ -234,7 +234,7 @@ async fn status_follows_the_leader_hint() {
 
 #[tokio::test]
 async fn savepoint_of_a_waiting_job_reports_missing_slots() {
-    let standins = Standins::start(1, Leadership::Leader(0)).await;
+    let standins = FakeCluster::start(1, Leadership::Leader(0)).await;
     let waiting_reason = Some("needs 9 slots".to_owned());
     standins.set_job(pb::JobDetails { waiting_reason, ..details(job(), Status::Created(pb::Empty {})) });
     let client = client(&standins);
@@ -246,14 +246,14 @@ async fn savepoint_of_a_waiting_job_reports_missing_slots() {
         client.drain_job(job()).await.unwrap_err(),
     ];
     for error in errors {
-        assert!(error.to_string().contains("before its start: needs 9 slots"), "{error}");
+        assert!(error.to_string().contains("before it starts: needs 9 slots"), "{error}");
     }
     assert!(standins.calls("stop_job").is_empty(), "no stop request was sent");
 }
 
 #[tokio::test]
 async fn savepoint_errors_separate_disabled_checkpoints_from_ended_jobs() {
-    let standins = Standins::start(1, Leadership::Leader(0)).await;
+    let standins = FakeCluster::start(1, Leadership::Leader(0)).await;
     let client = client(&standins);
     standins.set_job(details(job(), Status::Running(pb::Empty {})));
     let batch = client.suspend_job(job(), None).await.unwrap_err();

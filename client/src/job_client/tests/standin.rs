@@ -35,7 +35,7 @@ pub(crate) enum Leadership {
 
 /// State shared by all stand-ins.
 #[derive(Debug)]
-pub(crate) struct World {
+pub(crate) struct FakeClusterState {
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) jobs: Mutex<BTreeMap<Bytes, watch::Sender<pb::JobDetails>>>,
     pub(crate) specs: Mutex<BTreeMap<Bytes, pb::JobSpec>>,
@@ -52,14 +52,14 @@ pub(crate) struct World {
 }
 
 /// The running stand-ins.
-pub(crate) struct Standins {
-    pub(crate) world: Arc<World>,
+pub(crate) struct FakeCluster {
+    pub(crate) world: Arc<FakeClusterState>,
     stops: Vec<Option<oneshot::Sender<()>>>,
     /// Port reservations, so another test's server cannot answer in place of a stopped stand-in.
     _ports: Vec<TcpSocket>,
 }
 
-impl Standins {
+impl FakeCluster {
     pub(crate) async fn start(count: usize, leadership: Leadership) -> Self {
         let ports: Vec<TcpSocket> = (0..count).map(|_| shared_port("127.0.0.1:0")).collect();
         let address = |port: &TcpSocket| port.local_addr().unwrap().to_string();
@@ -68,7 +68,7 @@ impl Standins {
     }
 
     pub(crate) fn start_on(listeners: Vec<TcpListener>, leadership: Leadership) -> Self {
-        let world = Arc::new(World {
+        let world = Arc::new(FakeClusterState {
             leadership: watch::Sender::new(leadership),
             jobs: Mutex::default(),
             specs: Mutex::default(),
@@ -118,7 +118,8 @@ impl Standins {
             world.versions.lock().unwrap().push(version);
             Ok(request)
         };
-        let service = ClientServer::with_interceptor(Standin { index, world: Arc::clone(&self.world) }, note_version);
+        let service =
+            ClientServer::with_interceptor(FakeCoordinator { index, world: Arc::clone(&self.world) }, note_version);
         let server = tonic::transport::Server::builder().add_service(service);
         let run = async move {
             // Dropping the server future would leave open connections running, so shut down gracefully.
@@ -139,12 +140,12 @@ fn shared_port(address: &str) -> TcpSocket {
     socket
 }
 
-struct Standin {
+struct FakeCoordinator {
     index: usize,
-    world: Arc<World>,
+    world: Arc<FakeClusterState>,
 }
 
-impl Standin {
+impl FakeCoordinator {
     fn lead(&self, call: &'static str) -> Result<(), Status> {
         self.world.calls.lock().unwrap().push((self.index, call));
         refusal(&self.world, self.index)
@@ -157,7 +158,7 @@ impl Standin {
     }
 }
 
-fn refusal(world: &World, index: usize) -> Result<(), Status> {
+fn refusal(world: &FakeClusterState, index: usize) -> Result<(), Status> {
     match world.leadership.borrow().clone() {
         Leadership::Leader(leader) if leader == index => Ok(()),
         Leadership::Leader(leader) => {
@@ -170,7 +171,7 @@ fn refusal(world: &World, index: usize) -> Result<(), Status> {
 }
 
 #[tonic::async_trait]
-impl Client for Standin {
+impl Client for FakeCoordinator {
     type WatchJobStream = Chunks<pb::JobDetails>;
     type GetBlobStream = Chunks<pb::BlobChunk>;
     type BackupStream = Chunks<pb::BackupChunk>;

@@ -5,7 +5,9 @@ use std::cmp::Ordering;
 use tidemill_dataflow::engine::window::TimeWindow;
 use tidemill_dataflow::function::{Aggregate, ProcessWindowFunction};
 use tidemill_dataflow::key_selector::KeySelector;
-use tidemill_dataflow::operator::window::{AggregateWindow, Eviction, Folding, NoMerge, ProcessWindow, Typed};
+use tidemill_dataflow::operator::window::{
+    AggregateWindow, Eviction, FoldAggregator, NoMerge, ProcessWindow, UserAggregator,
+};
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::record::Data;
 
@@ -69,7 +71,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         O: Data,
         F: FnMut(&S::Key, TimeWindow, A::Out) -> O + Clone + Send + Sync + 'static,
     {
-        self.operate("Window Aggregate", AggregateWindow::new(Typed(aggregate), function))
+        self.operate("Window Aggregate", AggregateWindow::new(UserAggregator(aggregate), function))
     }
 
     /// Buffers a window's records and passes them to `function` when the window fires.
@@ -191,7 +193,7 @@ where
         F: FnMut(&mut V, P::Out) + Clone + Send + Sync + 'static,
     {
         let pair = R::keyed::<S::Key, _>;
-        self.operate("Window Fold", AggregateWindow::new(Folding::new(initial, add, NoMerge), pair))
+        self.operate("Window Fold", AggregateWindow::new(FoldAggregator::new(initial, add, NoMerge), pair))
     }
 
     /// Works like [`fold`](Self::fold) for mergeable values. `merge` merges the later value into the earlier value.
@@ -225,7 +227,7 @@ where
         M: FnMut(&mut V, V) + Clone + Send + Sync + 'static,
     {
         let pair = R::keyed::<S::Key, _>;
-        self.operate("Window Fold", AggregateWindow::new(Folding::new(initial, add, merge), pair))
+        self.operate("Window Fold", AggregateWindow::new(FoldAggregator::new(initial, add, merge), pair))
     }
 
     /// Counts a window's records. Emits `(key, count)` pairs.
@@ -250,7 +252,7 @@ where
         let add = |count: &mut u64, _| *count += 1;
         let pair = R::keyed::<S::Key, _>;
         let merge = |count: &mut u64, other| *count += other;
-        self.operate("Window Count", AggregateWindow::new(Folding::new(0, add, merge), pair))
+        self.operate("Window Count", AggregateWindow::new(FoldAggregator::new(0, add, merge), pair))
     }
 
     /// Selects the `count` records with the greatest values, greatest first. Emits `(key, records)` pairs. NaN is least,
@@ -283,7 +285,7 @@ where
         };
         self.operate(
             "Window Top",
-            AggregateWindow::new(Folding::new(Vec::new(), add, merge), pair).keeping(count as u64),
+            AggregateWindow::new(FoldAggregator::new(Vec::new(), add, merge), pair).keeping(count as u64),
         )
     }
 }

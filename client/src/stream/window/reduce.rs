@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ops::AddAssign;
 
 use tidemill_dataflow::key_selector::KeySelector;
-use tidemill_dataflow::operator::window::{AggregateWindow, Eviction, Reducing};
+use tidemill_dataflow::operator::window::{AggregateWindow, Eviction, ReduceAggregator};
 use tidemill_dataflow::pipe::Pipe;
 
 use super::windows::WindowKind;
@@ -183,6 +183,6 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
     where
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
-        self.operate(name, AggregateWindow::new(Reducing(function), R::reduced::<S::Key, P::Out>))
+        self.operate(name, AggregateWindow::new(ReduceAggregator(function), R::reduced::<S::Key, P::Out>))
     }
 }

@@ -1,6 +1,6 @@
 //! Window settings and construction of the window operator.
 
-use tidemill_dataflow::engine::window::{AnyTrigger, Assigner, Error, Windowing};
+use tidemill_dataflow::engine::window::{AnyTrigger, Assigner, Error, WindowDefinition};
 use tidemill_dataflow::flow::{self, FlowBuilder, VertexIndex};
 use tidemill_dataflow::function::OutputTag;
 use tidemill_dataflow::key_selector::KeySelector;
@@ -63,7 +63,8 @@ impl<T: Data, W: WindowKind<T>, E: Eviction<T>> Settings<T, W, E> {
                 );
             }
             let trigger = trigger.or_else(|| windows.kind.trigger());
-            Ok(Windowing::new(assigner, trigger, lateness, function.sharing())?.with_custom(windows.kind.custom()))
+            Ok(WindowDefinition::new(assigner, trigger, lateness, function.sharing())?
+                .with_custom(windows.kind.custom()))
         });
         let (vertex, operator, windowing) = environment.build(|builder| {
             builder.check_type::<F::Contents>();
@@ -78,7 +79,7 @@ impl<T: Data, W: WindowKind<T>, E: Eviction<T>> Settings<T, W, E> {
             builder.mark_assigns_time(operator);
             let windowing = windowing.unwrap_or_else(|reason| {
                 builder.add_defect(flow::Error::Window { operator: name.to_owned(), reason });
-                Windowing::count(1).expect("one is not zero")
+                WindowDefinition::count(1).expect("one is not zero")
             });
             (target, operator, windowing)
         });

@@ -87,9 +87,9 @@ struct Buffers {
 
 /// Writes the same state as the join of release 840c7fd, which was a process function.
 #[derive(Clone, Default)]
-struct ReleasedJoin(ValueState<Buffers>);
+struct LegacyJoinFunction(ValueState<Buffers>);
 
-impl KeyedProcessFunction<u32, u32> for ReleasedJoin {
+impl KeyedProcessFunction<u32, u32> for LegacyJoinFunction {
     type Out = (u32, u32);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u32>) -> Result<(), UserError> {
@@ -112,8 +112,9 @@ impl KeyedProcessFunction<u32, u32> for ReleasedJoin {
 #[test]
 fn a_join_goes_on_from_the_state_of_the_first_release() {
     for places in places() {
-        let mut job = places
-            .before(|numbers: TestStream<u32>| numbers.key_by(|_| 0u32).process(ReleasedJoin::default()).uid("pairs"));
+        let mut job = places.before(|numbers: TestStream<u32>| {
+            numbers.key_by(|_| 0u32).process(LegacyJoinFunction::default()).uid("pairs")
+        });
         job.push([(0, 0)]);
         places.save(job);
         let mut job = places.after(&[], |numbers: TestStream<u32>| {

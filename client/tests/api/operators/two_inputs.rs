@@ -117,12 +117,12 @@ fn union_accepts_three_inputs_and_a_repeated_one() {
 
 /// Emits left records until a right record arrives. Later left records go to a side output.
 #[derive(Clone)]
-struct Switch {
+struct StopOnRightFunction {
     stopped_by: Option<u64>,
     ignored: OutputTag<u64>,
 }
 
-impl CoProcessFunction<u64, u64> for Switch {
+impl CoProcessFunction<u64, u64> for StopOnRightFunction {
     type Out = u64;
 
     fn process_left(
@@ -161,7 +161,7 @@ fn co_process_function_shares_fields_between_its_inputs() {
     let (left, left_stream) = job.input::<u64>();
     let (right, right_stream) = job.input::<u64>();
     let ignored = OutputTag::new("ignored");
-    let switch = Switch { stopped_by: None, ignored: ignored.clone() };
+    let switch = StopOnRightFunction { stopped_by: None, ignored: ignored.clone() };
     let emitted = left_stream.connect(right_stream).process(switch);
     let ignored = job.output(emitted.side_output(&ignored));
     let emitted = job.output(emitted);

@@ -23,14 +23,14 @@ struct Destination {
 }
 
 #[derive(Clone, Default)]
-struct Ledger {
+struct InMemoryMarkedSink {
     destination: Arc<Mutex<Destination>>,
     owns: (String, u32),
     record_bytes: usize,
     gathering: Gathering,
 }
 
-impl Ledger {
+impl InMemoryMarkedSink {
     fn new(destination: Destination) -> Self {
         Self { destination: Arc::new(Mutex::new(destination)), record_bytes: 100, ..Self::default() }
     }
@@ -51,7 +51,7 @@ impl Ledger {
     }
 }
 
-impl MarkedSink<u64> for Ledger {
+impl MarkedSink<u64> for InMemoryMarkedSink {
     fn stage(&mut self, number: u64, _time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
         if self.destination.lock().unwrap().bad_number.take_if(|bad| *bad == number).is_some() {
             return Err("bad luck".into());
@@ -93,32 +93,32 @@ impl MarkedSink<u64> for Ledger {
 #[test]
 fn failed_write_is_retried_but_a_committed_one_is_not() {
     for faults in [(2, 6), (2, 3), (10, 11)] {
-        assert_eq!(Ledger::new(Destination { faults, ..Destination::default() }).run(), [100; 10]);
+        assert_eq!(InMemoryMarkedSink::new(Destination { faults, ..Destination::default() }).run(), [100; 10]);
     }
 }
 
 #[test]
 fn restore_with_reused_buffers_writes_no_duplicates() {
-    let ledger = Ledger::new(Destination { faults: (7, 12), ..Destination::default() });
-    assert_eq!(Ledger { record_bytes: 200_000, ..ledger }.run(), [84, 16].repeat(10));
+    let ledger = InMemoryMarkedSink::new(Destination { faults: (7, 12), ..Destination::default() });
+    assert_eq!(InMemoryMarkedSink { record_bytes: 200_000, ..ledger }.run(), [84, 16].repeat(10));
 }
 
 #[test]
 fn staged_records_survive_in_incremental_checkpoints() {
-    let ledger = Ledger::new(Destination { bad_number: Some(350), ..Destination::default() });
+    let ledger = InMemoryMarkedSink::new(Destination { bad_number: Some(350), ..Destination::default() });
     let gathering = Gathering { bytes: 50_000, age: Duration::MAX };
-    assert_eq!(Ledger { gathering, ..ledger }.run(), [300, 500, 200]);
+    assert_eq!(InMemoryMarkedSink { gathering, ..ledger }.run(), [300, 500, 200]);
 }
 
 #[test]
 fn staged_records_are_flushed_by_age() {
     let gathering = Gathering { bytes: usize::MAX, age: Duration::from_millis(1) };
-    assert!(Ledger { gathering, ..Ledger::new(Destination::default()) }.run().len() > 2);
+    assert!(InMemoryMarkedSink { gathering, ..InMemoryMarkedSink::new(Destination::default()) }.run().len() > 2);
 }
 
 #[test]
 fn batch_job_spills_to_disk_and_writes_at_its_end() {
-    let ledger = Ledger { record_bytes: 128 * 1024, ..Ledger::new(Destination::default()) };
+    let ledger = InMemoryMarkedSink { record_bytes: 128 * 1024, ..InMemoryMarkedSink::new(Destination::default()) };
     let env = without_checkpoints();
     env.generate_sequence(0..COUNT, None).sink_with_marks(ledger.clone());
     env.execute("marks").unwrap();
@@ -128,7 +128,7 @@ fn batch_job_spills_to_disk_and_writes_at_its_end() {
 #[test]
 fn an_unbounded_job_without_checkpoints_is_refused() {
     let env = without_checkpoints();
-    env.from_source(Numbers::default()).sink_with_marks(Ledger::default());
+    env.from_source(Numbers::default()).sink_with_marks(InMemoryMarkedSink::default());
     let error = env.execute("marks").unwrap_err().to_string();
     assert!(error.contains("would never write; set execution.checkpointing.interval"), "{error}");
 }
@@ -136,7 +136,7 @@ fn an_unbounded_job_without_checkpoints_is_refused() {
 #[test]
 fn a_batch_job_restarts_only_before_its_first_write() {
     let run = |faults| {
-        let ledger = Ledger::new(Destination { faults, ..Destination::default() });
+        let ledger = InMemoryMarkedSink::new(Destination { faults, ..Destination::default() });
         let restarts =
             ["-p", "1", "-D", "restart-strategy.type=fixed-delay", "-D", "restart-strategy.fixed-delay.delay=1 ms"];
         let env = tidemill::Environment::with_arguments(restarts).unwrap();

@@ -55,7 +55,7 @@ fn invalid_windows_are_refused_by_execute() {
     keyed().window(Windows::session(ms(1))).trigger(Trigger::delta(1.0, |_| 0.0)).count().discard();
     check("cannot use a delta trigger on session windows: that trigger cannot merge");
     keyed().interval_join(keyed(), 0, 0).lower_bound_exclusive().process(|left, _| *left).discard();
-    check("no pair is from");
+    check("ms is empty");
     // The environment stays usable after an invalid job.
     keyed().window(Windows::tumbling(ms(1))).count().discard();
     env.execute("sensible").unwrap();

@@ -2,7 +2,7 @@
 
 use tidemill::{Environment, RuntimeMode};
 
-use super::oracles::{Shape, WindowOutputs, run};
+use super::oracles::{WindowOutputs, WindowSpec, run};
 use super::{Event, environment, event, timed};
 
 /// Sized with `KEYS` so that the windows of a tenth of the keys fill the memory set in `on_disk`.
@@ -36,7 +36,7 @@ fn events() -> Vec<Event> {
     (0..RECORDS).map(of).collect()
 }
 
-fn check(shape: Shape, lateness: i64) {
+fn check(shape: WindowSpec, lateness: i64) {
     let events = events();
     for parallelism in [1, 3] {
         let heap = environment(parallelism);
@@ -54,12 +54,12 @@ fn check(shape: Shape, lateness: i64) {
 
 #[test]
 fn overlapping_windows_agree_on_disk_and_heap() {
-    check(Shape::Regular { size: 100, slide: 50 }, 10);
+    check(WindowSpec::Regular { size: 100, slide: 50 }, 10);
 }
 
 #[test]
 fn sessions_agree_on_disk_and_heap() {
-    check(Shape::Session { gap: 30 }, 0);
+    check(WindowSpec::Session { gap: 30 }, 0);
 }
 
 /// Runs an interval join and a rolling sum in one job. Avoids late records, because lateness depends on how the inputs

@@ -51,7 +51,7 @@ impl Numbers {
 
 /// Window definition for the oracle.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Shape {
+pub(crate) enum WindowSpec {
     Regular { size: i64, slide: i64 },
     Session { gap: i64 },
 }
@@ -68,7 +68,7 @@ fn sessions(gap: i64) -> Windows<SessionWindows> {
     Windows::session(length(gap))
 }
 
-impl Shape {
+impl WindowSpec {
     fn random(numbers: &mut Numbers) -> Self {
         let size = 1 + numbers.time(40);
         match numbers.below(3) {
@@ -97,7 +97,7 @@ struct OracleWindows {
 }
 
 /// Returns the expected window firings and late records.
-fn oracle(events: &[Event], shape: Shape, lateness: i64) -> (Vec<FiredWindow>, Vec<u64>) {
+fn oracle(events: &[Event], shape: WindowSpec, lateness: i64) -> (Vec<FiredWindow>, Vec<u64>) {
     let (mut keys, mut watermark) = (BTreeMap::<u64, OracleWindows>::new(), i64::MIN);
     let mut fired = Vec::new();
     let mut late = Vec::new();
@@ -107,7 +107,7 @@ fn oracle(events: &[Event], shape: Shape, lateness: i64) -> (Vec<FiredWindow>, V
         let windows = shape.windows(event.time);
         for &(mut window) in &windows {
             let mut values = Vec::new();
-            if matches!(shape, Shape::Session { .. }) {
+            if matches!(shape, WindowSpec::Session { .. }) {
                 let touching = |other: &(i64, i64)| other.0 < window.1 && window.0 < other.1;
                 let touched: Vec<_> = kept.windows.keys().copied().filter(touching).collect();
                 let end = touched.iter().map(|other| other.1).chain([window.1]).max().unwrap();
@@ -166,7 +166,7 @@ pub(crate) struct WindowOutputs {
     pub(crate) late: Vec<u64>,
 }
 
-pub(crate) fn run(events: &[Event], shape: Shape, lateness: i64, env: &Environment) -> WindowOutputs {
+pub(crate) fn run(events: &[Event], shape: WindowSpec, lateness: i64, env: &Environment) -> WindowOutputs {
     let stream = timed(env, events).share();
     let late = OutputTag::new("late");
     let mean = |key: &u64, window: TimeWindow, mean: u64| (*key, window.start, window.end, vec![mean]);
@@ -184,8 +184,8 @@ pub(crate) fn run(events: &[Event], shape: Shape, lateness: i64, env: &Environme
         }};
     }
     let (values, means, late) = match shape {
-        Shape::Regular { size, slide } => emitted!(regular(size, slide)),
-        Shape::Session { gap } => emitted!(sessions(gap)),
+        WindowSpec::Regular { size, slide } => emitted!(regular(size, slide)),
+        WindowSpec::Session { gap } => emitted!(sessions(gap)),
     };
     let result = env.execute("windows").unwrap();
     let sorted = |fired| {
@@ -217,7 +217,7 @@ fn windows_agree_with_a_plain_program_at_every_parallelism() {
     for seed in 0..120 {
         let mut numbers = Numbers(seed);
         let keys = 1 + numbers.below(6);
-        let shape = Shape::random(&mut numbers);
+        let shape = WindowSpec::random(&mut numbers);
         let events = numbers.stream(keys);
         let lateness = [0, numbers.time(30)][usize::from(seed % 2 == 0)];
         let found = run(&events, shape, lateness, &varied(seed));
@@ -245,7 +245,7 @@ fn keyed<P: Pipe<Out = Event>>(stream: DataStream<P>) -> Keyed<P> {
 }
 
 /// Groups the values of both streams by key and window.
-fn group(left: &[Event], right: &[Event], shape: Shape) -> Vec<(Vec<u64>, Vec<u64>)> {
+fn group(left: &[Event], right: &[Event], shape: WindowSpec) -> Vec<(Vec<u64>, Vec<u64>)> {
     let tagged = |events: &[Event], add: u64| {
         events.iter().map(|event| Event { value: event.value * 2 + add, ..*event }).collect::<Vec<_>>()
     };
@@ -273,7 +273,7 @@ fn window_joins_agree_with_a_plain_program_at_every_parallelism() {
     for seed in 0..60 {
         let mut numbers = Numbers(seed);
         let keys = 1 + numbers.below(6);
-        let shape = Shape::random(&mut numbers);
+        let shape = WindowSpec::random(&mut numbers);
         let left = numbers.punctual_stream(keys);
         let right = numbers.punctual_stream(keys);
         let env = varied(seed);
@@ -285,11 +285,11 @@ fn window_joins_agree_with_a_plain_program_at_every_parallelism() {
         let gather =
             |_: &u64, left: &[Event], right: &[Event], out: &mut Vec<_>| out.push((values(left), values(right)));
         let (pairs, groups) = match shape {
-            Shape::Regular { size, slide } => {
+            WindowSpec::Regular { size, slide } => {
                 let pairs = joined().window(regular(size, slide)).apply(pair).collect();
                 (pairs, grouped().window(regular(size, slide)).apply(gather).collect())
             }
-            Shape::Session { gap } => {
+            WindowSpec::Session { gap } => {
                 let pairs = joined().window(sessions(gap)).apply(pair).collect();
                 (pairs, grouped().window(sessions(gap)).apply(gather).collect())
             }

@@ -7,12 +7,12 @@ use std::marker::PhantomData;
 use apache_avro::{Codec, DeflateSettings};
 use tidemill::{Data, UserError, permanent};
 use tidemill_types::{
-    Conversion, FieldNames, Schema, TimeUnit, Type, Value, from_value, read_long, write_bytes, write_long,
+    FieldNames, RecordTypeInfo, Schema, TimeUnit, Type, Value, from_value, read_long, write_bytes, write_long,
 };
 
 use super::{FileKind, ReadFormat, Records, WriteFormat, bad_row, is_julian, refuse_julian};
-use crate::location::{Cursor, InputFile};
-use crate::partition::FolderField;
+use crate::location::{InputFile, InputFileCursor};
+use crate::partition::PartitionField;
 
 const MAGIC: &[u8] = b"Obj\x01";
 
@@ -31,7 +31,7 @@ pub struct AvroFiles<T> {
     reader_schema: Option<String>,
     integer_times: Option<TimeUnit>,
     /// `None` before the first written record.
-    writing: Option<(Schema, Conversion)>,
+    writing: Option<(Schema, RecordTypeInfo)>,
     records: PhantomData<T>,
 }
 
@@ -87,24 +87,24 @@ fn bytes(input: &mut impl Read) -> Result<Vec<u8>, UserError> {
 }
 
 /// A file behind its header.
-struct Blocks {
+struct AvroBlockReader {
     file: InputFile,
-    input: BufReader<Cursor>,
+    input: BufReader<InputFileCursor>,
     codec: Codec,
     marker: Vec<u8>,
     schema: Schema,
     reader_schema: Option<Schema>,
     /// The fields of the record and of the folders, if the folders add any.
-    extended: Option<(FieldNames, Vec<FolderField>)>,
+    extended: Option<(FieldNames, Vec<PartitionField>)>,
     /// The fields of the reader's schema for which only a folder has a value, by their index.
-    filled: Vec<(usize, FolderField)>,
+    filled: Vec<(usize, PartitionField)>,
     is_julian: bool,
-    conversion: Conversion,
+    conversion: RecordTypeInfo,
     rows: u64,
 }
 
-impl Blocks {
-    fn open(file: &InputFile, reader_schema: Option<Schema>, conversion: Conversion) -> Result<Self, UserError> {
+impl AvroBlockReader {
+    fn open(file: &InputFile, reader_schema: Option<Schema>, conversion: RecordTypeInfo) -> Result<Self, UserError> {
         let (mut input, mut header) = (file.reader(0), BTreeMap::new());
         if take(&mut input, 4)? != MAGIC {
             return Err("the file is not in Avro format".into());
@@ -124,8 +124,8 @@ impl Blocks {
         let own = reader_schema.as_ref().unwrap_or(&schema);
         if let (Type::Record(written, _), Type::Record(names, _)) = (&schema.types[schema.root], &own.types[own.root]) {
             names.check_writer(written)?;
-            extended = FolderField::extend(names, file, &conversion.shape)?;
-            for folder in FolderField::of(&file.found.path, &conversion.shape) {
+            extended = PartitionField::extend(names, file, &conversion.shape)?;
+            for folder in PartitionField::of(&file.found.path, &conversion.shape) {
                 if written.fields.iter().flatten().any(|own| own.eq_ignore_ascii_case(&folder.name)) {
                     continue;
                 }
@@ -177,7 +177,7 @@ impl Blocks {
             }
             let record = resolved.and_then(|value| match (value, &self.extended) {
                 (Value::Row(_, mut values), Some((names, folders))) => {
-                    values.extend(folders.iter().map(FolderField::value));
+                    values.extend(folders.iter().map(PartitionField::value));
                     from_value(Value::Row(names, values), &self.conversion)
                 }
                 (value, _) => from_value(value, &self.conversion),
@@ -196,7 +196,8 @@ impl<T: Data> ReadFormat<T> for AvroFiles<T> {
 
     fn read(&self, file: &InputFile, _part: usize) -> Result<Records<T>, UserError> {
         let reader_schema = self.reader_schema.as_ref().map(|text| Schema::avro(text, &[])).transpose()?;
-        let mut blocks = Blocks::open(file, reader_schema, Conversion::of::<T>().counting(self.integer_times))?;
+        let mut blocks =
+            AvroBlockReader::open(file, reader_schema, RecordTypeInfo::of::<T>().counting(self.integer_times))?;
         Ok(super::flatten(std::iter::from_fn(move || blocks.next().transpose())))
     }
 }
@@ -206,7 +207,7 @@ impl<T: Data> WriteFormat<T> for AvroFiles<T> {
         let text = self.schema.as_ref().ok_or_else(|| permanent("writing needs AvroFiles::with_schema"))?;
         if self.writing.is_none() {
             apache_avro::Schema::parse_str(text).map_err(permanent)?;
-            self.writing = Some((Schema::avro(text, &[]).map_err(permanent)?, Conversion::of::<T>()));
+            self.writing = Some((Schema::avro(text, &[]).map_err(permanent)?, RecordTypeInfo::of::<T>()));
         }
         Ok(FileKind::Avro(text.clone()))
     }

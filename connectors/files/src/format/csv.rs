@@ -9,7 +9,7 @@ use tidemill_types::Shape;
 use super::lines::text_kind;
 use super::{FileKind, ReadFormat, Records, WriteFormat};
 use crate::location::InputFile;
-use crate::partition::{FolderField, WithPartitionFields, filling};
+use crate::partition::{PartitionField, WithPartitionFields, filling};
 
 type EncodeRow<T> = Box<dyn FnMut(&T, &mut Vec<u8>) -> Result<(), String> + Send + Sync>;
 
@@ -68,7 +68,7 @@ fn read<T: Data>(
     plain: impl FnOnce(TextInput) -> Result<RecordStream<T>, UserError>,
     filled: impl FnOnce(TextInput) -> Result<RecordStream<WithPartitionFields<T>>, UserError>,
 ) -> Result<Records<T>, UserError> {
-    let (mut folders, text) = (FolderField::of(&file.found.path, &Shape::of::<T>()), file.text()?);
+    let (mut folders, text) = (PartitionField::of(&file.found.path, &Shape::of::<T>()), file.text()?);
     if folders.is_empty() {
         return Ok(super::of_text(plain(text)?));
     }

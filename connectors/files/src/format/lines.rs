@@ -4,11 +4,11 @@ use std::io::Write;
 
 use flate2::write::GzEncoder;
 use tidemill::{BadRecord, Data, Decode, Encode, UserError, permanent};
-use tidemill_types::{Conversion, Shape, Value};
+use tidemill_types::{RecordTypeInfo, Shape, Value};
 
 use super::{FileKind, ReadFormat, Records, WriteFormat};
 use crate::location::InputFile;
-use crate::partition::FolderField;
+use crate::partition::PartitionField;
 
 /// One record per line, in a format such as `tidemill::Json`.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ impl<F> Lines<F> {
 impl<T: Data, F: Decode<T>> ReadFormat<T> for Lines<F> {
     fn read(&self, file: &InputFile, _part: usize) -> Result<Records<T>, UserError> {
         let (lines, name, shape) = (file.text()?.messages(self.format.clone())?, file.name(), Shape::of::<T>());
-        let mut folders = FolderField::of(&file.found.path, &shape);
+        let mut folders = PartitionField::of(&file.found.path, &shape);
         folders.retain(|field| {
             field.value() != Value::Null && matches!(shape.field(&field.name), Some(Shape::Optional(_)))
         });
@@ -41,10 +41,10 @@ impl<T: Data, F: Decode<T>> ReadFormat<T> for Lines<F> {
             return Ok(super::of_text(lines));
         }
         // A message format cannot be given further fields, so a field that it leaves `None` must not pass.
-        let conversion = Conversion::with(shape);
+        let conversion = RecordTypeInfo::with(shape);
         let check = move |record: T| {
             let Ok(Value::Struct(_, fields)) = conversion.to_value(&record) else { return Ok(record) };
-            let is_missing = |folder: &&FolderField| {
+            let is_missing = |folder: &&PartitionField| {
                 fields.iter().all(|(name, value)| *name != folder.name || matches!(value, Value::Null | Value::Skipped))
             };
             let Some(field) = folders.iter().find(is_missing).map(|folder| folder.name.clone()) else {

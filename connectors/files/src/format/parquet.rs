@@ -16,9 +16,9 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 use tidemill::{Data, UserError, permanent};
-use tidemill_types::{Conversion, Schema, TimeUnit};
+use tidemill_types::{RecordTypeInfo, Schema, TimeUnit};
 
-use self::columns::FieldSelection;
+use self::columns::FieldTypeOverride;
 use super::{FileKind, ReadFormat, Records, WriteFormat};
 use crate::location::InputFile;
 
@@ -31,10 +31,10 @@ const BATCH_RECORDS: usize = 4096;
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Parquet<T> {
-    choices: Vec<(String, FieldSelection)>,
+    choices: Vec<(String, FieldTypeOverride)>,
     integer_times: Option<TimeUnit>,
     /// `None` before the first written record.
-    writing: Option<(Schema, Conversion)>,
+    writing: Option<(Schema, RecordTypeInfo)>,
     records: PhantomData<T>,
 }
 
@@ -46,19 +46,19 @@ impl<T> Parquet<T> {
 
     /// Writes an `i64` field of milliseconds since the epoch as a timestamp in UTC.
     pub fn timestamp(mut self, field: impl Into<String>) -> Self {
-        self.choices.push((field.into(), FieldSelection::Timestamp));
+        self.choices.push((field.into(), FieldTypeOverride::Timestamp));
         self
     }
 
     /// Writes a time of `chrono` in nanoseconds, which reach from 1677 to 2262. The default is microseconds.
     pub fn nanoseconds(mut self, field: impl Into<String>) -> Self {
-        self.choices.push((field.into(), FieldSelection::Nanoseconds));
+        self.choices.push((field.into(), FieldTypeOverride::Nanoseconds));
         self
     }
 
     /// Writes a number as a decimal of up to 38 digits. A `Decimal` has the precision 38 and the scale 9 by default.
     pub fn decimal(mut self, field: impl Into<String>, precision: u8, scale: u8) -> Self {
-        self.choices.push((field.into(), FieldSelection::Decimal { precision, scale }));
+        self.choices.push((field.into(), FieldTypeOverride::Decimal { precision, scale }));
         self
     }
 
@@ -82,7 +82,7 @@ impl<T: Data> ReadFormat<T> for Parquet<T> {
     }
 
     fn read(&self, file: &InputFile, part: usize) -> Result<Records<T>, UserError> {
-        read::row_group(file, part, Conversion::of::<T>().counting(self.integer_times))
+        read::row_group(file, part, RecordTypeInfo::of::<T>().counting(self.integer_times))
     }
 }
 
@@ -91,7 +91,7 @@ impl<T: Data> WriteFormat<T> for Parquet<T> {
         let (schema, _) = match &self.writing {
             Some(writing) => writing,
             None => {
-                let conversion = Conversion::of::<T>().counting(self.integer_times);
+                let conversion = RecordTypeInfo::of::<T>().counting(self.integer_times);
                 let sample = conversion.example::<T>().map_or_else(|| conversion.to_value(first), Ok);
                 let schema = sample.and_then(|sample| columns::schema(&conversion, &sample, &self.choices));
                 self.writing.insert((schema.map_err(permanent)?, conversion))

@@ -19,14 +19,14 @@ const RECORD: &[u8] = b"\xc1R";
 
 /// Stages records. Each piece begins with its kind of file.
 #[derive(Clone)]
-pub(super) struct Stager<F> {
+pub(super) struct StagingEncoder<F> {
     format: F,
     encoded: Vec<u8>,
     /// Whether this clone's format has begun a file.
     has_begun: bool,
 }
 
-impl<F> Stager<F> {
+impl<F> StagingEncoder<F> {
     pub(super) fn new(format: F) -> Self {
         Self { format, encoded: Vec::new(), has_begun: false }
     }

@@ -69,9 +69,9 @@ fn plain(brokers: &str, from: &str, to: &str) -> Result<(), UserError> {
 }
 
 #[derive(Clone)]
-struct PassOn;
+struct PassThrough;
 
-impl KeyedProcessFunction<u32, Vec<u8>> for PassOn {
+impl KeyedProcessFunction<u32, Vec<u8>> for PassThrough {
     type Out = Vec<u8>;
 
     fn process(
@@ -109,7 +109,7 @@ fn job(name: &str, interval: &str, brokers: &str, from: &str, to: &str) -> Resul
         write(records, name, sink);
     } else {
         let keyed = records.key_by(|value| key(value).first_chunk().map_or(0, |key| u32::from_le_bytes(*key)));
-        write(keyed.process(PassOn).uid("keyed"), name, sink);
+        write(keyed.process(PassThrough).uid("keyed"), name, sink);
     }
     env.execute(name)?;
     Ok(())

@@ -13,7 +13,7 @@ use tidemill::{UserError, permanent};
 
 use super::topics::Settings;
 use crate::Brokers;
-use crate::client::{ObservedClient, Observer, REQUEST_TIME, code_of};
+use crate::client::{ClientCallbacks, KafkaClientExt, REQUEST_TIME, code_of};
 
 /// The partition of all marks, so that adding partitions cannot hide a mark.
 pub(super) const PARTITION: i32 = 0;
@@ -22,20 +22,20 @@ pub(super) const PARTITION: i32 = 0;
 const READ_TIME: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Mark {
+pub(super) struct WriterProgressMark {
     pub(super) number: u64,
     /// The bytes of the following write that are committed too.
     pub(super) further: usize,
 }
 
-impl Mark {
+impl WriterProgressMark {
     fn parse(text: &str) -> Option<Self> {
         let (number, further) = text.split_once('+').unwrap_or((text, "0"));
         Some(Self { number: number.parse().ok()?, further: further.parse().ok()? })
     }
 }
 
-impl fmt::Display for Mark {
+impl fmt::Display for WriterProgressMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.further == 0 { write!(f, "{}", self.number) } else { write!(f, "{}+{}", self.number, self.further) }
     }
@@ -43,7 +43,7 @@ impl fmt::Display for Mark {
 
 /// Creates the topic unless it exists. Marks must last, and be as available as the output with these replicas.
 pub(super) fn prepare(
-    admin: &AdminClient<Observer>,
+    admin: &AdminClient<ClientCallbacks>,
     topic: &str,
     replicas: i32,
     output: &Settings,
@@ -70,7 +70,12 @@ pub(super) fn prepare(
     )))
 }
 
-fn create(admin: &AdminClient<Observer>, topic: &str, replicas: i32, output: &Settings) -> Result<(), UserError> {
+fn create(
+    admin: &AdminClient<ClientCallbacks>,
+    topic: &str,
+    replicas: i32,
+    output: &Settings,
+) -> Result<(), UserError> {
     // Kafka compacts only closed segments.
     let mut new = NewTopic::new(topic, 1, TopicReplication::Fixed(replicas))
         .set("cleanup.policy", "compact")
@@ -94,7 +99,7 @@ fn create(admin: &AdminClient<Observer>, topic: &str, replicas: i32, output: &Se
 
 /// A client that reads marks.
 pub(super) struct MarkReader<'a> {
-    client: BaseConsumer<Observer>,
+    client: BaseConsumer<ClientCallbacks>,
     topic: &'a str,
 }
 
@@ -118,7 +123,13 @@ impl<'a> MarkReader<'a> {
     }
 
     /// Reads a writer's marks from `start` to `end`, and returns the last, or the first that is `enough`.
-    pub(super) fn read(&self, writer: &str, start: i64, end: i64, enough: u64) -> Result<Option<Mark>, UserError> {
+    pub(super) fn read(
+        &self,
+        writer: &str,
+        start: i64,
+        end: i64,
+        enough: u64,
+    ) -> Result<Option<WriterProgressMark>, UserError> {
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(self.topic, PARTITION, Offset::Offset(start))?;
         self.client.assign(&list).map_err(|error| self.failed(&error))?;
@@ -136,7 +147,7 @@ impl<'a> MarkReader<'a> {
                         };
                         let found = message
                             .payload_view::<str>()
-                            .and_then(|text| Mark::parse(text.ok()?))
+                            .and_then(|text| WriterProgressMark::parse(text.ok()?))
                             .ok_or_else(foreign)?;
                         if mark.insert(found).number >= enough {
                             break;
@@ -193,7 +204,7 @@ pub(super) fn read(
     writer: &str,
     bookmark: u64,
     enough: u64,
-) -> Result<Option<Mark>, UserError> {
+) -> Result<Option<WriterProgressMark>, UserError> {
     // Another writer's open transaction hides all later marks, even committed marks, and the end.
     let (first, end) = MarkReader::connect(brokers, topic, "read_uncommitted")?.offsets()?;
     let start = i64::try_from(bookmark).ok().filter(|bookmark| (first..end).contains(bookmark)).unwrap_or(first);

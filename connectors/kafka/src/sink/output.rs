@@ -9,9 +9,9 @@ use tidemill::{Counter, UserError, permanent};
 use super::marks;
 use super::producer::Sender;
 use super::staged::StagedMessage;
-use super::topics::{Settings, TopicLimits, Topics};
+use super::topics::{Settings, TopicLimits, TopicLimitsCache};
 use crate::Brokers;
-use crate::client::{ObservedClient, Observer, REQUEST_TIME};
+use crate::client::{ClientCallbacks, KafkaClientExt, REQUEST_TIME};
 
 #[derive(Clone)]
 pub(super) enum RefusalPolicy {
@@ -22,7 +22,7 @@ pub(super) enum RefusalPolicy {
 }
 
 #[derive(Clone)]
-pub(super) struct Output {
+pub(super) struct OutputConfig {
     pub(super) brokers: Brokers,
     pub(super) topic: String,
     pub(super) has_further_topics: bool,
@@ -31,15 +31,15 @@ pub(super) struct Output {
     pub(super) refused: RefusalPolicy,
     /// The largest message that the topic for refused records takes.
     pub(super) diverted_bytes_max: usize,
-    pub(super) topics: Topics,
+    pub(super) topics: TopicLimitsCache,
 }
 
-impl Output {
+impl OutputConfig {
     /// Checks the topics, and connects a producer that fits them.
     pub(super) fn connect(&mut self, transactional_id: Option<&str>) -> Result<Sender, UserError> {
         // Only a client that is polled tells why it cannot connect.
-        let probe: BaseProducer<Observer> = self.brokers.connect(&[], &[])?;
-        let (replicas, admin): (_, AdminClient<Observer>) =
+        let probe: BaseProducer<ClientCallbacks> = self.brokers.connect(&[], &[])?;
+        let (replicas, admin): (_, AdminClient<ClientCallbacks>) =
             (probe.topic(&self.topic)?.replicas, self.brokers.connect(&[], &[])?);
         let settings = Settings::read(&admin, &self.topic)?;
         self.topics.learn(&self.topic, TopicLimits::new(&self.brokers, &settings)?);
@@ -64,7 +64,7 @@ impl Output {
     /// Leaves out the topic's id: a topic that was created anew takes the unwritten records of its predecessor.
     pub(super) fn describe(&self) -> Result<String, UserError> {
         let Self { topic, marks_topic, id_prefix, .. } = self;
-        let probe: BaseProducer<Observer> = self.brokers.connect(&[], &[])?;
+        let probe: BaseProducer<ClientCallbacks> = self.brokers.connect(&[], &[])?;
         probe.topic(topic)?;
         let cluster = probe.handle().fetch_cluster_id(REQUEST_TIME).ok_or("the brokers report no cluster id")?;
         Ok(format!(

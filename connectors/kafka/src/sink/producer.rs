@@ -7,7 +7,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tidemill::UserError;
 
 use super::topics::QUEUE_KBYTES;
-use crate::client::{ObservedClient, Observer, code_of, is_refusal};
+use crate::client::{ClientCallbacks, KafkaClientExt, code_of, is_refusal};
 use crate::{Brokers, native};
 
 /// The time between two looks at a queue that must shrink.
@@ -20,7 +20,7 @@ const BATCH_BYTES_MAX: usize = 1_000_000;
 const BATCH_BYTES_CAUTIOUS: usize = 128 * 1024;
 
 pub(super) struct Sender {
-    pub(super) client: BaseProducer<Observer>,
+    pub(super) client: BaseProducer<ClientCallbacks>,
 }
 
 impl Sender {

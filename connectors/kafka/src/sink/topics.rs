@@ -11,7 +11,7 @@ use tidemill::UserError;
 
 use super::staged::StagedMessage;
 use crate::Brokers;
-use crate::client::{ObservedClient, Observer, REQUEST_TIME};
+use crate::client::{ClientCallbacks, KafkaClientExt, REQUEST_TIME};
 
 /// The brokers' default of `max.message.bytes`.
 const MESSAGE_BYTES_DEFAULT: usize = 1_048_588;
@@ -32,7 +32,7 @@ const TIME_MAX: i64 = 253_402_300_800_000;
 pub(super) struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    pub(super) fn read(admin: &AdminClient<Observer>, topic: &str) -> Result<Self, UserError> {
+    pub(super) fn read(admin: &AdminClient<ClientCallbacks>, topic: &str) -> Result<Self, UserError> {
         let options = AdminOptions::new().request_timeout(Some(REQUEST_TIME));
         let described =
             futures_executor::block_on(admin.describe_configs([&ResourceSpecifier::Topic(topic)], &options));
@@ -143,16 +143,16 @@ fn now_ms() -> i64 {
 
 /// The rules of a sink's topics. Clones share what any of them has read.
 #[derive(Clone, Default)]
-pub(super) struct Topics {
+pub(super) struct TopicLimitsCache {
     shared: Arc<Mutex<BTreeMap<String, TopicLimits>>>,
     /// The last message's topic, which saves the lock.
     last: Option<(String, TopicLimits)>,
     /// `None` before the first look-up.
-    admin: Option<Arc<AdminClient<Observer>>>,
+    admin: Option<Arc<AdminClient<ClientCallbacks>>>,
     has_warned: bool,
 }
 
-impl Topics {
+impl TopicLimitsCache {
     pub(super) fn learn(&mut self, topic: &str, rules: TopicLimits) {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner).insert(topic.to_owned(), rules);
         self.last = Some((topic.to_owned(), rules));
@@ -206,7 +206,7 @@ impl Topics {
                     Some(admin) => admin,
                     None => self.admin.insert(Arc::new(brokers.connect(&[], &[])?)),
                 };
-                let find = if known.is_some() { ObservedClient::find_topic } else { ObservedClient::await_topic };
+                let find = if known.is_some() { KafkaClientExt::find_topic } else { KafkaClientExt::await_topic };
                 let exists = !message.topic.is_empty()
                     && !message.topic.contains('\0')
                     && find(admin.as_ref(), message.topic)?.is_some();

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use rdkafka::producer::{BaseRecord, Producer};
 use tidemill::UserError;
 
-use super::marks::{self, Mark, MarkReader};
+use super::marks::{self, MarkReader, WriterProgressMark};
 use super::producer::Sender;
 use super::staged::StagedMessage;
-use super::{Output, RefusalPolicy};
-use crate::client::{ObservedClient, REQUEST_TIME};
+use super::{OutputConfig, RefusalPolicy};
+use crate::client::{KafkaClientExt, REQUEST_TIME};
 
 /// The time limit for fencing a writer, and for a commit.
 const TRANSACTION_TIME: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ pub(super) struct Writer {
     sender: Sender,
     pub(super) name: String,
     /// The newest committed mark that this writer knows of.
-    pub(super) mark: Mark,
+    pub(super) mark: WriterProgressMark,
     /// An offset in the topic of marks, at or before the newest mark, and when it was taken.
     pub(super) bookmark: Option<(i64, Instant)>,
     /// The bytes that the next transaction may take.
@@ -34,7 +34,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn take_over(output: &mut Output, name: &str) -> Result<Self, UserError> {
+    pub(super) fn take_over(output: &mut OutputConfig, name: &str) -> Result<Self, UserError> {
         let id = format!("{}{name}", output.id_prefix);
         let sender = output.connect(Some(&id))?;
         let taken = sender.client.init_transactions(TRANSACTION_TIME);
@@ -46,14 +46,14 @@ impl Writer {
         Ok(Self {
             sender,
             name: name.to_owned(),
-            mark: Mark::default(),
+            mark: WriterProgressMark::default(),
             bookmark: None,
             budget: FIRST_BYTES,
             target: limit / 12,
         })
     }
 
-    pub(super) fn write(&mut self, output: &mut Output, staged: &[u8], number: u64) -> Result<(), UserError> {
+    pub(super) fn write(&mut self, output: &mut OutputConfig, staged: &[u8], number: u64) -> Result<(), UserError> {
         self.sender.client.serve();
         let bookmark = match self.bookmark.filter(|(_, at)| at.elapsed() < BOOKMARK_INTERVAL) {
             Some(recent) => Some(recent),
@@ -71,8 +71,8 @@ impl Writer {
             let (done, started) = (self.mark.further, Instant::now());
             let (part, count) = self.next_part(staged.get(done..).unwrap_or_default(), &output.topic)?;
             let mark = match (done + part.len()).checked_sub(staged.len()) {
-                Some(further) => Mark { number, further },
-                None => Mark { further: done + part.len(), ..self.mark },
+                Some(further) => WriterProgressMark { number, further },
+                None => WriterProgressMark { further: done + part.len(), ..self.mark },
             };
             let is_known = refusal.is_some();
             let Err(error) = self.transact(output, part, mark, refusal.take()) else {
@@ -133,9 +133,9 @@ impl Writer {
     /// Commits messages with their mark. `refusal` tells why the brokers have refused the only message.
     fn transact(
         &self,
-        output: &mut Output,
+        output: &mut OutputConfig,
         staged: &[u8],
-        mark: Mark,
+        mark: WriterProgressMark,
         mut refusal: Option<String>,
     ) -> Result<(), UserError> {
         let (sender, topic, mut skipped) = (&self.sender, output.topic.clone(), 0);

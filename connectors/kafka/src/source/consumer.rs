@@ -9,7 +9,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use tidemill::{UserError, permanent};
 
 use super::{KafkaSource, PartitionPosition};
-use crate::client::{ObservedClient, Observer, REQUEST_TIME, code_of, is_forbidden};
+use crate::client::{ClientCallbacks, KafkaClientExt, REQUEST_TIME, code_of, is_forbidden};
 
 const DEFAULTS: [(&str, &str); 9] = [
     // These limits apply to the subtask's one queue, and are checked between requests. A message costs some 300 bytes
@@ -28,16 +28,19 @@ const DEFAULTS: [(&str, &str); 9] = [
     ("check.crcs", "true"),
 ];
 
-pub(super) fn connect(options: &KafkaSource) -> Result<BaseConsumer<Observer>, UserError> {
+pub(super) fn connect(options: &KafkaSource) -> Result<BaseConsumer<ClientCallbacks>, UserError> {
     connect_with(options, None)
 }
 
 /// Connects a client for which a partition does not end at its first open transaction.
-pub(super) fn connect_uncommitted(options: &KafkaSource) -> Result<BaseConsumer<Observer>, UserError> {
+pub(super) fn connect_uncommitted(options: &KafkaSource) -> Result<BaseConsumer<ClientCallbacks>, UserError> {
     connect_with(options, Some(("isolation.level", "read_uncommitted")))
 }
 
-fn connect_with(options: &KafkaSource, further: Option<(&str, &str)>) -> Result<BaseConsumer<Observer>, UserError> {
+fn connect_with(
+    options: &KafkaSource,
+    further: Option<(&str, &str)>,
+) -> Result<BaseConsumer<ClientCallbacks>, UserError> {
     // The option is meant for sinks, but librdkafka would fetch that much at once. Larger messages are fetched anyway.
     let largest = options.brokers.number("message.max.bytes")?.unwrap_or(0);
     let fixed = [

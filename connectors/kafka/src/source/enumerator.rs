@@ -7,9 +7,9 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use serde::{Deserialize, Serialize};
 use tidemill::{Discovery, SplitEnumerator, UserError, permanent};
 
-use super::offsets::{PartitionEnds, check_given};
+use super::offsets::{PartitionEndOffsets, check_given};
 use super::{KafkaSource, PartitionPosition, StartingOffsets, consumer};
-use crate::client::{ObservedClient, Observer, REQUEST_TIME};
+use crate::client::{ClientCallbacks, KafkaClientExt, REQUEST_TIME};
 use crate::native;
 
 /// The default interval for partitions. Event time moves on meanwhile, so a longer one makes their first records late.
@@ -39,7 +39,7 @@ pub(super) fn upgrade(counts: BTreeMap<String, i32>) -> KnownTopics {
 /// The enumerator of a source's partitions.
 pub struct Partitions {
     options: KafkaSource,
-    client: BaseConsumer<Observer>,
+    client: BaseConsumer<ClientCallbacks>,
     has_started: bool,
     known: BTreeMap<String, KnownTopic>,
     /// `None` before this attempt's first list of all topics.
@@ -88,7 +88,7 @@ impl Partitions {
             identities.map_err(|error| self.client.explain(&format!("look up topic {topic:?}"), &error))?;
         let id = identities.pop().and_then(|(_, identity)| identity.ok()?.id);
         let is_later = self.has_started && !self.options.topics.contains(topic);
-        let extent = PartitionEnds::find(&self.options, topic, 0..count)?;
+        let extent = PartitionEndOffsets::find(&self.options, topic, 0..count)?;
         let starts =
             extent.starts(&self.options, if is_later { &StartingOffsets::Earliest } else { &self.options.start })?;
         let ends = self.options.stop.as_ref().map(|stop| extent.ends(stop)).transpose()?;

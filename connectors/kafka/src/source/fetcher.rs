@@ -10,9 +10,9 @@ use tidemill::UserError;
 
 use super::buffer::Buffer;
 use super::consumer::{self, Offsets};
-use super::watcher::Watcher;
+use super::watcher::TopicWatcher;
 use super::{KafkaSource, PartitionPosition};
-use crate::client::{ObservedClient, Observer};
+use crate::client::{ClientCallbacks, KafkaClientExt};
 use crate::native::FetchQueue;
 
 /// Most memory of all partitions' buffers.
@@ -34,8 +34,8 @@ pub(super) struct Partition {
 
 pub(super) struct Fetcher {
     pub(super) queue: FetchQueue,
-    pub(super) client: Arc<BaseConsumer<Observer>>,
-    pub(super) watcher: Watcher,
+    pub(super) client: Arc<BaseConsumer<ClientCallbacks>>,
+    pub(super) watcher: TopicWatcher,
     pub(super) partitions: Vec<Partition>,
     places: HashMap<(Vec<u8>, i32), usize>,
     /// The sum of the buffers' sizes, as of the end of the last turn.
@@ -50,7 +50,7 @@ impl Fetcher {
         let client = Arc::new(consumer::connect(options)?);
         Ok(Self {
             queue: FetchQueue::new(Arc::clone(&client)).ok_or("librdkafka cannot create a queue")?,
-            watcher: Watcher::start(Arc::clone(&client))?,
+            watcher: TopicWatcher::start(Arc::clone(&client))?,
             client,
             partitions: Vec::new(),
             places: HashMap::new(),

@@ -10,23 +10,23 @@ use tidemill::{UserError, permanent};
 
 use super::consumer::{self, Offsets};
 use super::{KafkaSource, StartingOffsets, StoppingOffsets};
-use crate::client::{ObservedClient, Observer, REQUEST_TIME, code_of, is_forbidden};
+use crate::client::{ClientCallbacks, KafkaClientExt, REQUEST_TIME, code_of, is_forbidden};
 
 /// Some partitions of a topic, with their ends behind any open transaction.
-pub(super) struct PartitionEnds<'a> {
-    client: BaseConsumer<Observer>,
+pub(super) struct PartitionEndOffsets<'a> {
+    client: BaseConsumer<ClientCallbacks>,
     topic: &'a str,
     partitions: Range<i32>,
     latest: Vec<i64>,
 }
 
-impl<'a> PartitionEnds<'a> {
+impl<'a> PartitionEndOffsets<'a> {
     /// Asks for the ends first, so a record that arrives during a search by time is not skipped.
     pub(super) fn find(options: &KafkaSource, topic: &'a str, partitions: Range<i32>) -> Result<Self, UserError> {
         Self::with(consumer::connect_uncommitted(options)?, topic, partitions)
     }
 
-    fn with(client: BaseConsumer<Observer>, topic: &'a str, partitions: Range<i32>) -> Result<Self, UserError> {
+    fn with(client: BaseConsumer<ClientCallbacks>, topic: &'a str, partitions: Range<i32>) -> Result<Self, UserError> {
         let extent = Self { client, topic, partitions, latest: Vec::new() };
         Ok(Self { latest: extent.or(extent.ask(Offset::End)?, &[])?, ..extent })
     }

@@ -9,11 +9,11 @@ use tidemill::{Counter, DecodeError, Reading, SmolStr, SourceOutput, SplitReader
 
 use super::buffer::{Buffer, Event, RawMessage};
 use super::fetcher::Fetcher;
-use super::offsets::PartitionEnds;
+use super::offsets::PartitionEndOffsets;
 use super::unpack::{Place, Unpack};
 use super::{BadRecords, KafkaSource, PartitionPosition};
 use crate::BadMessage;
-use crate::client::{ObservedClient, PROPAGATION_TIME, REQUEST_TIME};
+use crate::client::{KafkaClientExt, PROPAGATION_TIME, REQUEST_TIME};
 
 /// Most messages in one turn of a partition.
 const MESSAGES_PER_READ: usize = 1024;
@@ -70,7 +70,7 @@ fn reset(fetcher: &Fetcher, options: &KafkaSource, split: &mut PartitionPosition
         if fetcher.client.topic(&topic)?.partitions <= partition {
             return Ok(false);
         }
-        let extent = PartitionEnds::find(options, &topic, partition..partition + 1)?;
+        let extent = PartitionEndOffsets::find(options, &topic, partition..partition + 1)?;
         split.next = extent.starts(options, &reset.to)?[0];
         split.end = options.stop.as_ref().map(|stop| extent.ends(stop)).transpose()?.map(|ends| ends[0]);
         (split.topic_id, split.last) = (None, None);

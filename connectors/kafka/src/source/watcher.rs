@@ -11,12 +11,12 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::client::{Observer, REQUEST_TIME};
+use crate::client::{ClientCallbacks, REQUEST_TIME};
 use crate::native::{self, TopicIdentity};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct TopicView {
+pub(super) struct TopicMetadataResult {
     pub(super) identity: Result<TopicIdentity, Code>,
     /// When the first and the last of the requests with this answer were sent.
     pub(super) since: Instant,
@@ -26,7 +26,7 @@ pub(super) struct TopicView {
 #[derive(Default)]
 pub(super) struct WatchedTopics {
     watched: BTreeMap<String, BTreeSet<i32>>,
-    pub(super) topics: BTreeMap<String, TopicView>,
+    pub(super) topics: BTreeMap<String, TopicMetadataResult>,
     /// Each partition's end before any open transaction, and when it was asked for.
     pub(super) ends: BTreeMap<String, BTreeMap<i32, (i64, Instant)>>,
     /// The error of the last round.
@@ -34,7 +34,7 @@ pub(super) struct WatchedTopics {
 }
 
 /// Dropping it ends the thread.
-pub(super) struct Watcher {
+pub(super) struct TopicWatcher {
     views: Arc<Mutex<WatchedTopics>>,
     wake: SyncSender<()>,
 }
@@ -43,8 +43,8 @@ fn lock(views: &Mutex<WatchedTopics>) -> MutexGuard<'_, WatchedTopics> {
     views.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Watcher {
-    pub(super) fn start(client: Arc<BaseConsumer<Observer>>) -> std::io::Result<Self> {
+impl TopicWatcher {
+    pub(super) fn start(client: Arc<BaseConsumer<ClientCallbacks>>) -> std::io::Result<Self> {
         let (views, (wake, woken)) = (Arc::<Mutex<WatchedTopics>>::default(), sync_channel(1));
         let shared = Arc::clone(&views);
         std::thread::Builder::new().name("kafka watcher".to_owned()).spawn(move || {
@@ -79,7 +79,7 @@ impl Watcher {
     }
 }
 
-fn look(client: &BaseConsumer<Observer>, views: &Mutex<WatchedTopics>) -> KafkaResult<()> {
+fn look(client: &BaseConsumer<ClientCallbacks>, views: &Mutex<WatchedTopics>) -> KafkaResult<()> {
     let (watched, asked_at, mut list) = (lock(views).watched.clone(), Instant::now(), TopicPartitionList::new());
     if watched.is_empty() {
         return Ok(());
@@ -91,7 +91,7 @@ fn look(client: &BaseConsumer<Observer>, views: &Mutex<WatchedTopics>) -> KafkaR
         }
         let topics = &mut lock(views).topics;
         let since = topics.get(&topic).filter(|view| view.identity == identity).map_or(asked_at, |view| view.since);
-        topics.insert(topic, TopicView { identity, since, asked_at });
+        topics.insert(topic, TopicMetadataResult { identity, since, asked_at });
     }
     if list.count() == 0 {
         return Ok(());

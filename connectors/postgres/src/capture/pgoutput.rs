@@ -39,7 +39,7 @@ pub(super) enum Message<'a> {
 
 /// Parses one message, but only the rows of the wanted tables. Returns `None` if the bytes are malformed.
 pub(super) fn parse(bytes: &[u8], is_wanted: impl Fn(u32) -> bool) -> Option<Message<'_>> {
-    let mut input = Input(bytes);
+    let mut input = MessageCursor(bytes);
     if input.array()? == *b"k" {
         let (lsn, _clock, reply) = (input.u64()?, input.u64()?, input.array()?);
         return Some(Message::KeepAlive { lsn, wants_reply: reply == [1] });
@@ -79,9 +79,9 @@ pub(super) fn parse(bytes: &[u8], is_wanted: impl Fn(u32) -> bool) -> Option<Mes
     })
 }
 
-struct Input<'a>(&'a [u8]);
+struct MessageCursor<'a>(&'a [u8]);
 
-impl<'a> Input<'a> {
+impl<'a> MessageCursor<'a> {
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         self.0.split_off(..N)?.try_into().ok()
     }

@@ -4,7 +4,7 @@ use postgres::Row;
 use tidemill::{UserError, permanent};
 
 use super::position::{Step, TableFacts};
-use super::value::Layout;
+use super::value::RowLayout;
 use super::worker::{CapturedTable, Worker};
 use super::{parts, publication};
 use crate::table::Table;
@@ -113,7 +113,7 @@ fn describe<E>(worker: &mut Worker<E>, index: usize) -> Result<(CapturedTable, T
         altered(worker, &format!("table {} was replaced by another table", table.name), &table.oid)?;
     }
     let (parts, published) = (check_table(worker, index, &table)?, publication::require(worker, &table)?);
-    let layout = Layout::new(published.columns.into_iter().map(|column| (column.name, column.kind)).collect());
+    let layout = RowLayout::new(published.columns.into_iter().map(|column| (column.name, column.kind)).collect());
     worker.options.tables[index].1.check_fields(&table.name, &layout, &worker.options.optional_columns)?;
     let read = table.columns.iter().filter(|column| worker.options.tables[index].1.reads(&column.name));
     let read: Vec<i16> = read.map(|column| column.number).collect();

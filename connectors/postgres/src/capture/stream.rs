@@ -11,7 +11,7 @@ use tidemill::{UserError, permanent};
 use super::connection::Connection;
 use super::pgoutput::{self, Begin, Message, Values};
 use super::position::{AwaitedRow, Commit, Key, Snapshot, Step, TableFacts};
-use super::value::Layout;
+use super::value::RowLayout;
 use super::worker::{CapturedTable, Event, TICK, Worker};
 use super::{parts, premises, slot};
 use crate::Change;
@@ -26,7 +26,7 @@ struct Stream<'a, E> {
     worker: &'a mut Worker<E>,
     connection: Connection,
     /// The captured table's index and the columns, for each table or partition that the stream has described.
-    relations: HashMap<u32, (usize, Rc<Layout>)>,
+    relations: HashMap<u32, (usize, Rc<RowLayout>)>,
     /// `None` between transactions.
     transaction: Option<Begin>,
     /// Whether the transaction has truncated a table so far.
@@ -191,7 +191,7 @@ impl<E> Stream<'_, E> {
             return Ok(());
         };
         let column = |(name, of): &(&str, u32)| Ok(((*name).to_owned(), Kind::find(&mut self.worker.client, *of)?));
-        let layout = Layout::new(columns.iter().map(column).collect::<Result<_, postgres::Error>>()?);
+        let layout = RowLayout::new(columns.iter().map(column).collect::<Result<_, postgres::Error>>()?);
         self.relations.insert(oid, (index, Rc::new(layout)));
         Ok(())
     }
@@ -213,7 +213,7 @@ impl<E> Stream<'_, E> {
             }
             return parts::lost_partition(self.worker, &self.worker.tables[index].table, &(oid, commit_lsn));
         }
-        self.offer(index, &Layout::new(Vec::new()), None, Change::Truncate, 0)
+        self.offer(index, &RowLayout::new(Vec::new()), None, Change::Truncate, 0)
     }
 
     fn row(
@@ -241,7 +241,7 @@ impl<E> Stream<'_, E> {
     }
 
     /// Refuses a label that its enum no longer has. It was added and renamed between two checks.
-    fn check_labels(&mut self, index: usize, layout: &Layout, row: &Values<'_>) -> Result<(), UserError> {
+    fn check_labels(&mut self, index: usize, layout: &RowLayout, row: &Values<'_>) -> Result<(), UserError> {
         let is_known = |worker: &Worker<E>, label: &str| {
             worker.position.tables[index].facts.iter().flat_map(|facts| &facts.type_parts).any(|(_, own)| own == label)
         };
@@ -282,7 +282,7 @@ impl<E> Stream<'_, E> {
     fn offer(
         &mut self,
         index: usize,
-        layout: &Layout,
+        layout: &RowLayout,
         key: Option<&Key>,
         change: Change<&[Option<&str>]>,
         bytes: usize,

@@ -14,13 +14,13 @@ use crate::Change;
 use crate::table::Kind;
 
 /// The names and kinds of a row's values.
-pub(super) struct Layout {
+pub(super) struct RowLayout {
     pub(super) columns: Vec<(String, Kind)>,
     /// Whether a record of these columns was compared with them.
     is_checked: Cell<bool>,
 }
 
-impl Layout {
+impl RowLayout {
     pub(super) fn new(columns: Vec<(String, Kind)>) -> Self {
         Self { columns, is_checked: Cell::new(false) }
     }
@@ -31,15 +31,15 @@ impl Layout {
 }
 
 /// Where a row comes from.
-pub(super) struct RowSource<'a> {
+pub(super) struct RowOrigin<'a> {
     pub(super) table: &'a str,
-    pub(super) layout: &'a Layout,
+    pub(super) layout: &'a RowLayout,
     pub(super) key: &'a [String],
     /// The columns that may be missing.
     pub(super) optional: &'a [String],
 }
 
-type Decode<E> = dyn Fn(&RowSource<'_>, Change<&[Option<&str>]>) -> Result<E, UserError> + Send + Sync;
+type Decode<E> = dyn Fn(&RowOrigin<'_>, Change<&[Option<&str>]>) -> Result<E, UserError> + Send + Sync;
 
 #[derive(Clone)]
 pub(super) struct RowType<E> {
@@ -49,7 +49,7 @@ pub(super) struct RowType<E> {
 
 impl<E> RowType<E> {
     pub(super) fn new<T: Data>(wrap: impl Fn(Change<T>) -> E + Send + Sync + 'static) -> Self {
-        let decode = move |source: &RowSource<'_>, change: Change<&[Option<&str>]>| {
+        let decode = move |source: &RowOrigin<'_>, change: Change<&[Option<&str>]>| {
             Ok(wrap(match change {
                 Change::Insert(row) => Change::Insert(source.decode(row)?),
                 Change::Update { before, after } => {
@@ -67,13 +67,13 @@ impl<E> RowType<E> {
     }
 
     /// Refuses a field without a column. It would be `None` or its default, and overwrite the true value somewhere.
-    pub(super) fn check_fields(&self, table: &str, layout: &Layout, optional: &[String]) -> Result<(), UserError> {
+    pub(super) fn check_fields(&self, table: &str, layout: &RowLayout, optional: &[String]) -> Result<(), UserError> {
         let is_served = |name: &&str| layout.has(name) || optional.iter().any(|own| own == name);
         let missing = self.shape.fields().into_iter().flatten().find(|field| !field.names.iter().any(is_served));
         missing.map_or(Ok(()), |field| Err(no_column(table, field.names[0])))
     }
 
-    pub(super) fn decode(&self, source: &RowSource<'_>, change: Change<&[Option<&str>]>) -> Result<E, UserError> {
+    pub(super) fn decode(&self, source: &RowOrigin<'_>, change: Change<&[Option<&str>]>) -> Result<E, UserError> {
         let is_checked = source.layout.is_checked.get() || matches!(change, Change::Truncate);
         if !is_checked && self.shape.fields().is_some() {
             self.check_fields(source.table, source.layout, source.optional)?;
@@ -90,7 +90,7 @@ fn no_column(table: &str, field: &str) -> UserError {
     ))
 }
 
-impl RowSource<'_> {
+impl RowOrigin<'_> {
     fn decode<T: Data>(&self, values: &[Option<&str>]) -> Result<T, UserError> {
         let Self { table, layout, key, optional } = self;
         let (mut rest, mut current) = (layout.columns.iter().zip(values), None);

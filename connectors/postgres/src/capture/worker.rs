@@ -11,7 +11,7 @@ use tidemill::{SplitStatus, UserError, permanent};
 
 use super::position::{CapturePosition, Key, Step};
 use super::premises;
-use super::value::{Layout, RowSource, RowType};
+use super::value::{RowLayout, RowOrigin, RowType};
 use crate::Change;
 use crate::database::{Database, Server};
 use crate::table::Table;
@@ -101,7 +101,7 @@ impl WorkerSignals {
 pub(super) struct CapturedTable {
     pub(super) table: Table,
     /// The published columns.
-    pub(super) layout: Layout,
+    pub(super) layout: RowLayout,
 }
 
 pub(super) struct Worker<E> {
@@ -220,12 +220,12 @@ impl<E> Worker<E> {
     pub(super) fn decode(
         &self,
         index: usize,
-        layout: &Layout,
+        layout: &RowLayout,
         key: &Key,
         change: Change<&[Option<&str>]>,
     ) -> Result<E, UserError> {
         let (table, optional) = (&self.tables[index].table.name, &self.options.optional_columns);
-        self.options.tables[index].1.decode(&RowSource { table, layout, key, optional }, change)
+        self.options.tables[index].1.decode(&RowOrigin { table, layout, key, optional }, change)
     }
 
     pub(super) fn advance(&mut self, step: Step) -> Result<(), UserError> {
@@ -258,7 +258,7 @@ impl<E> Worker<E> {
 }
 
 impl CapturedTable {
-    pub(super) fn key(&self, layout: &Layout, values: &[Option<&str>]) -> Result<Key, UserError> {
+    pub(super) fn key(&self, layout: &RowLayout, values: &[Option<&str>]) -> Result<Key, UserError> {
         let value =
             |name: &str| Some((*values.get(layout.columns.iter().position(|(own, _)| own == name)?)?)?.to_owned());
         let key: Option<Key> = self.table.key.iter().map(|column| value(&column.name)).collect();

@@ -30,7 +30,7 @@ pub(super) struct Row<'a> {
 
 /// What a sink knows about its records.
 #[derive(Clone)]
-pub(super) struct Mapping {
+pub(super) struct RecordMapping {
     pub(super) shape: Shape,
     pub(super) upserts: bool,
     /// Whether values that the server would alter are refused.
@@ -48,7 +48,7 @@ pub(super) fn is_given_as_text(kind: &Kind) -> bool {
     }
 }
 
-impl Mapping {
+impl RecordMapping {
     pub(super) fn rows<'a>(&self, staged: &'a [u8], table: &Table) -> Result<Vec<Row<'a>>, UserError> {
         let mut rows: Vec<Row<'a>> = Vec::new();
         for (action, json) in staged::rows(staged)? {

@@ -17,13 +17,13 @@ use tidemill_redis::RedisSink;
 use tidemill_test_servers::{Folder, Service, until};
 
 use crate::files::{in_s3, numbers};
-use crate::kafka::{BROKER, Tail};
+use crate::kafka::{BROKER, CommittedConsumer};
 use crate::postgres::{SERVER, database, new_table};
 use crate::requests::{bodies, login, stream};
 
-struct Topic;
+struct TopicSourceFixture;
 
-impl SourceFixture for Topic {
+impl SourceFixture for TopicSourceFixture {
     type Source = KafkaRecords<Values<u64, Json<u64>>>;
 
     fn create(&mut self, numbers: Range<u64>) -> Self::Source {
@@ -51,9 +51,9 @@ struct Row {
     id: u64,
 }
 
-struct Table;
+struct PostgresTableFixture;
 
-impl SourceFixture for Table {
+impl SourceFixture for PostgresTableFixture {
     type Source = PostgresSource<Row>;
 
     fn create(&mut self, numbers: Range<u64>) -> Self::Source {
@@ -94,12 +94,12 @@ impl SourceFixture for Files {
 
 #[test]
 fn kafka_source_meets_the_contract() {
-    check_source(Topic);
+    check_source(TopicSourceFixture);
 }
 
 #[test]
 fn postgres_source_meets_the_contract() {
-    check_source(Table);
+    check_source(PostgresTableFixture);
 }
 
 #[test]
@@ -107,14 +107,14 @@ fn folder_source_meets_the_contract() {
     check_source(Files(Folder::default()));
 }
 
-struct Topics(Vec<Tail>);
+struct TopicSinkFixture(Vec<CommittedConsumer>);
 
-impl MarkedFixture for Topics {
+impl MarkedFixture for TopicSinkFixture {
     type Record = String;
     type Sink = KafkaSink<String, Text>;
 
     fn create(&mut self, name: &str) -> Self::Sink {
-        self.0.push(Tail::of_new_topic(&BROKER, name, 1));
+        self.0.push(CommittedConsumer::of_new_topic(&BROKER, name, 1));
         KafkaSink::new(&BROKER.address, name, Text)
     }
 
@@ -131,7 +131,7 @@ impl MarkedFixture for Topics {
     }
 }
 
-impl MarkedFixture for Table {
+impl MarkedFixture for PostgresTableFixture {
     type Record = Value;
     type Sink = PostgresSink<Value>;
 
@@ -156,9 +156,9 @@ impl MarkedFixture for Table {
 struct Files(Folder);
 
 /// Folders below a location whose name needs escaping.
-struct Folders<F>(F);
+struct FolderSinkFixture<F>(F);
 
-impl<F: Fn(&str) -> Location> MarkedFixture for Folders<F> {
+impl<F: Fn(&str) -> Location> MarkedFixture for FolderSinkFixture<F> {
     type Record = String;
     type Sink = FolderSink<String, Lines<Text>>;
 
@@ -181,26 +181,26 @@ impl<F: Fn(&str) -> Location> MarkedFixture for Folders<F> {
 
 #[test]
 fn kafka_sink_meets_the_contract() {
-    check_marked_sink(Topics(Vec::new()));
+    check_marked_sink(TopicSinkFixture(Vec::new()));
 }
 
 #[test]
 fn postgres_sink_meets_the_contract() {
-    check_marked_sink(Table);
+    check_marked_sink(PostgresTableFixture);
 }
 
 #[test]
 fn folder_sink_meets_the_contract() {
     let folder = Folder::default();
-    check_marked_sink(Folders(|name: &str| folder.path(name).into()));
+    check_marked_sink(FolderSinkFixture(|name: &str| folder.path(name).into()));
     assert!(fs::exists(folder.path("a b%first")).unwrap());
-    check_marked_sink(Folders(in_s3));
+    check_marked_sink(FolderSinkFixture(in_s3));
 }
 
 /// A sink of numbers as text, with a text that it refuses, and a function that reads the destination.
-struct Texts<S, F>(S, String, F);
+struct TextSinkFixture<S, F>(S, String, F);
 
-impl<S: BatchSink<String> + Clone, F: Fn() -> Vec<u64>> BatchFixture for Texts<S, F> {
+impl<S: BatchSink<String> + Clone, F: Fn() -> Vec<u64>> BatchFixture for TextSinkFixture<S, F> {
     type Record = String;
 
     fn sink(&self) -> impl BatchSink<String> {
@@ -224,7 +224,7 @@ impl<S: BatchSink<String> + Clone, F: Fn() -> Vec<u64>> BatchFixture for Texts<S
 fn http_sink_meets_the_contract() {
     let nginx = Service::nginx();
     let sink = HttpSink::new(format!("http://{}/small", nginx.address), Text).header("Authorization", "mill");
-    check_batch_sink(&Texts(sink, "9".repeat(30), || {
+    check_batch_sink(&TextSinkFixture(sink, "9".repeat(30), || {
         until("the last request is logged", || bodies(&nginx).contains("9\n"));
         bodies(&nginx).lines().map(|line| line.parse().unwrap()).collect()
     }));
@@ -237,7 +237,7 @@ fn redis_sink_meets_the_contract() {
     let key = |text: &String| if text.is_empty() { "text" } else { "numbers" }.to_owned();
     let sink = RedisSink::new(format!("redis://:mill@{}", redis.address), key, Text).field(String::clone);
     let read = || redis.redis_cli("HVALS numbers").lines().map(|line| line.parse().unwrap()).collect();
-    check_batch_sink(&Texts(sink, String::new(), read));
+    check_batch_sink(&TextSinkFixture(sink, String::new(), read));
 }
 
 #[test]
@@ -247,5 +247,5 @@ fn nats_sink_meets_the_contract() {
     let (sink, certificate) =
         (NatsSink::new(&nats.address, |text: &String| format!("numbers.{text}"), Text), nats.certificate.clone());
     let sink = sink.connect_with(move || Ok(login(&certificate, "mill")));
-    check_batch_sink(&Texts(sink, "9".repeat(5000), || stream(&nats)));
+    check_batch_sink(&TextSinkFixture(sink, "9".repeat(5000), || stream(&nats)));
 }

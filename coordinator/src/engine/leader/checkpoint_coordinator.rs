@@ -43,7 +43,7 @@ const RESERVED_AT_ONCE: u64 = 64;
 
 /// A completion that attempts still have to confirm.
 #[derive(Debug)]
-struct Notification {
+struct CompletionNotification {
     id: CheckpointId,
     waiting: BTreeSet<ExecutionAttemptId>,
     /// `RecordNotified` has been proposed.
@@ -69,7 +69,7 @@ pub(super) struct CheckpointCoordinator {
     failures: u32,
     /// Time at which a task manager last reported progress; `None`: never.
     flowed: Option<Instant>,
-    notification: Option<Notification>,
+    notification: Option<CompletionNotification>,
     savepoint: SavepointRequestState,
     cleaning: CleanupState,
     pub(super) copies: Copies,
@@ -169,7 +169,7 @@ impl CheckpointCoordinator {
             self.drop_pending(now, id, AbortReason::StreamBroken { missing }, wishes);
             self.last_trigger = None;
         }
-        if let Some(Notification { id, waiting, .. }) = &self.notification {
+        if let Some(CompletionNotification { id, waiting, .. }) = &self.notification {
             let again: BTreeSet<ExecutionAttemptId> = waiting.intersection(attempts).copied().collect();
             if !again.is_empty() {
                 wishes.push(CheckpointRequest::Notify(*id, again));
@@ -247,7 +247,7 @@ impl CheckpointCoordinator {
         attempts: BTreeSet<ExecutionAttemptId>,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
-        self.notification = Some(Notification { id, waiting: attempts.clone(), proposed: false });
+        self.notification = Some(CompletionNotification { id, waiting: attempts.clone(), proposed: false });
         if !attempts.is_empty() {
             wishes.push(CheckpointRequest::Notify(id, attempts));
         }
@@ -299,7 +299,7 @@ impl CheckpointCoordinator {
     /// message. Most messages change nothing and must not cost a scan of all subtasks.
     pub(super) fn asks_for_participants(&self, now: Instant, replicated: &Checkpoints, finished: usize) -> bool {
         let completed = |pending: &PendingCheckpoint| !pending.proposed && pending.missing_count() <= finished;
-        let told = |notification: &Notification| {
+        let told = |notification: &CompletionNotification| {
             replicated.latest() <= Some(notification.id)
                 && (notification.proposed || notification.waiting.len() > finished)
         };

@@ -32,15 +32,15 @@ use tidemill_model::status::ExecutorFigures;
 use tidemill_model::time::{Instant, Timestamp};
 
 pub use event::{
-    AttemptObservation, CheckpointNote, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageAnswer,
+    AttemptObservation, CheckpointTransition, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageAnswer,
 };
 
 use self::attempts::Attempts;
 use self::committing::CommitProgress;
 use self::ending::Teardown;
-use self::folders::Folders;
 pub use self::folders::MarkerFiles;
-use self::hosts::Hosts;
+use self::folders::SharedFolderCheck;
+use self::hosts::JobTaskManagers;
 use self::reconciliation::Reconciliation;
 use self::scheduling::Slots;
 use super::checkpoint_coordinator::{CheckpointCoordinator, Copies};
@@ -51,7 +51,7 @@ pub struct JobMaster {
     settings: JobMasterSettings,
     /// This leader's copy, advanced by the same `apply` as the replicas'.
     job: JobState,
-    hosts: Hosts,
+    hosts: JobTaskManagers,
     attempts: Attempts,
     /// A status change has been proposed. Further decisions wait until it is applied.
     deciding: bool,
@@ -61,7 +61,7 @@ pub struct JobMaster {
     checkpoints: Option<CheckpointCoordinator>,
     /// The final checkpoint while its metadata is being written; otherwise `None`.
     last_described: Option<CheckpointId>,
-    folders: Folders,
+    folders: SharedFolderCheck,
     committing: CommitProgress,
     teardown: Teardown,
 }
@@ -76,7 +76,7 @@ impl JobMaster {
         let checkpoints = job.spec.settings.checkpointing.clone();
         let mut master = Self {
             settings,
-            hosts: Hosts::inherit(&job),
+            hosts: JobTaskManagers::inherit(&job),
             attempts,
             deciding: false,
             slots: Slots::inherit(&job),
@@ -85,7 +85,7 @@ impl JobMaster {
                 CheckpointCoordinator::new(job.spec.id, wanted, settings.late_writes, Copies::inherit(now, &job))
             }),
             last_described: None,
-            folders: Folders::default(),
+            folders: SharedFolderCheck::default(),
             committing: CommitProgress::default(),
             teardown: Teardown::default(),
             job,

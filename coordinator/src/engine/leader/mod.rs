@@ -12,8 +12,8 @@ mod slot_pool;
 
 pub use checkpoint_coordinator::{CheckpointActivity, SavepointLease};
 pub use job_master::{
-    AttemptObservation, CheckpointNote, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, MarkerFiles,
-    StorageAnswer,
+    AttemptObservation, CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings,
+    MarkerFiles, StorageAnswer,
 };
 pub use leader_clock::LeaderClock;
 pub use message::{JobReport, SessionId};
@@ -23,4 +23,4 @@ pub(crate) use placement::place;
 pub use resource_manager::{
     DetectorSettings, ResourceManager, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation,
 };
-pub use slot_pool::{Grant, SlotPlacement, SlotPool, SlotRequestId};
+pub use slot_pool::{SlotGrant, SlotPlacement, SlotPool, SlotRequestId};

@@ -15,12 +15,12 @@ use tidemill_model::protocol::{TaskManagerCommand, TaskManagerHello};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Instant;
 
-use self::names::NameHolders;
+use self::names::TaskManagerNameOwners;
 pub use event::{DetectorSettings, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation};
 
 use super::job_master::JobMasterEvent;
 use super::message::SessionId;
-use super::slot_pool::{Grant, SlotPlacement, SlotPool};
+use super::slot_pool::{SlotGrant, SlotPlacement, SlotPool};
 
 #[derive(Debug, Clone)]
 enum SessionState {
@@ -53,7 +53,7 @@ pub struct ResourceManager {
     /// Draining task managers, connected or not.
     draining: BTreeSet<TaskManagerId>,
     pool: SlotPool,
-    names: NameHolders,
+    names: TaskManagerNameOwners,
     last_tick: Option<Instant>,
 }
 
@@ -66,7 +66,7 @@ impl ResourceManager {
         let task_managers = BTreeMap::new();
         let jobs = BTreeMap::new();
         let draining = BTreeSet::new();
-        Self { settings, task_managers, jobs, draining, pool, names: NameHolders::default(), last_tick: None }
+        Self { settings, task_managers, jobs, draining, pool, names: TaskManagerNameOwners::default(), last_tick: None }
     }
 
     #[must_use]
@@ -228,7 +228,7 @@ impl ResourceManager {
 
     fn grant(&mut self, actions: &mut Vec<ResourceManagerAction>) {
         let awaits_reports = |job: JobId| self.task_managers.values().any(|known| known.asked.contains_key(&job));
-        for Grant { job, request, slots } in self.pool.grant(awaits_reports) {
+        for SlotGrant { job, request, slots } in self.pool.grant(awaits_reports) {
             let location = |slot: &SlotId| self.task_managers.get(&slot.task_manager).map(|k| k.hello.location.clone());
             let locations = slots.iter().filter_map(location).map(|location| (location.id, location)).collect();
             actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::SlotsGranted { request, slots, locations }));

@@ -18,7 +18,7 @@ pub struct SlotRequestId(pub u64);
 
 /// Slots given to a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Grant {
+pub struct SlotGrant {
     pub job: JobId,
     /// The request that this grant answers.
     pub request: SlotRequestId,
@@ -201,7 +201,7 @@ impl SlotPool {
 
     /// Grants requests in arrival order. A small request may overtake a request that cannot be met. Skips jobs that
     /// await task manager reports, because their masters would return slots of unknown task managers.
-    pub fn grant(&mut self, awaits_reports: impl Fn(JobId) -> bool) -> Vec<Grant> {
+    pub fn grant(&mut self, awaits_reports: impl Fn(JobId) -> bool) -> Vec<SlotGrant> {
         let mut grants = Vec::new();
         let mut unready = VecDeque::new();
         let untried = std::mem::take(&mut self.untried);
@@ -224,7 +224,7 @@ impl SlotPool {
             let slots = self.choose(asking.job, wanted, &waiting.former);
             free -= wanted;
             self.allocated.extend(slots.iter().map(|&slot| (slot, asking)));
-            grants.push(Grant { job: asking.job, request: asking.request, slots });
+            grants.push(SlotGrant { job: asking.job, request: asking.request, slots });
         }
         self.untried = unready.len();
         self.waiting.append(&mut unready);

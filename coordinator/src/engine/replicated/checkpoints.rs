@@ -51,7 +51,7 @@ impl fmt::Display for Garbage {
 
 /// A checkpoint that is about to be completed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Completion {
+pub(super) struct CheckpointCompletion {
     pub(super) id: CheckpointId,
     pub(super) kind: CheckpointKind,
     pub(super) states: BTreeMap<ExecutionVertexId, SubtaskState>,
@@ -95,8 +95,8 @@ impl Checkpoints {
     }
 
     /// Completes a checkpoint whose id is [`completable`](Self::completable).
-    pub(super) fn complete(&mut self, completion: Completion, now: Timestamp) {
-        let Completion { id, kind, states, duration, retained } = completion;
+    pub(super) fn complete(&mut self, completion: CheckpointCompletion, now: Timestamp) {
+        let CheckpointCompletion { id, kind, states, duration, retained } = completion;
         let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let triggered = Timestamp(now.0.saturating_sub(millis));
         self.completed.insert(id, CompletedCheckpoint { id, kind, triggered, completed: now, states });

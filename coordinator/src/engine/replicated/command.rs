@@ -184,7 +184,7 @@ pub enum Ending {
 
 /// The part of the replicated state that a command changes.
 #[derive(Clone, Copy)]
-enum Scope {
+enum CommandScope {
     Cluster,
     TaskManager,
     NewJob(JobId),
@@ -195,32 +195,34 @@ enum Scope {
 }
 
 impl CommandBody {
-    fn describe(&self) -> (&'static str, Scope) {
+    fn describe(&self) -> (&'static str, CommandScope) {
         match self {
-            Self::LeaderStarted { .. } => ("LeaderStarted", Scope::Cluster),
-            Self::RegisterBlob { .. } => ("RegisterBlob", Scope::Cluster),
-            Self::Chaos(_) => ("Chaos", Scope::Cluster),
-            Self::Operation(_) => ("Operation", Scope::Cluster),
-            Self::Security(_) => ("Security", Scope::Cluster),
+            Self::LeaderStarted { .. } => ("LeaderStarted", CommandScope::Cluster),
+            Self::RegisterBlob { .. } => ("RegisterBlob", CommandScope::Cluster),
+            Self::Chaos(_) => ("Chaos", CommandScope::Cluster),
+            Self::Operation(_) => ("Operation", CommandScope::Cluster),
+            Self::Security(_) => ("Security", CommandScope::Cluster),
             Self::Called { body, .. } => body.describe(),
-            Self::SetDraining { .. } => ("SetDraining", Scope::TaskManager),
-            Self::SubmitJob { spec } | Self::SubmitKeyedJob { spec, .. } => ("SubmitJob", Scope::NewJob(spec.id)),
-            Self::CancelJob { job } => ("CancelJob", Scope::JobStatus(*job)),
-            Self::RecordSchedule { job, .. } => ("RecordSchedule", Scope::JobStatus(*job)),
-            Self::FailOver { job, .. } => ("FailOver", Scope::JobStatus(*job)),
-            Self::Relocate { job, .. } => ("Relocate", Scope::JobStatus(*job)),
-            Self::FailJob { job, .. } => ("FailJob", Scope::JobStatus(*job)),
-            Self::StartCommitting { job, .. } => ("StartCommitting", Scope::JobStatus(*job)),
-            Self::EndJob { job, .. } => ("EndJob", Scope::JobStatus(*job)),
-            Self::EndUnpublished { job, .. } => ("EndUnpublished", Scope::JobStatus(*job)),
-            Self::RecordStraggler { job } => ("RecordStraggler", Scope::JobStatus(*job)),
-            Self::StopJob { job, .. } => ("StopJob", Scope::Job(*job)),
-            Self::RecordTerminal { job, .. } => ("RecordTerminal", Scope::Job(*job)),
-            Self::RecordTakeover { job, .. } => ("RecordTakeover", Scope::Job(*job)),
-            Self::ReserveCheckpoints { job, .. } => ("ReserveCheckpoints", Scope::Job(*job)),
-            Self::CompleteCheckpoint { job, .. } => ("CompleteCheckpoint", Scope::Job(*job)),
-            Self::RecordNotified { job, .. } => ("RecordNotified", Scope::Job(*job)),
-            Self::RecordGarbageDeleted { job, .. } => ("RecordGarbageDeleted", Scope::Job(*job)),
+            Self::SetDraining { .. } => ("SetDraining", CommandScope::TaskManager),
+            Self::SubmitJob { spec } | Self::SubmitKeyedJob { spec, .. } => {
+                ("SubmitJob", CommandScope::NewJob(spec.id))
+            }
+            Self::CancelJob { job } => ("CancelJob", CommandScope::JobStatus(*job)),
+            Self::RecordSchedule { job, .. } => ("RecordSchedule", CommandScope::JobStatus(*job)),
+            Self::FailOver { job, .. } => ("FailOver", CommandScope::JobStatus(*job)),
+            Self::Relocate { job, .. } => ("Relocate", CommandScope::JobStatus(*job)),
+            Self::FailJob { job, .. } => ("FailJob", CommandScope::JobStatus(*job)),
+            Self::StartCommitting { job, .. } => ("StartCommitting", CommandScope::JobStatus(*job)),
+            Self::EndJob { job, .. } => ("EndJob", CommandScope::JobStatus(*job)),
+            Self::EndUnpublished { job, .. } => ("EndUnpublished", CommandScope::JobStatus(*job)),
+            Self::RecordStraggler { job } => ("RecordStraggler", CommandScope::JobStatus(*job)),
+            Self::StopJob { job, .. } => ("StopJob", CommandScope::Job(*job)),
+            Self::RecordTerminal { job, .. } => ("RecordTerminal", CommandScope::Job(*job)),
+            Self::RecordTakeover { job, .. } => ("RecordTakeover", CommandScope::Job(*job)),
+            Self::ReserveCheckpoints { job, .. } => ("ReserveCheckpoints", CommandScope::Job(*job)),
+            Self::CompleteCheckpoint { job, .. } => ("CompleteCheckpoint", CommandScope::Job(*job)),
+            Self::RecordNotified { job, .. } => ("RecordNotified", CommandScope::Job(*job)),
+            Self::RecordGarbageDeleted { job, .. } => ("RecordGarbageDeleted", CommandScope::Job(*job)),
         }
     }
 
@@ -240,8 +242,8 @@ impl CommandBody {
     #[must_use]
     pub fn job(&self) -> Option<JobId> {
         match self.describe().1 {
-            Scope::Cluster | Scope::TaskManager => None,
-            Scope::NewJob(job) | Scope::JobStatus(job) | Scope::Job(job) => Some(job),
+            CommandScope::Cluster | CommandScope::TaskManager => None,
+            CommandScope::NewJob(job) | CommandScope::JobStatus(job) | CommandScope::Job(job) => Some(job),
         }
     }
 
@@ -249,14 +251,14 @@ impl CommandBody {
     /// the dispatcher itself and waits for it.
     #[must_use]
     pub fn is_followed(&self) -> bool {
-        matches!(self.describe().1, Scope::TaskManager | Scope::JobStatus(_) | Scope::Job(_))
+        matches!(self.describe().1, CommandScope::TaskManager | CommandScope::JobStatus(_) | CommandScope::Job(_))
     }
 
     /// Tells whether the command changes a job's status, or restarts the clean-up of an ended job. A job master proposes
     /// one such command at a time.
     #[must_use]
     pub fn changes_status(&self) -> bool {
-        matches!(self.describe().1, Scope::NewJob(_) | Scope::JobStatus(_))
+        matches!(self.describe().1, CommandScope::NewJob(_) | CommandScope::JobStatus(_))
     }
 }
 

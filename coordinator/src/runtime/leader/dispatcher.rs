@@ -15,7 +15,9 @@ use tidemill_model::id::JobId;
 use tokio::sync::mpsc;
 
 use super::context::{LeaderContext, MAILBOX_CAPACITY, MAILBOX_PER_SUBTASK};
-use super::job_master::{self, DecisionApplied, JobMasterActor, PendingProposals, RetiredFlag, deliver, keeps_up};
+use super::job_master::{
+    self, DecisionApplied, JobMasterActor, MasterReplacedFlag, PendingProposals, deliver, keeps_up,
+};
 use super::resource_manager::{self, ResourceManagerActor};
 use crate::engine::leader::{JobMasterEvent, PanicResponse, ResourceManagerEvent, calls_for_master};
 use crate::engine::replicated::{ClusterState, CommandBody, Response};
@@ -41,7 +43,7 @@ pub(super) struct Dispatcher {
 struct JobMasterHandle {
     actor: ActorRef<JobMasterActor>,
     undecided: PendingProposals,
-    retired: RetiredFlag,
+    retired: MasterReplacedFlag,
 }
 
 /// A client's submission was applied. This covers all new jobs, because every submission in this epoch passes through
@@ -122,7 +124,7 @@ async fn follow(dispatcher: WeakActorRef<Dispatcher>, mut commands: mpsc::Receiv
 impl Dispatcher {
     async fn start(&mut self, job: JobId, me: &ActorRef<Self>) {
         let undecided = PendingProposals::default();
-        let retired = RetiredFlag::default();
+        let retired = MasterReplacedFlag::default();
         let arguments = job_master::Arguments {
             job,
             context: self.context.clone(),
@@ -155,7 +157,7 @@ impl Dispatcher {
         spawn("replace-master", async move {
             tokio::time::sleep(GIVEN_UP).await;
             // A reply means that the master has drained its mailbox. An error means that it has already stopped.
-            let _ = actor.ask(job_master::Observe).await;
+            let _ = actor.ask(job_master::GetJobObservation).await;
             let _ = actor.stop_gracefully().await;
             undecided.settled().await;
             begin_again(job, me).await;

@@ -314,7 +314,7 @@ impl LeaderHandle {
             let waiting_reason = Some(self.dispatcher.ask(dispatcher::AskAbandonReason(job)).await.ok()??);
             return Some(JobObservation { waiting_reason, ..JobObservation::default() });
         };
-        let mut observation = master.ask(job_master::Observe).await.ok()?;
+        let mut observation = master.ask(job_master::GetJobObservation).await.ok()?;
         if let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::AskWaitReason(job)).await {
             observation.waiting_reason = Some(waits_for_slots);
         }
@@ -323,7 +323,7 @@ impl LeaderHandle {
 
     /// Returns the registered task managers.
     pub async fn task_managers(&self) -> Vec<TaskManagerObservation> {
-        self.resource_manager.ask(resource_manager::Observe).await.unwrap_or_default()
+        self.resource_manager.ask(resource_manager::ListTaskManagers).await.unwrap_or_default()
     }
 
     /// Proposes in a separate task, so that the dispatcher learns of a new job even if the caller is dropped. Job

@@ -19,7 +19,7 @@ use super::dispatcher::{self, Dispatcher};
 use super::handle::JobObservation;
 use super::resource_manager::{self, ResourceManagerActor};
 use super::storage::{self, Request};
-use crate::engine::leader::{CheckpointNote, JobMaster, JobMasterAction, JobMasterEvent, StorageAnswer};
+use crate::engine::leader::{CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, StorageAnswer};
 use crate::engine::replicated::{CommandBody, Garbage};
 use crate::runtime::codec;
 use crate::runtime::spawn::{OwnedTask, spawn};
@@ -35,14 +35,14 @@ pub(super) struct Arguments {
     pub(super) dispatcher: ActorRef<Dispatcher>,
     pub(super) resource_manager: ActorRef<ResourceManagerActor>,
     pub(super) undecided: PendingProposals,
-    pub(super) retired: RetiredFlag,
+    pub(super) retired: MasterReplacedFlag,
 }
 
 /// Set when a master is being replaced. It then ignores the events left in its mailbox.
 #[derive(Clone, Default)]
-pub(super) struct RetiredFlag(Arc<AtomicBool>);
+pub(super) struct MasterReplacedFlag(Arc<AtomicBool>);
 
-impl RetiredFlag {
+impl MasterReplacedFlag {
     pub(super) fn set(&self) {
         self.0.store(true, Ordering::SeqCst);
     }
@@ -98,7 +98,7 @@ pub(super) struct DecisionApplied {
 }
 
 /// Asks for a [`JobObservation`].
-pub(super) struct Observe;
+pub(super) struct GetJobObservation;
 
 impl Actor for JobMasterActor {
     type Args = Arguments;
@@ -176,10 +176,10 @@ impl Message<DecisionApplied> for JobMasterActor {
     }
 }
 
-impl Message<Observe> for JobMasterActor {
+impl Message<GetJobObservation> for JobMasterActor {
     type Reply = Result<JobObservation, Infallible>;
 
-    async fn handle(&mut self, _: Observe, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+    async fn handle(&mut self, _: GetJobObservation, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
         let tidemill_model::protocol::Progress { records_in, records_out, watermarks, .. } = self.engine.progress();
         let now = self.arguments.context.clock.now();
         let (checkpoints, figures) = (self.engine.observe_checkpoints(now), self.engine.figures(now));
@@ -253,30 +253,32 @@ impl JobMasterActor {
 }
 
 impl JobMasterActor {
-    fn note(&self, note: CheckpointNote) {
+    fn note(&self, note: CheckpointTransition) {
         let job = self.arguments.job;
         let context = &self.arguments.context;
         let term = context.epoch;
-        if let CheckpointNote::Aborted(id, reason) = &note
+        if let CheckpointTransition::Aborted(id, reason) = &note
             && reason.is_failure()
         {
             context.count_failed_checkpoint(job);
             context.log.state().journal().checkpoint_failed(job, *id, context.stamp(), reason.to_string());
         }
         let point = match note {
-            CheckpointNote::Triggered(_) => Some(FailPoint::CheckpointTrigger),
-            CheckpointNote::Completed(_) => Some(FailPoint::CheckpointPostCommit),
-            CheckpointNote::Aborted(..) => None,
+            CheckpointTransition::Triggered(_) => Some(FailPoint::CheckpointTrigger),
+            CheckpointTransition::Completed(_) => Some(FailPoint::CheckpointPostCommit),
+            CheckpointTransition::Aborted(..) => None,
         };
         context.events.write(|| match note {
-            CheckpointNote::Triggered(id) => Event::CkptTrigger { job, id: id.0, term },
-            CheckpointNote::Completed(id) => {
+            CheckpointTransition::Triggered(id) => Event::CkptTrigger { job, id: id.0, term },
+            CheckpointTransition::Completed(id) => {
                 let completed = self.engine.job().checkpoints.completed.get(&id);
                 let files = completed.map(|completed| manifest_files(&completed.states)).unwrap_or_default();
                 let manifest_sha = completed.map(|completed| manifest_sha(&completed.states));
                 Event::CkptComplete { job, id: id.0, term, manifest_sha, files }
             }
-            CheckpointNote::Aborted(id, reason) => Event::CkptAbort { job, id: id.0, term, reason: reason.to_string() },
+            CheckpointTransition::Aborted(id, reason) => {
+                Event::CkptAbort { job, id: id.0, term, reason: reason.to_string() }
+            }
         });
         if let Some(point) = point {
             point.hit();

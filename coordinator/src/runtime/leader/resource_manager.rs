@@ -70,7 +70,7 @@ pub(super) struct Send {
 pub(super) struct AskWaitReason(pub(super) JobId);
 
 /// Asks for all task managers.
-pub(super) struct Observe;
+pub(super) struct ListTaskManagers;
 
 impl Actor for ResourceManagerActor {
     type Args = Arc<LeaderContext>;
@@ -247,10 +247,10 @@ impl Message<AskWaitReason> for ResourceManagerActor {
     }
 }
 
-impl Message<Observe> for ResourceManagerActor {
+impl Message<ListTaskManagers> for ResourceManagerActor {
     type Reply = Vec<TaskManagerObservation>;
 
-    async fn handle(&mut self, _: Observe, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+    async fn handle(&mut self, _: ListTaskManagers, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
         self.engine.observe(self.context.clock.now())
     }
 }

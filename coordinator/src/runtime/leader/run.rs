@@ -17,7 +17,7 @@ use super::handle::LeaderHandle;
 use super::resource_manager::ResourceManagerActor;
 use crate::engine::replicated::{Command, CommandBody, Response};
 use crate::runtime::clock::Clock;
-use crate::runtime::replicated_log::{Applied, Leadership, ReplicatedLog};
+use crate::runtime::replicated_log::{ApplyResult, Leadership, ReplicatedLog};
 use crate::runtime::spawn::{spawn, spawn_vital};
 
 /// Delay after a leadership ends or fails to start.
@@ -77,7 +77,7 @@ async fn begin(
     let stamp = log.state().ahead().time(clock.wall());
     let command = Command { epoch: LeaderEpoch::default(), stamp, body };
     let applied = log.propose(command).await;
-    let Ok(Applied { response: Response::Started(epoch), .. }) = applied else {
+    let Ok(ApplyResult { response: Response::Started(epoch), .. }) = applied else {
         tracing::debug!(?applied, term, "leadership did not begin");
         return None;
     };

@@ -64,12 +64,12 @@ pub(crate) enum PendingSync {
 
 /// The start of the sync that is under way; `None` between syncs.
 #[derive(Debug, Default)]
-pub(super) struct OpenSync {
+pub(super) struct SyncInProgress {
     clock: Clock,
     begun: Mutex<Option<Instant>>,
 }
 
-impl OpenSync {
+impl SyncInProgress {
     /// Returns the time for which the current sync has lasted, or zero.
     pub(super) fn age(&self) -> Duration {
         self.begun().map_or(Duration::ZERO, |begun| self.clock.now().since(begun))
@@ -91,7 +91,7 @@ pub(super) struct SyncThreadState {
     /// RocksDB sequence number of the last synced write.
     pub(super) durable: Arc<AtomicU64>,
     pub(super) times: Histogram,
-    pub(super) open: Arc<OpenSync>,
+    pub(super) open: Arc<SyncInProgress>,
     pub(super) path: PathBuf,
     /// The folder's [`identity`] when the database was opened.
     pub(super) identity: Option<(u64, u64)>,
@@ -102,7 +102,7 @@ impl SyncThreadState {
     /// pages in an unknown state, so all later writes fail too.
     pub(super) fn run(&self, waiting: &Receiver<PendingSync>) {
         let mut broken: Option<String> = None;
-        let mut pace = DiskPace::default();
+        let mut pace = SlowDiskDetector::default();
         while let Some(first) = next_or_idle(&self.database, &self.notes, waiting) {
             let group: Vec<PendingSync> = std::iter::once(first).chain(waiting.try_iter()).collect();
             let appends = group.iter().any(|pending| matches!(pending, PendingSync::Append(_)));
@@ -128,7 +128,7 @@ impl SyncThreadState {
         }
     }
 
-    fn sync(&self, pace: &mut DiskPace) -> Result<(), String> {
+    fn sync(&self, pace: &mut SlowDiskDetector) -> Result<(), String> {
         let written = self.database.latest_sequence_number();
         FailPoint::RaftSync.hit();
         self.database.flush_wal(true).map_err(|error| {
@@ -165,7 +165,7 @@ const USUAL: Duration = Duration::from_millis(25);
 
 /// Detects a slow disk by a moving average, because a single slow sync is inconclusive.
 #[derive(Debug, Default)]
-struct DiskPace {
+struct SlowDiskDetector {
     average: Duration,
     slow: bool,
 }
@@ -176,7 +176,7 @@ enum SyncSpeed {
     Usual,
 }
 
-impl DiskPace {
+impl SlowDiskDetector {
     /// Records a sync time. Returns the new pace, or `None` if it is unchanged.
     fn note(&mut self, took: Duration) -> Option<SyncSpeed> {
         self.average = (self.average * 7 + took) / 8;
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn slow_disk_alarm_follows_several_syncs() {
-        let mut pace = DiskPace::default();
+        let mut pace = SlowDiskDetector::default();
         let mut changes = Vec::new();
         let millis = [1, 1, 300, 1, 1, 1, 150, 150, 150, 150, 150, 40, 30, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1];
         for (sync, took) in millis.into_iter().enumerate() {

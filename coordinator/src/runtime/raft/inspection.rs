@@ -36,7 +36,7 @@ pub struct RaftStatus {
 
 /// This replica's state as reported by openraft.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Inspection {
+pub struct RaftDebugState {
     /// Leader, Follower, Candidate, Learner or Shutdown.
     pub state: String,
     /// The persisted vote: term, candidate, and whether the candidate won.
@@ -88,11 +88,11 @@ impl RaftLog {
     }
 
     #[must_use]
-    pub fn inspect(&self) -> Inspection {
+    pub fn inspect(&self) -> RaftDebugState {
         self.with_metrics(|metrics| {
             let membership = &metrics.membership_config;
             let configs = membership.membership().get_joint_config().iter();
-            Inspection {
+            RaftDebugState {
                 state: format!("{:?}", metrics.state),
                 vote: (metrics.vote.leader_id.term, NodeId(metrics.vote.leader_id.voted_for), metrics.vote.committed),
                 purged_index: metrics.purged.as_ref().map_or(0, |id| id.index()),

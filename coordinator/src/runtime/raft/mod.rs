@@ -35,12 +35,12 @@ mod votes;
 
 pub use health::HealthAlarm;
 pub(crate) use identify::identify_all;
-pub use inspection::{Inspection, LoggedEntry, RaftStatus};
+pub use inspection::{LoggedEntry, RaftDebugState, RaftStatus};
 pub use leadership::Failure;
 pub use member::Member;
 pub use membership::{Error as MembershipError, MemberView};
 pub(crate) use network::{RAFT_MESSAGE_BYTES_MAX, raft_client};
-pub use offline::{InitialPosition, Survivor, begin_cluster};
+pub use offline::{InitialPosition, SurvivingReplicaData, begin_cluster};
 pub use raft_log::{Error, RaftLog};
 pub use reads::ReadIndexPolicy;
 pub use rpc_error::RpcError;

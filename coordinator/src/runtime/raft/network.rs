@@ -21,7 +21,7 @@ use tonic::{Code, Request, Status};
 
 use super::commit_news::with_later_entries;
 use super::member::Member;
-use super::refusals::Refusals;
+use super::refusals::PeerRejections;
 use super::standing::{RolledBackReplica, WriteCounts};
 use super::types::{
     AppendEntriesRequest, AppendEntriesResponse, RpcError, Snapshot, SnapshotResponse, StreamAppendResult,
@@ -47,15 +47,20 @@ pub(crate) fn raft_client(channels: &Channels, address: &str) -> Option<RaftClie
 #[derive(Debug)]
 pub(crate) struct Network {
     /// Template addressed to this replica. Each peer gets a copy with its own node id.
-    frames: Frames,
-    refusals: Refusals,
+    frames: FrameBuilder,
+    refusals: PeerRejections,
     channels: Channels,
     reservations: TermReservations,
 }
 
 impl Network {
     #[must_use]
-    pub(crate) fn new(frames: Frames, refusals: Refusals, channels: Channels, reservations: TermReservations) -> Self {
+    pub(crate) fn new(
+        frames: FrameBuilder,
+        refusals: PeerRejections,
+        channels: Channels,
+        reservations: TermReservations,
+    ) -> Self {
         Self { frames, refusals, channels, reservations }
     }
 }
@@ -65,21 +70,21 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Peer {
         let client = raft_client(&self.channels, &member.raft_address);
-        let frames = Frames { to: NodeId(target), ..self.frames.clone() };
+        let frames = FrameBuilder { to: NodeId(target), ..self.frames.clone() };
         Peer { client, frames, refusals: self.refusals.clone(), reservations: self.reservations.clone() }
     }
 }
 
 /// Builder of frames from one replica to another.
 #[derive(Debug, Clone)]
-pub(crate) struct Frames {
+pub(crate) struct FrameBuilder {
     pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(super) standings: WriteCounts,
 }
 
-impl Frames {
+impl FrameBuilder {
     pub(crate) fn frame<T: Serialize>(&self, message: &T) -> pb::RaftFrame {
         self.raw(codec::encode(message).into())
     }
@@ -100,8 +105,8 @@ impl Frames {
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     client: Option<RaftClient<Channel>>,
-    frames: Frames,
-    refusals: Refusals,
+    frames: FrameBuilder,
+    refusals: PeerRejections,
     reservations: TermReservations,
 }
 

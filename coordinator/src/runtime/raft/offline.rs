@@ -29,7 +29,7 @@ const BATCH: u64 = 1000;
 
 /// A surviving replica's data, with the uncommitted log tail treated as committed.
 #[derive(Debug)]
-pub struct Survivor {
+pub struct SurvivingReplicaData {
     /// The state after applying the whole log.
     pub state: ClusterState,
     /// Highest known term.
@@ -41,7 +41,7 @@ pub struct Survivor {
     pub voters: BTreeSet<NodeId>,
 }
 
-impl Survivor {
+impl SurvivingReplicaData {
     /// Reads the database of `node` of `cluster`.
     ///
     /// # Errors

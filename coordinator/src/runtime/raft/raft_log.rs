@@ -23,9 +23,9 @@ use super::identify::identify_all;
 use super::leadership::{LeadershipChannels, MetricSubscriptions, watch_leadership};
 use super::log_store::LogStore;
 use super::member::Member;
-use super::network::{Frames, Network};
+use super::network::{FrameBuilder, Network};
 use super::reads::{LastLeaderContact, ReadIndexPolicy};
-use super::refusals::Refusals;
+use super::refusals::PeerRejections;
 use super::settings::RaftSettings;
 use super::standing::WriteCounts;
 use super::state_machine::{CommandRecorder, StateMachine};
@@ -34,7 +34,7 @@ use super::types::{Metrics, TypeConfig};
 use super::votes::TermReservations;
 use crate::engine::replicated::{Command, Response};
 use crate::runtime::audit::AuditTrail;
-use crate::runtime::replicated_log::{self, Applied, Leadership, ReplicatedLog, SharedState};
+use crate::runtime::replicated_log::{self, ApplyResult, Leadership, ReplicatedLog, SharedState};
 use crate::runtime::spawn::spawn_vital;
 
 /// A failure to start or initialize the log.
@@ -61,7 +61,7 @@ pub struct RaftLog {
     cluster: ClusterId,
     node: NodeId,
     shared: SharedState,
-    refusals: Refusals,
+    refusals: PeerRejections,
     standings: WriteCounts,
     channels: Channels,
     applied: Arc<AppliedTerms>,
@@ -102,13 +102,13 @@ impl RaftLog {
         let weak_storage = storage.downgrade();
         let applied = Arc::clone(storage.applied());
         let sync_times = storage.sync_times();
-        let refusals = Refusals::default();
+        let refusals = PeerRejections::default();
         let shared = SharedState::default();
         let witness = CommandRecorder { node, events, audit };
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness);
         let machine = machine.map_err(super::storage::Error::from)?;
         let standings = WriteCounts::begin(&storage, node).await.map_err(super::storage::Error::from)?;
-        let frames = Frames { cluster, from: node, to: node, standings: standings.clone() };
+        let frames = FrameBuilder { cluster, from: node, to: node, standings: standings.clone() };
         let reservations = TermReservations { node, storage: weak_storage.clone() };
         let network = Network::new(frames, refusals.clone(), channels.clone(), reservations.clone());
         let log = LogStore::new(storage);
@@ -175,7 +175,7 @@ impl RaftLog {
         &self.storage
     }
 
-    pub(super) fn noted_refusals(&self) -> &Refusals {
+    pub(super) fn noted_refusals(&self) -> &PeerRejections {
         &self.refusals
     }
 
@@ -201,8 +201,8 @@ impl RaftLog {
         &self.health
     }
 
-    pub(super) fn frames_to(&self, to: NodeId) -> Frames {
-        Frames { cluster: self.cluster, from: self.node, to, standings: self.standings.clone() }
+    pub(super) fn frames_to(&self, to: NodeId) -> FrameBuilder {
+        FrameBuilder { cluster: self.cluster, from: self.node, to, standings: self.standings.clone() }
     }
 
     pub(super) fn contact(&self) -> &LeaderContact {
@@ -313,7 +313,7 @@ impl RaftLog {
         }
     }
 
-    async fn propose_leading(&self, command: Command) -> Result<Applied, replicated_log::Error> {
+    async fn propose_leading(&self, command: Command) -> Result<ApplyResult, replicated_log::Error> {
         let term = self.leading()?;
         self.proposals.fetch_add(1, Ordering::Relaxed);
         let written = tokio::select! {
@@ -329,7 +329,7 @@ impl RaftLog {
                 if matches!(written.data, Response::Stale { .. }) {
                     self.stale.fetch_add(1, Ordering::Relaxed);
                 }
-                Ok(Applied { index: written.log_id.index(), response: written.data })
+                Ok(ApplyResult { index: written.log_id.index(), response: written.data })
             }
             Err(RaftError::APIError(error)) => Err(refused(&error)),
             Err(RaftError::Fatal(error)) => Err(replicated_log::Error::Stopped { reason: error.to_string() }),
@@ -349,7 +349,7 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> replicated_log::Error {
 }
 
 impl ReplicatedLog for RaftLog {
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Applied, replicated_log::Error>> {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<ApplyResult, replicated_log::Error>> {
         self.propose_leading(command).boxed()
     }
 

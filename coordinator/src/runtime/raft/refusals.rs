@@ -9,10 +9,10 @@ use super::member::Member;
 
 /// Current refusals. Typical causes are a removed member, or another cluster's data directory at a known address.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Refusals(Arc<Mutex<ActiveRefusals>>);
+pub(crate) struct PeerRejections(Arc<Mutex<PeerRejectionState>>);
 
 #[derive(Debug, Default)]
-struct ActiveRefusals {
+struct PeerRejectionState {
     /// Peers that refused this replica's last call.
     called: BTreeMap<NodeId, String>,
     /// Peers whose last call this replica refused.
@@ -22,7 +22,7 @@ struct ActiveRefusals {
     logged: BTreeMap<NodeId, String>,
 }
 
-impl Refusals {
+impl PeerRejections {
     /// Returns the reasons by peer. Omits refusals by former members, which are never called again.
     #[must_use]
     pub(crate) fn list(&self, members: &BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, String> {
@@ -60,12 +60,12 @@ impl Refusals {
         in_force.callers.remove(&leader);
     }
 
-    fn lock(&self) -> MutexGuard<'_, ActiveRefusals> {
+    fn lock(&self) -> MutexGuard<'_, PeerRejectionState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl ActiveRefusals {
+impl PeerRejectionState {
     fn log(&mut self, peer: NodeId, reason: &str) {
         if self.logged.get(&peer).is_none_or(|logged| logged != reason) {
             self.logged.insert(peer, reason.to_owned());
@@ -81,14 +81,14 @@ mod tests {
     const OURS: NodeId = NodeId(1);
     const STRANGER: NodeId = NodeId(2);
 
-    fn peers(refusals: &Refusals, members: &[NodeId]) -> Vec<NodeId> {
+    fn peers(refusals: &PeerRejections, members: &[NodeId]) -> Vec<NodeId> {
         let members = members.iter().map(|&id| (id, Member::default())).collect();
         refusals.list(&members).into_keys().collect()
     }
 
     #[test]
     fn readded_member_is_not_refused_as_removed() {
-        let refusals = Refusals::default();
+        let refusals = PeerRejections::default();
         refusals.refused_by(OURS, "it is not a member any more");
         assert_eq!(peers(&refusals, &[OURS, NodeId(3)]), [OURS]);
         refusals.follows(NodeId(3));
@@ -97,14 +97,14 @@ mod tests {
 
     #[test]
     fn rpc_rejection_by_a_former_member_is_not_reported() {
-        let refusals = Refusals::default();
+        let refusals = PeerRejections::default();
         refusals.refused_by(OURS, "its directory is empty");
         assert_eq!(peers(&refusals, &[]), []);
     }
 
     #[test]
     fn rejected_peer_is_reported_until_it_is_accepted_as_leader() {
-        let refusals = Refusals::default();
+        let refusals = PeerRejections::default();
         refusals.refused(STRANGER, "it means another cluster");
         refusals.follows(OURS);
         assert_eq!(peers(&refusals, &[OURS]), [STRANGER]);

@@ -22,21 +22,21 @@ const STANDINGS: &str = "standings";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RolledBackReplica {
     /// This replica: a peer knows of an earlier run's writes that it lacks.
-    Own(WriteShortfall),
+    Own(WriteCountRegression),
     /// This process: its machine was rolled back to an earlier image.
-    Rewound(WriteShortfall),
+    Rewound(WriteCountRegression),
     /// The peer that sent the message.
-    Peer(WriteShortfall),
+    Peer(WriteCountRegression),
 }
 
 /// A replica's current and earlier counts of durable writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct WriteShortfall {
+pub(super) struct WriteCountRegression {
     has: u64,
     had: u64,
 }
 
-impl std::fmt::Display for WriteShortfall {
+impl std::fmt::Display for WriteCountRegression {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { has, had } = self;
         write!(
@@ -142,9 +142,9 @@ impl WriteCounts {
 impl DurableStanding {
     /// Returns the shortfall against `had`, or `None` if no write was lost. An equal count from another run implies
     /// different writes.
-    fn falls_short_of(self, had: Self) -> Option<WriteShortfall> {
+    fn falls_short_of(self, had: Self) -> Option<WriteCountRegression> {
         let short = self.writes < had.writes || (self.writes == had.writes && self.run != had.run);
-        short.then_some(WriteShortfall { has: self.writes, had: had.writes })
+        short.then_some(WriteCountRegression { has: self.writes, had: had.writes })
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
         let own = standings.tell()[&OWN.0];
         assert_eq!(standings.hear(PEER, None, &told(OWN, own.run, own.writes)), Ok(()));
         assert_eq!(standings.hear(PEER, None, &told(OWN, 7, own.writes - 1)), Ok(()));
-        let short = |had| WriteShortfall { has: own.writes, had };
+        let short = |had| WriteCountRegression { has: own.writes, had };
         for writes in [own.writes, own.writes + 1] {
             assert_eq!(standings.hear(PEER, None, &told(OWN, 7, writes)), Err(RolledBackReplica::Own(short(writes))));
         }
@@ -212,7 +212,7 @@ mod tests {
 
         let (_storage, standings) = begin(&dir).await;
         let older = standings.hear(PEER, None, &told(PEER, 6, 119));
-        assert_eq!(older, Err(RolledBackReplica::Peer(WriteShortfall { has: 119, had: 120 })));
+        assert_eq!(older, Err(RolledBackReplica::Peer(WriteCountRegression { has: 119, had: 120 })));
         assert_eq!(standings.hear(PEER, None, &told(PEER, 6, 121)), Ok(()), "it was only started again");
         assert_eq!(standings.hear(PEER, None, &BTreeMap::new()), Ok(()), "an earlier release");
     }

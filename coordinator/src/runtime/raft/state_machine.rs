@@ -32,7 +32,7 @@ const STATE: &str = "state";
 pub(crate) struct StateMachine {
     storage: Storage,
     shared: SharedState,
-    applied: Arc<Mutex<AppliedDetails>>,
+    applied: Arc<Mutex<LastAppliedMetadata>>,
     /// Serializes snapshot writes: a locally built snapshot may race with one from the leader.
     writing: Arc<Mutex<()>>,
     witness: CommandRecorder,
@@ -82,7 +82,7 @@ fn decided(body: &CommandBody) -> EventDecision {
 
 /// The last log id and membership applied to the shared state.
 #[derive(Debug, Clone, Default)]
-struct AppliedDetails {
+struct LastAppliedMetadata {
     last_log_id: Option<LogId>,
     membership: StoredMembership,
 }
@@ -108,7 +108,7 @@ impl StateMachine {
     }
 
     fn replace(&self, meta: &SnapshotMeta, state: ClusterState) {
-        let applied = AppliedDetails { last_log_id: meta.last_log_id, membership: meta.last_membership.clone() };
+        let applied = LastAppliedMetadata { last_log_id: meta.last_log_id, membership: meta.last_membership.clone() };
         *self.applied.lock().unwrap_or_else(PoisonError::into_inner) = applied;
         if let Some(id) = meta.last_log_id {
             self.storage.applied().restart(id);
@@ -129,7 +129,7 @@ impl StateMachine {
         self.applied().membership.membership().clone()
     }
 
-    fn applied(&self) -> AppliedDetails {
+    fn applied(&self) -> LastAppliedMetadata {
         self.applied.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

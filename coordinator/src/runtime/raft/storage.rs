@@ -16,7 +16,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::applied::AppliedTerms;
 use super::format::{self, DurableLogId, DurableOwner};
-use super::group_commit::{OpenSync, PendingSync, SyncThreadState, UnsyncedMetadata, identity};
+use super::group_commit::{PendingSync, SyncInProgress, SyncThreadState, UnsyncedMetadata, identity};
 use super::torn_log;
 
 pub(crate) type Database = DBWithThreadMode<MultiThreaded>;
@@ -76,12 +76,12 @@ pub enum Error {
 /// One replica's database. Cheap to clone; closed when the last clone is dropped.
 #[derive(Clone)]
 pub struct Storage {
-    inner: Arc<Inner>,
+    inner: Arc<StorageInner>,
 }
 
 /// A handle that does not keep the database open.
 #[derive(Clone)]
-pub(crate) struct WeakStorage(Weak<Inner>);
+pub(crate) struct WeakStorage(Weak<StorageInner>);
 
 impl WeakStorage {
     /// Returns the database, or `None` if it is closed.
@@ -90,7 +90,7 @@ impl WeakStorage {
     }
 }
 
-struct Inner {
+struct StorageInner {
     /// `None` only during `drop`.
     pending: Option<SyncSender<PendingSync>>,
     sync_thread: Option<thread::JoinHandle<()>>,
@@ -100,7 +100,7 @@ struct Inner {
     /// RocksDB sequence number of the last durable write.
     durable: Arc<AtomicU64>,
     sync_times: Histogram,
-    open_sync: Arc<OpenSync>,
+    open_sync: Arc<SyncInProgress>,
     applied: Arc<AppliedTerms>,
     /// Highest term with a synced vote or reservation. Votes up to this term need no sync.
     reserved_term: Mutex<u64>,
@@ -109,7 +109,7 @@ struct Inner {
     closed: watch::Receiver<()>,
 }
 
-impl Drop for Inner {
+impl Drop for StorageInner {
     /// Joins the sync thread, so that closing the database does not race with process exit.
     fn drop(&mut self) {
         self.pending = None;
@@ -197,7 +197,7 @@ impl Storage {
         // Recovery has flushed the WAL to tables, so all existing writes are durable.
         let durable = Arc::new(AtomicU64::new(database.latest_sequence_number()));
         let times = Histogram::new(exponential_buckets(0.000_5, 2.0, 14));
-        let open_sync = Arc::new(OpenSync::default());
+        let open_sync = Arc::new(SyncInProgress::default());
         let sync_thread = thread::Builder::new().name("raft-log-sync".into());
         let sync_thread = {
             let database = Arc::clone(&database);
@@ -224,7 +224,7 @@ impl Storage {
         let sync_times = times;
         let path = path.to_owned();
         let _closed = sender;
-        let inner = Inner {
+        let inner = StorageInner {
             pending,
             sync_thread,
             database,

@@ -30,12 +30,12 @@ fn json_answer(value: &Value) -> Answer {
 
 /// The query `from=N&limit=N`. Both parameters are optional.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Range {
+struct PageQuery {
     from: u64,
     limit: u64,
 }
 
-impl Range {
+impl PageQuery {
     fn parse(query: &str) -> Result<Self, Refusal> {
         let mut range = Self { from: 0, limit: ENTRIES };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
@@ -106,7 +106,7 @@ pub(super) async fn raft(State(node): State<Arc<Node>>) -> Answer {
 /// Serves `/raftlog?from=&limit=`: one JSON line per entry. The log starts after `purged_index` of `/raft`.
 pub(super) async fn log(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) -> Answer {
     let replica = replica(&node)?;
-    let range = Range::parse(&query.unwrap_or_default())?;
+    let range = PageQuery::parse(&query.unwrap_or_default())?;
     let entries = replica.log.entries(range.from, range.limit).await;
     let entries = entries.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")))?;
     let mut text = String::new();
@@ -148,11 +148,11 @@ mod tests {
 
     #[test]
     fn log_query_limit_is_capped_and_invalid_parameters_are_named() {
-        assert_eq!(Range::parse("").expect("the default"), Range { from: 0, limit: ENTRIES });
-        let range = Range::parse("from=7&limit=99999999").expect("sound");
-        assert_eq!(range, Range { from: 7, limit: ENTRIES_MAX });
+        assert_eq!(PageQuery::parse("").expect("the default"), PageQuery { from: 0, limit: ENTRIES });
+        let range = PageQuery::parse("from=7&limit=99999999").expect("sound");
+        assert_eq!(range, PageQuery { from: 7, limit: ENTRIES_MAX });
         for wrong in ["from", "from=x", "to=3", "from=-1"] {
-            let (status, reason) = Range::parse(wrong).expect_err("wrong");
+            let (status, reason) = PageQuery::parse(wrong).expect_err("wrong");
             assert_eq!(status, StatusCode::BAD_REQUEST);
             assert!(reason.contains(wrong), "{reason}");
         }

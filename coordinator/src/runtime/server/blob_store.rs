@@ -145,8 +145,8 @@ impl BlobStore {
             Err(source) => return Err(self.io("open", blob)(source)),
         };
         let known = self.checksums().get(&blob).copied();
-        let check = ReadCheck {
-            expected: known.map_or_else(|| ExpectedBlob::Hash(Sha256::new()), ExpectedBlob::Checksum),
+        let check = BlobVerifier {
+            expected: known.map_or_else(|| ExpectedDigest::Hash(Sha256::new()), ExpectedDigest::Checksum),
             checksum: crc32fast::Hasher::new(),
         };
         let start = Some((self.clone(), file, check));
@@ -192,21 +192,21 @@ impl BlobStore {
 ///
 /// The leader sends a program to every peer and task manager, and each of them verifies the hash. Computing it here
 /// each time would cost many times as much as the checksum.
-struct ReadCheck {
-    expected: ExpectedBlob,
+struct BlobVerifier {
+    expected: ExpectedDigest,
     checksum: crc32fast::Hasher,
 }
 
-enum ExpectedBlob {
+enum ExpectedDigest {
     /// This process has not verified the blob yet.
     Hash(Sha256),
     Checksum(u32),
 }
 
-impl ReadCheck {
+impl BlobVerifier {
     fn update(&mut self, piece: &[u8]) {
         self.checksum.update(piece);
-        if let ExpectedBlob::Hash(hash) = &mut self.expected {
+        if let ExpectedDigest::Hash(hash) = &mut self.expected {
             hash.update(piece);
         }
     }
@@ -215,8 +215,8 @@ impl ReadCheck {
     fn verify(self, blob: BlobId) -> Option<u32> {
         let checksum = self.checksum.finalize();
         let is_intact = match self.expected {
-            ExpectedBlob::Hash(hash) => BlobId(hash.finalize().into()) == blob,
-            ExpectedBlob::Checksum(expected) => checksum == expected,
+            ExpectedDigest::Hash(hash) => BlobId(hash.finalize().into()) == blob,
+            ExpectedDigest::Checksum(expected) => checksum == expected,
         };
         is_intact.then_some(checksum)
     }

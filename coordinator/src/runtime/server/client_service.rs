@@ -18,7 +18,7 @@ use super::comparison::program;
 use super::membership::MembershipChange;
 use super::node::Node;
 use super::reads::ReadView;
-use super::security::Call;
+use super::security::CallerContext;
 use super::status::{Figures, summary};
 use super::{chaos, draining, logs, refusal, rest, submission};
 use crate::engine::leader::SavepointLease;
@@ -45,7 +45,7 @@ impl ClientService {
 
     async fn watch(
         self,
-        (call, job): (Call, JobId),
+        (call, job): (CallerContext, JobId),
         view: ReadView,
         mut last: pb::JobDetails,
         sender: &mpsc::Sender<Result<pb::JobDetails, Status>>,
@@ -128,7 +128,7 @@ impl pb::client_server::Client for ClientService {
     }
 
     async fn get_job(&self, request: Request<pb::ReadJobRequest>) -> Result<Response<pb::JobDetails>, Status> {
-        let call = Call::of(&request)?;
+        let call = CallerContext::of(&request)?;
         let request = request.into_inner();
         let job = convert::job_id(&request.id, "ReadJobRequest.id")?;
         let view = self.node.read(request.consistency, pb::ReadConsistency::Linearizable).await?;
@@ -148,7 +148,7 @@ impl pb::client_server::Client for ClientService {
     }
 
     async fn watch_job(&self, request: Request<pb::ReadJobRequest>) -> Result<Response<Self::WatchJobStream>, Status> {
-        let call = Call::of(&request)?;
+        let call = CallerContext::of(&request)?;
         let request = request.into_inner();
         let job = convert::job_id(&request.id, "ReadJobRequest.id")?;
         let view = self.node.read(request.consistency, pb::ReadConsistency::Linearizable).await?;
@@ -256,7 +256,7 @@ impl pb::client_server::Client for ClientService {
     }
 
     async fn get_blob(&self, request: Request<pb::BlobId>) -> Result<Response<Self::GetBlobStream>, Status> {
-        let call = Call::of(&request)?;
+        let call = CallerContext::of(&request)?;
         let blob = BlobId::try_from(request.into_inner())?;
         let replica = self.node.initialized()?;
         self.node.check_blob(&call, blob).await?;
@@ -328,7 +328,7 @@ impl pb::client_server::Client for ClientService {
     }
 
     async fn rest(&self, request: Request<pb::RestRequest>) -> Result<Response<pb::RestResponse>, Status> {
-        Ok(Response::new(rest::answer_as_leader(&self.node, &Call::of(&request)?, request.get_ref()).await?))
+        Ok(Response::new(rest::answer_as_leader(&self.node, &CallerContext::of(&request)?, request.get_ref()).await?))
     }
 
     async fn set_draining(

@@ -36,7 +36,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 type StateChecksum = (u64, u64);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum ComparisonResult {
+enum ReplicaComparison {
     Agrees,
     /// The listed nodes differ from this replica, but no majority shares another state.
     Differs(Vec<NodeId>),
@@ -45,16 +45,16 @@ enum ComparisonResult {
 }
 
 /// Compares checksums. `others` holds the voters that responded at the same index as `own`.
-fn judge(own: u64, others: &BTreeMap<NodeId, u64>, voters: usize) -> ComparisonResult {
+fn judge(own: u64, others: &BTreeMap<NodeId, u64>, voters: usize) -> ReplicaComparison {
     let mut by_state: BTreeMap<u64, Vec<NodeId>> = BTreeMap::new();
     for (&node, &checksum) in others.iter().filter(|(_, checksum)| **checksum != own) {
         by_state.entry(checksum).or_default().push(node);
     }
     let majority = by_state.values().find(|nodes| nodes.len() > voters / 2);
     match majority {
-        Some(nodes) => ComparisonResult::Outvoted(nodes.clone()),
-        None if by_state.is_empty() => ComparisonResult::Agrees,
-        None => ComparisonResult::Differs(
+        Some(nodes) => ReplicaComparison::Outvoted(nodes.clone()),
+        None if by_state.is_empty() => ReplicaComparison::Agrees,
+        None => ReplicaComparison::Differs(
             others.iter().filter(|(_, state)| **state != own).map(|(node, _)| *node).collect(),
         ),
     }
@@ -128,12 +128,12 @@ async fn compare(replica: &Replica, channels: &Channels) {
         names.collect::<Vec<_>>().join(" and ")
     };
     match judge(own.1, &found, voters.len()) {
-        ComparisonResult::Agrees => replica.log.note_difference(None),
-        ComparisonResult::Differs(nodes) => {
+        ReplicaComparison::Agrees => replica.log.note_difference(None),
+        ReplicaComparison::Differs(nodes) => {
             let reason = format!("its state at log index {} is not that of {}", own.0, names(&nodes));
             replica.log.note_difference(Some(reason));
         }
-        ComparisonResult::Outvoted(nodes) => {
+        ReplicaComparison::Outvoted(nodes) => {
             let names = names(&nodes);
             replica.log.give_up(format!("its state at log index {} is not that of {names}, a majority", own.0));
         }
@@ -154,19 +154,19 @@ async fn ask(id: NodeId, member: &Member, replica: &Replica, channels: &Channels
 mod tests {
     use super::*;
 
-    fn judged(others: &[(u64, u64)], voters: usize) -> ComparisonResult {
+    fn judged(others: &[(u64, u64)], voters: usize) -> ReplicaComparison {
         judge(7, &others.iter().map(|&(node, checksum)| (NodeId(node), checksum)).collect(), voters)
     }
 
     #[test]
     fn replica_stops_only_if_a_majority_agrees_on_another_state() {
         let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        assert_eq!(judged(&[(2, 7), (3, 7)], 3), ComparisonResult::Agrees);
-        assert_eq!(judged(&[], 3), ComparisonResult::Agrees);
-        assert_eq!(judged(&[(2, 8), (3, 7)], 3), ComparisonResult::Differs(nodes(&[2])));
-        assert_eq!(judged(&[(2, 8)], 3), ComparisonResult::Differs(nodes(&[2])));
-        assert_eq!(judged(&[(2, 8), (3, 9)], 3), ComparisonResult::Differs(nodes(&[2, 3])));
-        assert_eq!(judged(&[(2, 8), (3, 8)], 3), ComparisonResult::Outvoted(nodes(&[2, 3])));
-        assert_eq!(judged(&[(2, 8), (3, 8)], 4), ComparisonResult::Differs(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 7), (3, 7)], 3), ReplicaComparison::Agrees);
+        assert_eq!(judged(&[], 3), ReplicaComparison::Agrees);
+        assert_eq!(judged(&[(2, 8), (3, 7)], 3), ReplicaComparison::Differs(nodes(&[2])));
+        assert_eq!(judged(&[(2, 8)], 3), ReplicaComparison::Differs(nodes(&[2])));
+        assert_eq!(judged(&[(2, 8), (3, 9)], 3), ReplicaComparison::Differs(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 8), (3, 8)], 3), ReplicaComparison::Outvoted(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 8), (3, 8)], 4), ReplicaComparison::Differs(nodes(&[2, 3])));
     }
 }

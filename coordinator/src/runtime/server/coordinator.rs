@@ -14,7 +14,7 @@ use tidemill_proto::pb::join_server::JoinServer;
 use tidemill_proto::pb::raft_server::RaftServer;
 use tidemill_proto::pb::security_server::SecurityServer;
 use tidemill_proto::pb::task_manager_server::TaskManagerServer;
-use tidemill_proto::version::CheckVersion;
+use tidemill_proto::version::CheckVersionInterceptor;
 use tidemill_security::{Channels, Port, serve_grpc, serve_http};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -110,7 +110,7 @@ impl Coordinator {
         let node = Node::start(settings, own, directory, blobs, stopping.clone(), events).await?;
         spawn_vital("upkeep", super::upkeep::start_upkeep(node.clone()));
         let (told, ended) = watch::channel(None);
-        let services = Services { stopping, ended: told };
+        let services = ServiceSupervisor { stopping, ended: told };
         let servers = serve(&node, listeners, &services);
         services.run("sweep-blobs", sweep_regularly(node.clone()));
         services.run("follow-keys", security::follow_keys(node.clone()));
@@ -196,12 +196,12 @@ impl Coordinator {
 }
 
 /// Supervisor of essential services. A process that lost a service would look alive while unable to serve requests.
-struct Services {
+struct ServiceSupervisor {
     stopping: watch::Receiver<bool>,
     ended: watch::Sender<Option<String>>,
 }
 
-impl Services {
+impl ServiceSupervisor {
     fn stopped(&self) -> impl Future<Output = ()> + use<> {
         let mut stopping = self.stopping.clone();
         async move { drop(stopping.wait_for(|stopping| *stopping).await) }
@@ -224,12 +224,12 @@ impl Services {
     }
 }
 
-fn serve(node: &Arc<Node>, listeners: Listeners, services: &Services) -> Vec<JoinHandle<()>> {
+fn serve(node: &Arc<Node>, listeners: Listeners, services: &ServiceSupervisor) -> Vec<JoinHandle<()>> {
     let limit = node.settings().message_size_max;
     let clients = ClientServer::new(ClientService::new(node.clone()))
         .max_decoding_message_size(limit)
         .max_encoding_message_size(limit);
-    let clients = InterceptedService::new(clients, CheckVersion);
+    let clients = InterceptedService::new(clients, CheckVersionInterceptor);
     let task_managers = TaskManagerServer::new(TaskManagerService::new(node.clone()))
         .max_decoding_message_size(limit)
         .max_encoding_message_size(limit);
@@ -275,7 +275,7 @@ mod tests {
     async fn service_panic_ends_the_process_but_a_stop_does_not() {
         let (stop, stopping) = watch::channel(false);
         let (told, mut ended) = watch::channel(None);
-        let services = Services { stopping, ended: told };
+        let services = ServiceSupervisor { stopping, ended: told };
         let panics = services.run("sweep", async { panic!("a defect") });
         panics.await.expect("the supervising task survives");
         let reason = ended.borrow_and_update().clone().expect("it is said");

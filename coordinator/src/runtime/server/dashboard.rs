@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 
 use super::node::Node;
 use super::rest;
-use super::security::Call;
+use super::security::CallerContext;
 
 macro_rules! files {
     ($($name:literal)*) => { &[$(($name, include_str!(concat!("../../../ui/", $name)))),*] };
@@ -56,7 +56,7 @@ pub(super) async fn file(uri: Uri) -> Response {
 /// Flink's pages call the API beside themselves.
 pub(super) async fn flink(
     State(node): State<Arc<Node>>,
-    Extension(call): Extension<Call>,
+    Extension(call): Extension<CallerContext>,
     request: Request<Body>,
 ) -> Response {
     let Some(folder) = &node.settings().flink_ui_dir else {

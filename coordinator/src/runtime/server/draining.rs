@@ -7,7 +7,7 @@ use tonic::Status;
 
 use super::node::{Node, Replica};
 use super::refusal;
-use super::security::Call;
+use super::security::CallerContext;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
 
@@ -31,7 +31,7 @@ pub(super) async fn set_draining(
 pub(super) async fn leave(
     node: &Node,
     handle: &LeaderHandle,
-    call: &Call,
+    call: &CallerContext,
     id: TaskManagerId,
 ) -> Result<pb::LeaveResponse, Status> {
     let (own, others): (Vec<_>, Vec<_>) =

@@ -14,7 +14,7 @@ use tonic::{Status, Streaming};
 use super::log_readers::LogRequest;
 use super::node::{Node, Replica};
 use super::refusal;
-use super::security::Call;
+use super::security::CallerContext;
 use crate::engine::replicated::ClusterState;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -26,7 +26,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Serves a task manager's log stream, with one request in flight at a time.
 pub(super) async fn serve(
     node: &Node,
-    call: &Call,
+    call: &CallerContext,
     mut answers: Streaming<pb::LogMessage>,
 ) -> Result<ReceiverStream<Result<pb::LogQuestion, Status>>, Status> {
     let (_, handle) = node.leading()?;

@@ -5,7 +5,7 @@ mod jobs;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidemill_metrics::{Labels, Page, Total, free_bytes};
+use tidemill_metrics::{Labels, MetricsPage, MonotonicCounter, free_bytes};
 
 use super::node::{Node, Replica};
 use crate::runtime::leader::LeaderHandle;
@@ -18,16 +18,16 @@ const STATUSES: [&str; 9] =
 
 /// Renders the metrics in Prometheus' text format.
 pub(super) async fn render(node: &Node) -> String {
-    let mut page = Page::new("tidemill_coordinator");
+    let mut page = MetricsPage::new("tidemill_coordinator");
     // Only the leader fills this page, or sums over coordinators would count everything thrice.
-    let mut flink = Page::new("flink_jobmanager");
+    let mut flink = MetricsPage::new("flink_jobmanager");
     let leader_changes = node.leader_changes();
-    page.metric("leader_changes_total", "Leaders seen since the start", Total::from(leader_changes));
+    page.metric("leader_changes_total", "Leaders seen since the start", MonotonicCounter::from(leader_changes));
     page.gauge("leader_changes", "Deprecated: use leader_changes_total", leader_changes);
     page.metric(
         "access_denied_total",
         "Requests refused for lack of rights",
-        Total::from(node.keys().guard.refusals()),
+        MonotonicCounter::from(node.keys().guard.refusals()),
     );
     let expiries = node
         .keys()
@@ -54,7 +54,7 @@ pub(super) async fn render(node: &Node) -> String {
     page.text() + &flink.text()
 }
 
-fn register_log(page: &mut Page, replica: &Replica) {
+fn register_log(page: &mut MetricsPage, replica: &Replica) {
     let status = replica.log.status();
     let leads = matches!(*replica.log.leadership().borrow(), Leadership::Leader { .. });
     page.gauge("raft_term", "Newest Raft term", status.term);
@@ -73,13 +73,17 @@ fn register_log(page: &mut Page, replica: &Replica) {
         page.gauge("raft_quorum_ack_age_ms", "Deprecated: use raft_quorum_ack_age_seconds", millis(since));
     }
     page.metric("raft_sync_duration_seconds", "Duration of syncs of the Raft log", replica.log.sync_times());
-    page.metric("proposals_total", "Commands proposed here since the start", Total::from(status.proposals));
+    page.metric("proposals_total", "Commands proposed here since the start", MonotonicCounter::from(status.proposals));
     page.gauge("proposals", "Deprecated: use proposals_total", status.proposals);
-    page.metric("proposals_stale_total", "Proposed commands that were rejected as stale", Total::from(status.stale));
+    page.metric(
+        "proposals_stale_total",
+        "Proposed commands that were rejected as stale",
+        MonotonicCounter::from(status.stale),
+    );
     page.gauge("proposals_refused_stale", "Deprecated: use proposals_stale_total", status.stale);
 }
 
-fn register_health(page: &mut Page, replica: &Replica) {
+fn register_health(page: &mut MetricsPage, replica: &Replica) {
     let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     let failure = replica.log.failure().borrow().clone();
     let full = matches!(failure, Some(Failure::DiskFull { .. }));
@@ -92,7 +96,7 @@ fn register_health(page: &mut Page, replica: &Replica) {
     page.fraction("clock_ahead_seconds", "Local clock minus the cluster's time", ahead);
 }
 
-fn register_state(page: &mut Page, replica: &Replica) {
+fn register_state(page: &mut MetricsPage, replica: &Replica) {
     let mut jobs = BTreeMap::from(STATUSES.map(|status| (status, 0)));
     let (epoch, blobs) = replica.log.state().read(|state| {
         for job in state.jobs.values() {
@@ -107,7 +111,7 @@ fn register_state(page: &mut Page, replica: &Replica) {
 }
 
 /// Adds each member's lag and silence, as seen by the leader.
-fn register_members(page: &mut Page, replica: &Replica, leader: &LeaderHandle) {
+fn register_members(page: &mut MetricsPage, replica: &Replica, leader: &LeaderHandle) {
     let end = replica.log.status().last_log_index;
     let lasts = leader.lasts();
     let mut lags = Vec::new();
@@ -128,7 +132,7 @@ fn register_members(page: &mut Page, replica: &Replica, leader: &LeaderHandle) {
     page.fractions("raft_member_silence_seconds", "Time since a coordinator last answered this leader", silences);
 }
 
-async fn register_task_managers(page: &mut Page, flink: &mut Page, leader: &LeaderHandle) {
+async fn register_task_managers(page: &mut MetricsPage, flink: &mut MetricsPage, leader: &LeaderHandle) {
     let task_managers = leader.task_managers().await;
     let total: u64 = task_managers.iter().map(|task_manager| u64::from(task_manager.slots.count)).sum();
     let free: u64 = task_managers.iter().map(|task_manager| u64::from(task_manager.free_slots)).sum();

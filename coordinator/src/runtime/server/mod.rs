@@ -47,7 +47,7 @@ pub use bootstrap::Error as BootstrapError;
 pub use coordinator::{Coordinator, Error};
 pub use data_directory::{DataDirectory, Error as DataDirectoryError, Identity};
 pub use membership::{ChangedMember, Error as MembershipError, MembershipChange};
-pub use newest_checkpoints::JobChoices;
+pub use newest_checkpoints::JobRecoveryChoices;
 pub use node::{Node, Replica};
 pub use recovery::{Error as RecoveryError, Plan as RecoveryPlan, RecoveredCluster};
 pub use settings::{ChaosApi, CoordinatorSettings, Error as SettingsError};

@@ -19,7 +19,7 @@ const GONE: &str = "its checkpoints are gone, so it has probably ended since";
 
 /// The operator's decisions about unfinished jobs.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub struct JobChoices {
+pub struct JobRecoveryChoices {
     /// Do not start this job again; may be given several times.
     #[arg(long, value_name = "JOB_ID")]
     pub abandon: Vec<JobId>,
@@ -30,7 +30,10 @@ pub struct JobChoices {
 
 /// Points each unfinished job at the newest complete checkpoint in its folder. Abandons the chosen jobs, and jobs whose
 /// checkpoints are gone. Returns a description of each job's fate.
-pub(super) async fn go_on_from_newest(state: &mut ClusterState, choices: &JobChoices) -> BTreeMap<JobId, String> {
+pub(super) async fn go_on_from_newest(
+    state: &mut ClusterState,
+    choices: &JobRecoveryChoices,
+) -> BTreeMap<JobId, String> {
     state.jobs.values_mut().filter(|job| !job.status.is_terminal()).for_each(JobState::skip_attempts);
     let folders = state.jobs.values().filter_map(|job| {
         let retained = job.goes_on()?;

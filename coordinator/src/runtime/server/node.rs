@@ -12,7 +12,7 @@ use super::blob_store::BlobStore;
 use super::data_directory::{self, DataDirectory, Identity};
 use super::installations::Installations;
 use super::log_readers::LogReaders;
-use super::security::{KeyStore, RecentRequests, Reports};
+use super::security::{KeyStore, RecentRequests, TaskManagerSecurityReports};
 use super::settings::CoordinatorSettings;
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::clock::Clock;
@@ -77,7 +77,7 @@ pub struct Node {
     clock: Clock,
     keys: KeyStore,
     audit: AuditTrail,
-    reports: Reports,
+    reports: TaskManagerSecurityReports,
     notes: RecentRequests,
 }
 
@@ -110,7 +110,7 @@ impl Node {
             membership: Mutex::new(()),
             channels: Channels::new(keys.guard.clone()),
             keys,
-            reports: Reports::default(),
+            reports: TaskManagerSecurityReports::default(),
             notes: RecentRequests::default(),
             log_readers: LogReaders::default(),
             installations: Installations::default(),
@@ -160,7 +160,7 @@ impl Node {
         &self.notes
     }
 
-    pub(super) fn reports(&self) -> &Reports {
+    pub(super) fn reports(&self) -> &TaskManagerSecurityReports {
         &self.reports
     }
 

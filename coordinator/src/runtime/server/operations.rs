@@ -44,7 +44,7 @@ pub(super) async fn carry_out_operations(replica: Replica) {
         let handle = leaders.borrow_and_update().clone();
         let work = async {
             match handle {
-                Some(handle) => supervise(Worker { replica: replica.clone(), handle }).await,
+                Some(handle) => supervise(OperationRunner { replica: replica.clone(), handle }).await,
                 None => std::future::pending().await,
             }
         };
@@ -56,7 +56,7 @@ pub(super) async fn carry_out_operations(replica: Replica) {
     }
 }
 
-async fn supervise(worker: Worker) {
+async fn supervise(worker: OperationRunner) {
     let state = worker.replica.log.state();
     let mut applied = state.applied_index();
     let mut tasks: BTreeMap<Uuid, OwnedTask> = BTreeMap::new();
@@ -73,12 +73,12 @@ async fn supervise(worker: Worker) {
 }
 
 #[derive(Clone)]
-struct Worker {
+struct OperationRunner {
     replica: Replica,
     handle: LeaderHandle,
 }
 
-impl Worker {
+impl OperationRunner {
     async fn run(self, operation: Operation) {
         let result = match &operation.kind {
             OperationKind::Checkpoint(job) => {

@@ -17,11 +17,11 @@ use uuid::Uuid;
 use super::backup::{self, Backup};
 use super::blob_store::{self, BlobStore};
 use super::data_directory::{self, DataDirectory};
-use super::newest_checkpoints::{JobChoices, go_on_from_newest};
+use super::newest_checkpoints::{JobRecoveryChoices, go_on_from_newest};
 use super::security::RestoredKeys;
 use crate::engine::replicated::{ClusterState, JobState};
 use crate::runtime::clock::Clock;
-use crate::runtime::raft::{InitialPosition, Member, Storage, StorageError, Survivor, begin_cluster};
+use crate::runtime::raft::{InitialPosition, Member, Storage, StorageError, SurvivingReplicaData, begin_cluster};
 
 /// Folder in which the new database is built.
 const FRESH: &str = "raft.new";
@@ -49,7 +49,7 @@ pub enum Error {
     /// Restoring would overwrite a member's data.
     #[error("cannot restore into {}: this directory is a member of cluster {cluster} already; name an empty one", dir.display())]
     NotEmpty { dir: PathBuf, cluster: ClusterId },
-    #[error("cannot recover job {job}: no unfinished job has this id; omit the id to list them")]
+    #[error("cannot resume or abandon job {job}: no unfinished job has this id; omit the id to list them")]
     UnknownJob { job: JobId },
     /// The administrator did not enter the confirmation phrase.
     #[error(
@@ -92,7 +92,7 @@ pub struct RecoveredCluster {
 
 impl Plan {
     /// Plans a recovery from a survivor's data directory. First rolls back any interrupted recovery.
-    pub async fn recover(dir: &Path, choices: &JobChoices) -> Result<Self, Error> {
+    pub async fn recover(dir: &Path, choices: &JobRecoveryChoices) -> Result<Self, Error> {
         let no_member = || Error::NoMember { dir: dir.to_owned() };
         if DataDirectory::lacks_identity(dir) {
             return Err(no_member());
@@ -100,7 +100,7 @@ impl Plan {
         let directory = DataDirectory::open(dir)?;
         let (cluster, node) = directory.identity().member.ok_or_else(no_member)?;
         put_back(dir, &directory.raft_path(), (cluster, node))?;
-        let mut survivor = Survivor::read(&directory.raft_path(), cluster, node).await?;
+        let mut survivor = SurvivingReplicaData::read(&directory.raft_path(), cluster, node).await?;
         let jobs = plan_jobs(&mut survivor.state, choices).await?;
         let member = survivor.members.get(&node).cloned().ok_or_else(no_member)?;
         let blobs = BlobStore::open(&dir.join("blobs"), u64::MAX)?;
@@ -120,7 +120,7 @@ impl Plan {
     }
 
     /// Plans restoring a backup into the empty data directory of `member`.
-    pub async fn restore(file: &Path, dir: &Path, member: Member, choices: &JobChoices) -> Result<Self, Error> {
+    pub async fn restore(file: &Path, dir: &Path, member: Member, choices: &JobRecoveryChoices) -> Result<Self, Error> {
         let mut backup = Backup::open(file)?;
         let directory = if DataDirectory::lacks_identity(dir) { None } else { Some(open_empty(dir)?) };
         let jobs = plan_jobs(&mut backup.state, choices).await?;
@@ -184,7 +184,7 @@ fn open_empty(dir: &Path) -> Result<DataDirectory, Error> {
 }
 
 /// Decides the fate of each unfinished job, and describes it.
-async fn plan_jobs(state: &mut ClusterState, choices: &JobChoices) -> Result<BTreeMap<JobId, String>, Error> {
+async fn plan_jobs(state: &mut ClusterState, choices: &JobRecoveryChoices) -> Result<BTreeMap<JobId, String>, Error> {
     let is_unfinished = |job: &&JobId| state.unfinished().any(|unfinished| unfinished.spec.id == **job);
     match choices.abandon.iter().chain(&choices.resume).find(|job| !is_unfinished(job)) {
         Some(&job) => Err(Error::UnknownJob { job }),
@@ -238,11 +238,11 @@ fn missing(state: &ClusterState, blobs: &BlobStore) -> Vec<BlobId> {
 fn recovery_report(
     cluster: ClusterId,
     node: NodeId,
-    survivor: &Survivor,
+    survivor: &SurvivingReplicaData,
     missing: &[BlobId],
     jobs: &BTreeMap<JobId, String>,
 ) -> String {
-    let Survivor { last_index, committed_index, term, .. } = survivor;
+    let SurvivingReplicaData { last_index, committed_index, term, .. } = survivor;
     let others = survivor.members.iter().filter(|(id, _)| **id != node);
     let others: Vec<String> = others.map(|(id, member)| format!("{} (node {id})", member.name)).collect();
     let undecided = last_index.saturating_sub(*committed_index);

@@ -17,7 +17,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Silent members, with the time of detection and the length of the silence at that time.
 #[derive(Debug, Default)]
-struct SilentMembers(BTreeMap<NodeId, (Instant, Duration)>);
+struct UnresponsiveMembers(BTreeMap<NodeId, (Instant, Duration)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
@@ -25,7 +25,7 @@ enum Change {
     Returned(NodeId, Duration),
 }
 
-impl SilentMembers {
+impl UnresponsiveMembers {
     /// Updates the silent members and returns the changes. `silent` holds the time since each member's last response,
     /// capped at this leadership's duration.
     fn look(&mut self, now: Instant, silent: &BTreeMap<NodeId, Duration>) -> Vec<Change> {
@@ -48,14 +48,14 @@ impl SilentMembers {
 
 /// Logs the changes while this replica leads. Runs until the coordinator stops.
 pub(super) async fn watch_silence(replica: Replica, clock: Clock, mut stopping: watch::Receiver<bool>) {
-    let mut leading: Option<(Instant, SilentMembers)> = None;
+    let mut leading: Option<(Instant, UnresponsiveMembers)> = None;
     while tokio::time::timeout(until_next(INTERVAL), stopping.wait_for(|stopping| *stopping)).await.is_err() {
         let now = clock.now();
         if !replica.log.leads() {
             leading = None;
             continue;
         }
-        let (since, silence) = leading.get_or_insert_with(|| (now, SilentMembers::default()));
+        let (since, silence) = leading.get_or_insert_with(|| (now, UnresponsiveMembers::default()));
         let members = replica.log.member_views();
         let others = members.iter().filter(|(id, _)| **id != replica.node);
         let leads = now.since(*since);
@@ -83,7 +83,7 @@ mod tests {
     fn silence_and_return_of_a_member_are_logged_once() {
         let at = |seconds| Instant::from_origin(Duration::from_secs(seconds));
         let node = NodeId(2);
-        let mut silence = SilentMembers::default();
+        let mut silence = UnresponsiveMembers::default();
         let mut look = |now, silent| silence.look(at(now), &BTreeMap::from([(node, Duration::from_secs(silent))]));
         assert_eq!(look(10, 0), []);
         assert_eq!(look(12, 2), []);

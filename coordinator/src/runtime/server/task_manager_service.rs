@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::node::{Node, Replica};
-use super::security::Call;
+use super::security::CallerContext;
 use super::{draining, logs, refusal};
 use crate::runtime::leader::{LeaderHandle, SessionInbox};
 use crate::runtime::spawn::spawn;
@@ -36,7 +36,7 @@ impl TaskManagerService {
         replica: Replica,
         handle: LeaderHandle,
         inbox: SessionInbox,
-        (call, name): (Call, String),
+        (call, name): (CallerContext, String),
         mut inbound: Streaming<pb::TaskManagerMessage>,
     ) -> Option<Status> {
         let mut stopping = self.node.stopping();
@@ -80,7 +80,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         request: Request<Streaming<pb::TaskManagerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let (replica, handle) = self.node.leading()?;
-        let call = Call::of(&request)?;
+        let call = CallerContext::of(&request)?;
         if request.metadata().contains_key(CAN_ENROLL_METADATA) && self.node.issues_certificates() {
             return Err(Status::unauthenticated("cannot open session: the cluster is secured; enroll first"));
         }
@@ -127,14 +127,14 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
     async fn leave(&self, request: Request<pb::LeaveRequest>) -> Result<Response<pb::LeaveResponse>, Status> {
         let (_, handle) = self.node.leading_for(&request)?;
         let id = convert::task_manager_id(&request.get_ref().task_manager_id, "LeaveRequest.task_manager_id")?;
-        Ok(Response::new(draining::leave(&self.node, &handle, &Call::of(&request)?, id).await?))
+        Ok(Response::new(draining::leave(&self.node, &handle, &CallerContext::of(&request)?, id).await?))
     }
 
     async fn serve_logs(
         &self,
         request: Request<Streaming<pb::LogMessage>>,
     ) -> Result<Response<Self::ServeLogsStream>, Status> {
-        Ok(Response::new(logs::serve(&self.node, &Call::of(&request)?, request.into_inner()).await?))
+        Ok(Response::new(logs::serve(&self.node, &CallerContext::of(&request)?, request.into_inner()).await?))
     }
 }
 

@@ -3,21 +3,21 @@
 use bytes::Bytes;
 
 use super::{
-    ContentIndex, Error, FileIndex, KeptValue, Location, Origin, RestoredSnapshots, Snapshot, StateId, StateType,
-    beyond,
+    ContentIndex, EncodedOperatorState, Error, FileIndex, Location, Origin, RestoredSnapshots, Snapshot, StateId,
+    StateType, beyond,
 };
 
 /// A file that an earlier subtask was writing.
-pub(crate) struct EarlierFile<'a> {
+pub(crate) struct RestoredInProgressFile<'a> {
     /// The state value that names the file.
-    pub(crate) value: KeptValue,
+    pub(crate) value: EncodedOperatorState,
     restored: &'a RestoredSnapshots,
     snapshot: &'a Snapshot,
     id: &'a StateId,
     pieces: &'a [Location],
 }
 
-impl EarlierFile<'_> {
+impl RestoredInProgressFile<'_> {
     /// Returns whether the restoring job wrote the file, and so still has it.
     pub(crate) fn is_of_this_job(&self) -> bool {
         self.restored.origin() == Origin::Checkpoint
@@ -36,7 +36,11 @@ impl EarlierFile<'_> {
 
 impl RestoredSnapshots {
     /// Returns a state's file from each snapshot that this subtask inherits. Each file has one new owner.
-    pub(crate) fn files<'a>(&'a self, id: &'a StateId, types: &[&str]) -> Result<Vec<EarlierFile<'a>>, Error> {
+    pub(crate) fn files<'a>(
+        &'a self,
+        id: &'a StateId,
+        types: &[&str],
+    ) -> Result<Vec<RestoredInProgressFile<'a>>, Error> {
         let mut files = Vec::new();
         for snapshot in self.snapshots.iter().filter(|snapshot| self.owns(snapshot)) {
             let pieces = match snapshot.content(id, StateType::value(types))? {
@@ -44,7 +48,7 @@ impl RestoredSnapshots {
                 Some(_) | None => &[],
             };
             let values = self.values_of(id, std::iter::once(snapshot))?;
-            let file = |value| EarlierFile { value, restored: self, snapshot, id, pieces };
+            let file = |value| RestoredInProgressFile { value, restored: self, snapshot, id, pieces };
             files.extend(values.into_iter().map(file));
         }
         Ok(files)

@@ -24,7 +24,7 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
         }];
         let index = SnapshotIndex { finished: false, states }.encode().unwrap();
         let state = SubtaskState(vec![StateHandle::Inline(index), StateHandle::Inline(bytes)]);
-        EarlierState { subtask: u32::from(subtask), parallelism: 3, state }
+        PreviousSubtaskSnapshot { subtask: u32::from(subtask), parallelism: 3, state }
     };
     for parallelism in 1..=4u32 {
         let earlier: Vec<_> = (0..3).map(state).collect();
@@ -40,11 +40,11 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
 }
 
 /// Builds a snapshot with one state of this shape and these types.
-fn kept(shape: Option<StateShape>, types: &[&str], form: ValueEncoding) -> EarlierState {
+fn kept(shape: Option<StateShape>, types: &[&str], form: ValueEncoding) -> PreviousSubtaskSnapshot {
     let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
     let state = StateIndex { id, types: stored_names(types), shape, form, content: ContentIndex::Keyed(Vec::new()) };
     let index = SnapshotIndex { finished: false, states: vec![state] }.encode().unwrap();
-    EarlierState { subtask: 0, parallelism: 1, state: SubtaskState(vec![StateHandle::Inline(index)]) }
+    PreviousSubtaskSnapshot { subtask: 0, parallelism: 1, state: SubtaskState(vec![StateHandle::Inline(index)]) }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::super::{Content, RestoredSnapshots, StatePart};
 use super::*;
 use crate::engine::snapshot::StateType;
 use crate::state::rocks::tests::TestStore;
-use crate::state::{KeyedTable, Section, decode_entries};
+use crate::state::{EncodedKeyGroup, KeyedTable, decode_entries};
 
 const GROUPS: u32 = 16;
 const KEYS: u64 = 20_000;
@@ -75,7 +75,7 @@ impl StoreFixture {
         let restored = RestoredSnapshots::of_one(state, &self.storage).unwrap();
         let mut entries = BTreeMap::new();
         let all = KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS);
-        let mut take = |section: &Section| decode_entries(section, |key, text| drop(entries.insert(key, text)));
+        let mut take = |section: &EncodedKeyGroup| decode_entries(section, |key, text| drop(entries.insert(key, text)));
         restored.sections(&id(), StateType::value(&["text"]), (&all, GROUPS), &mut take).unwrap();
         entries
     }

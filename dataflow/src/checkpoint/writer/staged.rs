@@ -19,7 +19,7 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
 use super::{Message, OpenCheckpoint, SnapshotWriter, Writer};
 use crate::checkpoint::file::CheckpointFile;
 use crate::checkpoint::subtask::{self, SnapshotPoint};
-use crate::checkpoint::{Content, Error, FileText, KeptText, StatePart, text, waiting_runtime};
+use crate::checkpoint::{CheckpointedFilePrefix, Content, Error, FilePrefix, StatePart, text, waiting_runtime};
 
 impl SnapshotWriter {
     /// Writes an attempt's final snapshot. Runs on the attempt's thread.
@@ -32,7 +32,7 @@ impl SnapshotWriter {
         parts: Vec<StatePart>,
         is_awaited: impl Fn() -> bool,
     ) -> Result<SubtaskState, Error> {
-        let files: Vec<FileText> = parts.iter().filter_map(StatePart::file).cloned().collect();
+        let files: Vec<FilePrefix> = parts.iter().filter_map(StatePart::file).cloned().collect();
         self.tell_waiting(Message::AtEnd { attempt, parts });
         let mut texts = Vec::new();
         for (number, file) in files.iter().enumerate() {
@@ -99,7 +99,7 @@ impl Writer {
     pub(super) async fn last(
         &mut self,
         attempt: ExecutionAttemptId,
-        texts: Vec<KeptText>,
+        texts: Vec<CheckpointedFilePrefix>,
     ) -> Result<SubtaskState, Error> {
         let mut parts = self.at_end.remove(&attempt).unwrap_or_default();
         let kept = parts.iter_mut().filter_map(|part| match &mut part.content {
@@ -117,7 +117,7 @@ impl Writer {
 
 impl StatePart {
     /// Returns the staged file that this state names, if any.
-    fn file(&self) -> Option<&FileText> {
+    fn file(&self) -> Option<&FilePrefix> {
         match &self.content {
             Content::File(_, file, _) => Some(file),
             Content::Keyed(_) | Content::Value(_) | Content::Pieces(..) | Content::InFlight(_) => None,

@@ -6,10 +6,10 @@ use tidemill_model::id::{AttemptNumber, ExecutionVertexId, JobVertexId, SubtaskI
 use tidemill_storage::CheckpointStorage;
 
 use super::*;
-use crate::checkpoint::{Content, FileText};
+use crate::checkpoint::{Content, FilePrefix};
 use crate::engine::snapshot::StateId;
 use crate::record::Data;
-use crate::state::Frozen;
+use crate::state::ClonedValueSnapshot;
 
 /// A subtask and its queued messages for the writer.
 struct Subtask {
@@ -39,7 +39,7 @@ impl Subtask {
             id: StateId { operator: "source".to_owned(), name: "position".to_owned() },
             types: vec!["u64".to_owned()],
             shape: None,
-            content: Content::Value(Box::new(Frozen(state))),
+            content: Content::Value(Box::new(ClonedValueSnapshot(state))),
         }];
         self.messages.push(Message::Snapshot { attempt, checkpoint, parts });
         self
@@ -60,7 +60,7 @@ impl Subtask {
         assert!(self.messages.into_iter().all(|message| sender.send(message).is_ok()));
         drop(sender);
         let (events, reports) = bounded(MESSAGES);
-        let writer = Writer::new(Checkpointing { settings, storage }, "process".to_owned(), events);
+        let writer = Writer::new(CheckpointConfig { settings, storage }, "process".to_owned(), events);
         waiting_runtime().expect("a runtime").block_on(writer.run(&messages));
         let report = |event| match event {
             ExecutorEvent::Checkpoint(CheckpointReport { checkpoint, outcome, .. }) => (checkpoint.0, outcome),
@@ -131,12 +131,12 @@ fn final_snapshot_panic_is_reported_to_the_subtask() {
 
 /// Builds a sink's state for a staged file, which need not exist.
 fn staged(path: &std::path::Path, length: u64) -> Vec<StatePart> {
-    let file = FileText { path: path.to_owned(), length };
+    let file = FilePrefix { path: path.to_owned(), length };
     vec![StatePart {
         id: StateId { operator: "sink".to_owned(), name: "files".to_owned() },
         types: vec!["u64".to_owned()],
         shape: None,
-        content: Content::File(Box::new(Frozen(length)), file, None),
+        content: Content::File(Box::new(ClonedValueSnapshot(length)), file, None),
     }]
 }
 
@@ -160,7 +160,7 @@ fn aborted_savepoint_stops_its_file_copy() {
     std::fs::write(&path, "text").expect("a file");
     let Subtask { attempt, .. } = Subtask::new();
     let storage = CheckpointStorage::open(&copies).expect("a storage").job(attempt.job);
-    let checkpointing = Checkpointing { settings: CheckpointSettings::default(), storage };
+    let checkpointing = CheckpointConfig { settings: CheckpointSettings::default(), storage };
     let (events, reports) = bounded(MESSAGES);
     let mut writer = Writer::new(checkpointing, "process".to_owned(), events);
     writer.aborted.store(2, Ordering::Relaxed);

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::Error as _;
 
-use self::parts::{ElementAccess, Fields, VariantChoice};
-use super::texts::{Texts, lengths};
-use crate::erased::{Error, Format, Item, RequestedKind, Seed, Visit};
+use self::parts::{ElementAccess, SampleFieldAccess, VariantChoice};
+use super::texts::{SampleStrings, lengths};
+use crate::erased::{ErasedSeed, ErasedVisitor, Error, Format, Item, RequestedKind};
 
 /// Styles in trial order. Distinct numbers come first, to detect swapped fields. Later styles suit types that validate
 /// values.
@@ -59,7 +59,7 @@ enum OptionalPart {
 /// A format that generates the values that a type requests.
 pub(super) struct SampleGenerator<'a> {
     style: SampleStyle,
-    texts: &'a Texts,
+    texts: &'a SampleStrings,
     /// Index of the string or length to use at each position. Defaults to 0.
     tried: BTreeMap<Path, usize>,
     /// Options, lists and maps that stay empty.
@@ -93,7 +93,7 @@ pub(super) struct SampleGenerator<'a> {
 }
 
 impl<'a> SampleGenerator<'a> {
-    pub(super) fn new(style: SampleStyle, texts: &'a Texts) -> Self {
+    pub(super) fn new(style: SampleStyle, texts: &'a SampleStrings) -> Self {
         Self {
             style,
             texts,
@@ -202,7 +202,7 @@ impl<'a> SampleGenerator<'a> {
         }
     }
 
-    fn part(&mut self, index: usize, seed: &mut dyn Seed<'static>) -> Result<(), Error> {
+    fn part(&mut self, index: usize, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
         self.named = None;
         self.path.push(index);
         seed.read(self)?;
@@ -213,8 +213,8 @@ impl<'a> SampleGenerator<'a> {
     /// Generates an option, list or map.
     fn filled(
         &mut self,
-        into: &mut dyn Visit<'static>,
-        fill: impl FnOnce(&mut Self, &mut dyn Visit<'static>, bool) -> Result<(), Error>,
+        into: &mut dyn ErasedVisitor<'static>,
+        fill: impl FnOnce(&mut Self, &mut dyn ErasedVisitor<'static>, bool) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let of = into.value_type();
         if !self.style.is_filled || self.open.contains(&of) || self.empty.contains(&self.path) {
@@ -250,7 +250,7 @@ impl<'a> SampleGenerator<'a> {
         self.ends.get(of).copied().or_else(|| (0..count).find(|index| !is_open(index)))
     }
 
-    fn choose(&mut self, names: &'static [&'static str], into: &mut dyn Visit<'static>) -> Result<(), Error> {
+    fn choose(&mut self, names: &'static [&'static str], into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         let of = into.value_type();
         let is_deep = self.is_deep || self.enums.iter().filter(|(open, _)| *open == of).count() > 1;
         let next = if is_deep {
@@ -284,7 +284,7 @@ impl<'a> SampleGenerator<'a> {
 }
 
 impl Format<'static> for SampleGenerator<'_> {
-    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'static>) -> Result<(), Error> {
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         let has_no_room = matches!(
             wanted,
             RequestedKind::Unit
@@ -334,7 +334,9 @@ impl Format<'static> for SampleGenerator<'_> {
             RequestedKind::Map => self.filled(into, |inventor, into, is_filled| {
                 into.visit(Item::Map(&mut ElementAccess { inventor, next: 0, count: 2 * usize::from(is_filled) }))
             }),
-            RequestedKind::Struct(_, names) => into.visit(Item::Map(&mut Fields { inventor: self, names, next: 0 })),
+            RequestedKind::Struct(_, names) => {
+                into.visit(Item::Map(&mut SampleFieldAccess { inventor: self, names, next: 0 }))
+            }
             RequestedKind::Enum(_, names) => self.choose(names, into),
         }
     }

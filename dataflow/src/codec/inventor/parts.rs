@@ -1,7 +1,9 @@
 //! Access to the elements, fields and variants of a generated value.
 
 use super::SampleGenerator;
-use crate::erased::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant, Visit};
+use crate::erased::{
+    Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
+};
 
 /// The elements of a list, or the keys and values of a map.
 pub(super) struct ElementAccess<'a, 'b> {
@@ -10,8 +12,8 @@ pub(super) struct ElementAccess<'a, 'b> {
     pub(super) count: usize,
 }
 
-impl Elements<'static> for ElementAccess<'_, '_> {
-    fn next(&mut self, seed: &mut dyn Seed<'static>) -> Result<bool, Error> {
+impl ErasedSeqAccess<'static> for ElementAccess<'_, '_> {
+    fn next(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<bool, Error> {
         if self.next >= self.count {
             return Ok(false);
         }
@@ -26,12 +28,12 @@ impl Elements<'static> for ElementAccess<'_, '_> {
 }
 
 impl Entries<'static> for ElementAccess<'_, '_> {
-    fn next_key(&mut self, seed: &mut dyn Seed<'static>) -> Result<bool, Error> {
-        Elements::next(self, seed)
+    fn next_key(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<bool, Error> {
+        ErasedSeqAccess::next(self, seed)
     }
 
-    fn next_value(&mut self, seed: &mut dyn Seed<'static>) -> Result<(), Error> {
-        Elements::next(self, seed).map(|_| ())
+    fn next_value(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
+        ErasedSeqAccess::next(self, seed).map(|_| ())
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -39,15 +41,15 @@ impl Entries<'static> for ElementAccess<'_, '_> {
     }
 }
 
-pub(super) struct Fields<'a, 'b> {
+pub(super) struct SampleFieldAccess<'a, 'b> {
     pub(super) inventor: &'a mut SampleGenerator<'b>,
     pub(super) names: &'static [&'static str],
     /// Index of the current field, plus one.
     pub(super) next: usize,
 }
 
-impl Entries<'static> for Fields<'_, '_> {
-    fn next_key(&mut self, seed: &mut dyn Seed<'static>) -> Result<bool, Error> {
+impl Entries<'static> for SampleFieldAccess<'_, '_> {
+    fn next_key(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<bool, Error> {
         while let Some(name) = self.names.get(self.next) {
             self.next += 1;
             let mut path = self.inventor.path.clone();
@@ -61,7 +63,7 @@ impl Entries<'static> for Fields<'_, '_> {
         Ok(false)
     }
 
-    fn next_value(&mut self, seed: &mut dyn Seed<'static>) -> Result<(), Error> {
+    fn next_value(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
         let name = self.next.checked_sub(1).and_then(|index| self.names.get(index)).copied().unwrap_or_default();
         let field = std::mem::replace(&mut self.inventor.field, name);
         self.inventor.part(self.next, seed)?;
@@ -80,8 +82,8 @@ pub(super) struct VariantChoice<'a, 'b> {
     pub(super) name: &'static str,
 }
 
-impl Variant<'static> for VariantChoice<'_, '_> {
-    fn name(&mut self, seed: &mut dyn Seed<'static>) -> Result<(), Error> {
+impl ErasedEnumAccess<'static> for VariantChoice<'_, '_> {
+    fn name(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
         seed.read(&mut Name(self.name))
     }
 
@@ -89,11 +91,11 @@ impl Variant<'static> for VariantChoice<'_, '_> {
         Ok(())
     }
 
-    fn newtype(&mut self, seed: &mut dyn Seed<'static>) -> Result<(), Error> {
+    fn newtype(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
         self.inventor.part(0, seed)
     }
 
-    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'static>) -> Result<(), Error> {
+    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         self.inventor.read(wanted, into)
     }
 }
@@ -102,7 +104,7 @@ impl Variant<'static> for VariantChoice<'_, '_> {
 struct Name(&'static str);
 
 impl Format<'static> for Name {
-    fn read(&mut self, _wanted: RequestedKind, into: &mut dyn Visit<'static>) -> Result<(), Error> {
+    fn read(&mut self, _wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         into.visit(Item::Str(self.0))
     }
 

@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 
 use self::tokens::Reader;
 pub(super) use self::writer::Writer;
-use crate::erased::{Error, PendingValue, Seed};
+use crate::erased::{ErasedSeed, Error, PendingValue};
 
 /// Declares the tags that precede values. The numbers are part of the format.
 macro_rules! tags {
@@ -82,7 +82,7 @@ pub(super) fn has_names<T: Serialize + DeserializeOwned>(value: &T) -> bool {
     trip().is_ok_and(|(back, bytes)| back == bytes)
 }
 
-fn read<'de>(mut reader: Reader<'de>, value: &mut dyn Seed<'de>) -> Result<(), Error> {
+fn read<'de>(mut reader: Reader<'de>, value: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
     value.read(&mut reader)?;
     reader.end()
 }

@@ -8,11 +8,13 @@ use std::fmt;
 use serde::de::{Error as _, Expected, Unexpected};
 
 use super::tokens::{Reader, Token};
-use crate::erased::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant, Visit};
+use crate::erased::{
+    Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
+};
 
 impl<'de> Reader<'de> {
     /// Passes an enum variant to the visitor.
-    fn choose(&mut self, token: Token<'de>, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+    fn choose(&mut self, token: Token<'de>, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error> {
         let (name, content) = match token {
             Token::Word(name) | Token::Text(name) => (name, Content::Nothing),
             Token::Variant(name) => (name, Content::Value),
@@ -31,8 +33,8 @@ impl<'de> Reader<'de> {
 }
 
 #[cold]
-fn unexpected(token: Token<'_>, into: &dyn Visit<'_>) -> Error {
-    struct RequestedKind<'a, 'de>(&'a dyn Visit<'de>);
+fn unexpected(token: Token<'_>, into: &dyn ErasedVisitor<'_>) -> Error {
+    struct RequestedKind<'a, 'de>(&'a dyn ErasedVisitor<'de>);
 
     impl Expected for RequestedKind<'_, '_> {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -100,7 +102,7 @@ fn number<'a, 'de>(wanted: RequestedKind, token: Token<'de>) -> Item<'a, 'de> {
 }
 
 impl<'de> Format<'de> for Reader<'de> {
-    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error> {
         match wanted {
             RequestedKind::NewtypeStruct(_) => return into.visit(Item::Newtype(self)),
             RequestedKind::Ignored => {
@@ -156,8 +158,8 @@ struct ElementAccess<'a, 'de> {
     has_ended: bool,
 }
 
-impl<'de> Elements<'de> for ElementAccess<'_, 'de> {
-    fn next(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
+impl<'de> ErasedSeqAccess<'de> for ElementAccess<'_, 'de> {
+    fn next(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         self.has_ended = self.has_ended || self.reader.at_end()?;
         if !self.has_ended {
             seed.read(self.reader)?;
@@ -171,7 +173,7 @@ impl<'de> Elements<'de> for ElementAccess<'_, 'de> {
 }
 
 impl<'de> Entries<'de> for ElementAccess<'_, 'de> {
-    fn next_key(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
+    fn next_key(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         self.has_ended = self.has_ended || !self.reader.key()?;
         if !self.has_ended {
             seed.read(self.reader)?;
@@ -179,7 +181,7 @@ impl<'de> Entries<'de> for ElementAccess<'_, 'de> {
         Ok(!self.has_ended)
     }
 
-    fn next_value(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
+    fn next_value(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
         seed.read(self.reader)
     }
 
@@ -191,8 +193,8 @@ impl<'de> Entries<'de> for ElementAccess<'_, 'de> {
 /// Bytes as a list of numbers.
 struct Numbers<'de>(&'de [u8]);
 
-impl<'de> Elements<'de> for Numbers<'de> {
-    fn next(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
+impl<'de> ErasedSeqAccess<'de> for Numbers<'de> {
+    fn next(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         let Some((byte, left)) = self.0.split_first() else { return Ok(false) };
         self.0 = left;
         seed.read(&mut Reader::of(Token::Whole((*byte).into())))?;
@@ -211,13 +213,13 @@ struct NamedVariant<'a, 'de> {
 }
 
 impl<'de> Entries<'de> for NamedVariant<'_, 'de> {
-    fn next_key(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
+    fn next_key(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         let Some(name) = self.name.take() else { return Ok(false) };
         seed.read(&mut Reader::of(Token::Text(name)))?;
         Ok(true)
     }
 
-    fn next_value(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
+    fn next_value(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
         seed.read(self.reader)
     }
 
@@ -249,8 +251,8 @@ impl VariantChoice<'_, '_> {
     }
 }
 
-impl<'de> Variant<'de> for VariantChoice<'_, 'de> {
-    fn name(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
+impl<'de> ErasedEnumAccess<'de> for VariantChoice<'_, 'de> {
+    fn name(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
         seed.read(&mut Reader::of(Token::Text(self.name)))
     }
 
@@ -264,12 +266,12 @@ impl<'de> Variant<'de> for VariantChoice<'_, 'de> {
         }
     }
 
-    fn newtype(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
+    fn newtype(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
         self.check()?;
         seed.read(self.reader)
     }
 
-    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error> {
         self.check()?;
         self.reader.read(wanted, into)
     }

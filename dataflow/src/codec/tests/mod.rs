@@ -14,7 +14,7 @@ use tidemill_model::key_group::KeyGroupRange;
 use self::types::TypeCheck;
 use super::*;
 use crate::record::{Batch, Data, decode, decode_batch, encode, encode_batch};
-use crate::state::{FORMS, FrozenState, KeyedTable, decode_entries, sections};
+use crate::state::{FORMS, KeyedStateSnapshot, KeyedTable, decode_entries, sections};
 
 const GROUPS: u32 = 4;
 
@@ -40,7 +40,7 @@ fn fill<T: Data + PartialEq>(mut table: KeyedTable<AsKey<T>, T>, values: &[T]) -
     table
 }
 
-fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn FrozenState, values: &[T]) {
+fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn KeyedStateSnapshot, values: &[T]) {
     for form in FORMS {
         let mut found = Vec::new();
         for (section, _) in sections(frozen, form, GROUPS) {
@@ -56,9 +56,9 @@ fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn FrozenState, values: &
 }
 
 /// Round trip through the wire format.
-struct Wire;
+struct WireRoundTrip;
 
-impl TypeCheck for Wire {
+impl TypeCheck for WireRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         for times in [Vec::new(), (0..).take(values.len()).collect()] {
             let batch = Batch::new(values.clone(), times);
@@ -81,9 +81,9 @@ impl TypeCheck for CollectRoundTrip {
 }
 
 /// Round trip as heap state, in checkpoints and savepoints.
-struct Heap;
+struct HeapRoundTrip;
 
-impl TypeCheck for Heap {
+impl TypeCheck for HeapRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let mut table = fill(KeyedTable::of(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS), &values);
         check_frozen(table.freeze().as_ref(), &values);
@@ -129,8 +129,8 @@ impl TypeCheck for PositionalCheck {
 
 #[test]
 fn records_round_trip_through_the_wire() {
-    types::plain(&mut Wire);
-    types::described(&mut Wire);
+    types::plain(&mut WireRoundTrip);
+    types::described(&mut WireRoundTrip);
 }
 
 #[test]
@@ -141,8 +141,8 @@ fn collected_records_round_trip() {
 
 #[test]
 fn state_round_trips_through_checkpoints_and_savepoints() {
-    types::plain(&mut Heap);
-    types::described(&mut Heap);
+    types::plain(&mut HeapRoundTrip);
+    types::described(&mut HeapRoundTrip);
 }
 
 #[test]

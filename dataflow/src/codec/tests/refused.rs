@@ -46,7 +46,7 @@ fn one_unserializable_value_does_not_affect_others() {
 }
 
 #[test]
-fn undecodable_state_value_fails_the_snapshot() {
+fn value_can_fail_encoding_although_its_type_passed_the_check() {
     check::<Wide>().unwrap();
     let error = encode(&vec![Wide::Number(1)]).unwrap_err();
     assert!(matches!(error, Error::Encode { .. }), "{error}");

@@ -1,7 +1,7 @@
 //! Tests interleavings of control elements on several channels.
 
 use super::*;
-use Control::{Active, Barrier, EndOfInput, Idle, Watermark};
+use ControlElement::{Active, Barrier, EndOfInput, Idle, Watermark};
 
 #[test]
 fn the_gate_ends_with_its_last_channel() {
@@ -210,7 +210,7 @@ struct GateModel {
 #[derive(Clone, Copy)]
 enum Element {
     Record(u32),
-    Control(Control),
+    Control(ControlElement),
 }
 
 impl GateModel {
@@ -340,41 +340,43 @@ fn highest_watermark_is_emitted_before_the_final_one() {
 
 #[test]
 fn idle_channel_holds_the_watermark_while_new_splits_are_assigned() {
-    let round = |number| Control::Round(crate::record::Round { source: 0, number });
+    let round = |number| ControlElement::Round(crate::record::DiscoveryRound { source: 0, number });
     let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     for channel in 0..2 {
         gate.step(channel, round(0));
-        gate.step(channel, Control::Idle);
+        gate.step(channel, ControlElement::Idle);
     }
-    assert_eq!(gate.step(0, Control::Active), [Control::Active]);
+    assert_eq!(gate.step(0, ControlElement::Active), [ControlElement::Active]);
     assert_eq!(gate.step(0, round(1)), [round(1)]);
-    assert_eq!(gate.step(0, Control::Watermark(9)), [], "the other subtask may have got an earlier file");
+    assert_eq!(gate.step(0, ControlElement::Watermark(9)), [], "the other subtask may have got an earlier file");
     assert_eq!((gate.watermarks().merged, gate.watermarks().slowest()), (None, Some(1)));
-    assert_eq!(gate.step(1, round(1)), [Control::Watermark(9)]);
+    assert_eq!(gate.step(1, round(1)), [ControlElement::Watermark(9)]);
 }
 
 #[test]
 fn final_watermark_waits_for_a_bounded_untimed_input() {
     let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     gate.expect_end();
-    assert_eq!(gate.step(0, Control::Watermark(END_OF_TIME)), []);
-    assert_eq!(gate.step(1, Control::Ending), [Control::Ending]);
+    assert_eq!(gate.step(0, ControlElement::Watermark(END_OF_TIME)), []);
+    assert_eq!(gate.step(1, ControlElement::Ending), [ControlElement::Ending]);
 }
 
 #[test]
 fn input_holds_the_watermark_if_none_of_its_channels_has_a_split() {
     let mut gate = Alignment::new(4, CheckpointingMode::ExactlyOnce);
     gate.set_edges([0, 0, 1, 1]);
-    let steps = [(1, Control::Vacant), (2, Control::Vacant), (3, Control::Vacant), (0, Watermark(9))];
+    let steps =
+        [(1, ControlElement::Vacant), (2, ControlElement::Vacant), (3, ControlElement::Vacant), (0, Watermark(9))];
     assert_eq!(steps.map(|(channel, control)| gate.step(channel, control)), [[]; 4]);
     assert_eq!([gate.step(3, Active), gate.step(3, Watermark(5))].concat(), [Watermark(5)]);
-    assert_eq!([gate.step(3, Control::Vacant), gate.step(2, Idle), gate.step(3, Idle)].concat(), [Watermark(9)]);
+    assert_eq!([gate.step(3, ControlElement::Vacant), gate.step(2, Idle), gate.step(3, Idle)].concat(), [Watermark(9)]);
 }
 
 #[test]
 fn idle_channel_holds_the_watermark_while_its_source_is_finishing() {
     let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
-    let steps = [(0, Watermark(1)), (1, Watermark(1)), (0, Idle), (1, Idle), (1, Control::Ending), (1, Watermark(9))];
+    let steps =
+        [(0, Watermark(1)), (1, Watermark(1)), (0, Idle), (1, Idle), (1, ControlElement::Ending), (1, Watermark(9))];
     assert_eq!(steps.map(|(channel, control)| gate.step(channel, control)).concat(), [Watermark(1), Idle, Active]);
 }
 
@@ -395,9 +397,9 @@ fn incremental_watermark_merge_matches_a_full_recomputation() {
             let time = alignment.channels[channel].watermark.unwrap_or(0).saturating_add(rng.i64(0..3));
             let control = match rng.u8(0..12) {
                 0 => Idle,
-                1 => Control::Vacant,
+                1 => ControlElement::Vacant,
                 2 | 3 => Active,
-                4 => Control::Ending,
+                4 => ControlElement::Ending,
                 5 => Watermark(END_OF_TIME),
                 6 => EndOfInput,
                 7 => Barrier(alignment.settled + 1),

@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn drain(pending: &mut PendingCalls<&'static str>) -> Vec<Output<&'static str>> {
+fn drain(pending: &mut PendingCalls<&'static str>) -> Vec<ReadyElement<&'static str>> {
     std::iter::from_fn(|| pending.pop()).collect()
 }
 
-fn watermark(time: Timestamp) -> Output<&'static str> {
-    Output::Control(Control::Watermark(time))
+fn watermark(time: Timestamp) -> ReadyElement<&'static str> {
+    ReadyElement::Control(ControlElement::Watermark(time))
 }
 
 #[test]
@@ -19,7 +19,7 @@ fn ordered_results_come_out_in_the_order_of_their_records() {
     pending.complete(tickets[1], "b");
     assert_eq!(drain(&mut pending), []);
     pending.complete(tickets[0], "a");
-    let results = [("a", 1), ("b", 2), ("c", 3)].map(|(result, time)| Output::Result(result, time));
+    let results = [("a", 1), ("b", 2), ("c", 3)].map(|(result, time)| ReadyElement::Result(result, time));
     assert_eq!(drain(&mut pending), results);
     assert!(pending.has_room() && pending.is_empty());
 }
@@ -29,13 +29,13 @@ fn unordered_results_do_not_overtake_control_signals() {
     let mut pending = PendingCalls::new(Order::Unordered, 4);
     let first = pending.begin(1);
     let second = pending.begin(2);
-    pending.control(Control::Watermark(2));
+    pending.control(ControlElement::Watermark(2));
     let third = pending.begin(3);
     pending.complete(second, "b");
     pending.complete(third, "c");
-    assert_eq!(drain(&mut pending), [Output::Result("b", 2)]);
+    assert_eq!(drain(&mut pending), [ReadyElement::Result("b", 2)]);
     pending.complete(first, "a");
-    assert_eq!(drain(&mut pending), [Output::Result("a", 1), watermark(2), Output::Result("c", 3)]);
+    assert_eq!(drain(&mut pending), [ReadyElement::Result("a", 1), watermark(2), ReadyElement::Result("c", 3)]);
     assert!(pending.is_empty());
 }
 
@@ -44,13 +44,14 @@ fn barriers_and_idleness_wait_for_earlier_records_in_both_modes() {
     for order in [Order::Ordered, Order::Unordered] {
         let mut pending = PendingCalls::new(order, 2);
         let ticket = pending.begin(1);
-        pending.control(Control::Idle);
-        pending.control(Control::Active);
-        pending.control(Control::Barrier(7));
+        pending.control(ControlElement::Idle);
+        pending.control(ControlElement::Active);
+        pending.control(ControlElement::Barrier(7));
         assert_eq!(drain(&mut pending), []);
         pending.complete(ticket, "a");
-        let control = [Control::Idle, Control::Active, Control::Barrier(7)].map(Output::Control);
-        assert_eq!(drain(&mut pending), [&[Output::Result("a", 1)][..], &control[..]].concat());
+        let control =
+            [ControlElement::Idle, ControlElement::Active, ControlElement::Barrier(7)].map(ReadyElement::Control);
+        assert_eq!(drain(&mut pending), [&[ReadyElement::Result("a", 1)][..], &control[..]].concat());
         assert!(pending.is_empty());
     }
 }
@@ -58,12 +59,12 @@ fn barriers_and_idleness_wait_for_earlier_records_in_both_modes() {
 #[test]
 fn control_event_is_emitted_at_once_if_no_record_is_pending() {
     let mut pending = PendingCalls::new(Order::Unordered, 1);
-    pending.control(Control::Watermark(1));
+    pending.control(ControlElement::Watermark(1));
     assert_eq!(drain(&mut pending), [watermark(1)]);
     let ticket = pending.begin(2);
     pending.complete(ticket, "a");
-    assert_eq!(drain(&mut pending), [Output::Result("a", 2)]);
-    pending.control(Control::Watermark(2));
+    assert_eq!(drain(&mut pending), [ReadyElement::Result("a", 2)]);
+    pending.control(ControlElement::Watermark(2));
     assert_eq!(drain(&mut pending), [watermark(2)]);
 }
 
@@ -72,18 +73,18 @@ fn watermarks_behind_a_slow_call_are_coalesced() {
     let mut pending = PendingCalls::new(Order::Unordered, 2);
     let ticket = pending.begin(0);
     for time in 0..100 {
-        pending.control(Control::Watermark(time));
+        pending.control(ControlElement::Watermark(time));
     }
     assert!(pending.has_room());
     let mut count = 0;
     while pending.has_room() {
-        pending.control(Control::Barrier(count));
+        pending.control(ControlElement::Barrier(count));
         count += 1;
     }
     assert!(count < 10, "{count}");
     pending.complete(ticket, "a");
     let all = drain(&mut pending);
-    assert_eq!(all[..2], [Output::Result("a", 0), watermark(99)]);
+    assert_eq!(all[..2], [ReadyElement::Result("a", 0), watermark(99)]);
     assert_eq!(all.len() as u64, 2 + count);
     assert!(pending.has_room());
 }
@@ -106,7 +107,7 @@ fn random_histories_keep_their_order() {
         while next < 200 || !pending.is_empty() {
             let room = next < 200 && pending.has_room();
             if room && random(5) == 0 {
-                pending.control(Control::Barrier(u64::try_from(next).unwrap()));
+                pending.control(ControlElement::Barrier(u64::try_from(next).unwrap()));
                 barriers.push(next);
             } else if room && random(2) == 0 {
                 running.push((pending.begin(next), next));
@@ -122,19 +123,19 @@ fn random_histories_keep_their_order() {
         let mut seen = Vec::new();
         for output in out {
             match output {
-                Output::Result(number, time) => {
+                ReadyElement::Result(number, time) => {
                     assert_eq!(number, time);
                     assert!(seen.last().is_none_or(|barrier| number >= *barrier), "seed {seed}");
                     numbers.push(number);
                 }
-                Output::Control(Control::Barrier(before)) => {
+                ReadyElement::Control(ControlElement::Barrier(before)) => {
                     let before = i64::try_from(before).unwrap();
                     let mut sorted = numbers.clone();
                     sorted.sort_unstable();
                     assert_eq!(sorted, (0..before).collect::<Vec<_>>(), "seed {seed}");
                     seen.push(before);
                 }
-                Output::Control(other) => panic!("seed {seed}: {other:?}"),
+                ReadyElement::Control(other) => panic!("seed {seed}: {other:?}"),
             }
         }
         assert_eq!(seen, barriers, "seed {seed}");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Contents, Error, TimeWindow, positive};
+use super::{Error, FiredWindowContents, TimeWindow, positive};
 
 /// A buffered element of a window with an evictor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +98,7 @@ impl<T> AnyEvictor<T> {
     pub fn around(
         &self,
         window: TimeWindow,
-        mut contents: Contents<'_, Vec<Stamped<T>>>,
+        mut contents: FiredWindowContents<'_, Vec<Stamped<T>>>,
         watermark: i64,
         function: impl FnOnce(TimeWindow, &[Stamped<T>]),
     ) {
@@ -160,7 +160,8 @@ mod tests {
         let mut kept: Vec<_> = elements.iter().map(|&(timestamp, value)| Stamped { timestamp, value }).collect();
         let values = |elements: &[Stamped<i64>]| elements.iter().map(|element| element.value).collect();
         let mut seen = Vec::new();
-        evictor.around(TimeWindow::GLOBAL, Contents::Kept(&mut kept), 0, |_, elements| seen = values(elements));
+        evictor
+            .around(TimeWindow::GLOBAL, FiredWindowContents::Kept(&mut kept), 0, |_, elements| seen = values(elements));
         (seen, values(&kept))
     }
 
@@ -200,8 +201,8 @@ mod tests {
 
     #[test]
     fn custom_evictor_runs_before_and_after_the_function() {
-        struct EndsEvictor;
-        impl Evictor<i64> for EndsEvictor {
+        struct FirstAndLastEvictor;
+        impl Evictor<i64> for FirstAndLastEvictor {
             fn evict_before(&self, elements: &mut Vec<Stamped<i64>>, _: TimeWindow, _: i64) {
                 elements.remove(0);
             }
@@ -209,7 +210,7 @@ mod tests {
                 elements.pop();
             }
         }
-        let evictor = AnyEvictor::custom(EndsEvictor);
+        let evictor = AnyEvictor::custom(FirstAndLastEvictor);
         assert_eq!(around(&evictor, &[(1, 1), (2, 2), (3, 3)]), (vec![2, 3], vec![2]));
         assert_eq!(around(&evictor, &[]), (vec![], vec![]));
     }

@@ -23,14 +23,14 @@ pub enum AddOutcome<T> {
 
 /// Contents of a fired window.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Contents<'a, A> {
+pub enum FiredWindowContents<'a, A> {
     /// Borrowed from the window, which retains any changes.
     Kept(&'a mut A),
     /// Owned: released by the window, or merged for this firing.
     Given(A),
 }
 
-impl<A> Contents<'_, A> {
+impl<A> FiredWindowContents<'_, A> {
     /// Borrows the contents.
     pub fn get(&self) -> &A {
         match self {
@@ -60,7 +60,7 @@ impl<A> Contents<'_, A> {
 }
 
 /// Operator callbacks for the current key.
-pub trait Host<T, A>: TimerSink {
+pub trait WindowCallbacks<T, A>: TimerSink {
     /// Folds a value into a window's contents, which are `None` for the first value.
     fn fold(&mut self, contents: &mut Option<A>, value: T);
 
@@ -68,12 +68,12 @@ pub trait Host<T, A>: TimerSink {
     fn merge(&mut self, into: &mut A, from: A);
 
     /// Emits a window's result with the window's maximum timestamp.
-    fn emit(&mut self, window: TimeWindow, contents: Contents<'_, A>);
+    fn emit(&mut self, window: TimeWindow, contents: FiredWindowContents<'_, A>);
 }
 
-/// A [`Host`] made of closures and a sink for timers.
+/// A [`WindowCallbacks`] made of closures and a sink for timers.
 #[derive(Debug)]
-pub struct ClosureHost<'a, S, F, M, E> {
+pub struct ClosureWindowCallbacks<'a, S, F, M, E> {
     /// Sink for timer registrations.
     pub timers: &'a mut S,
     /// Folds a value into a window's contents.
@@ -84,7 +84,7 @@ pub struct ClosureHost<'a, S, F, M, E> {
     pub emit: E,
 }
 
-impl<S: TimerSink, F, M, E> TimerSink for ClosureHost<'_, S, F, M, E> {
+impl<S: TimerSink, F, M, E> TimerSink for ClosureWindowCallbacks<'_, S, F, M, E> {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         self.timers.register(domain, time);
     }
@@ -94,12 +94,12 @@ impl<S: TimerSink, F, M, E> TimerSink for ClosureHost<'_, S, F, M, E> {
     }
 }
 
-impl<T, A, S, F, M, E> Host<T, A> for ClosureHost<'_, S, F, M, E>
+impl<T, A, S, F, M, E> WindowCallbacks<T, A> for ClosureWindowCallbacks<'_, S, F, M, E>
 where
     S: TimerSink,
     F: FnMut(&mut Option<A>, T),
     M: FnMut(&mut A, A),
-    E: FnMut(TimeWindow, Contents<'_, A>),
+    E: FnMut(TimeWindow, FiredWindowContents<'_, A>),
 {
     fn fold(&mut self, contents: &mut Option<A>, value: T) {
         (self.fold)(contents, value);
@@ -109,7 +109,7 @@ where
         (self.merge)(into, from);
     }
 
-    fn emit(&mut self, window: TimeWindow, contents: Contents<'_, A>) {
+    fn emit(&mut self, window: TimeWindow, contents: FiredWindowContents<'_, A>) {
         (self.emit)(window, contents);
     }
 }

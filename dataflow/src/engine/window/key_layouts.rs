@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::assigner::Aligned;
 use super::key_panes::KeyPanes;
-use super::panes::Panes;
-use super::{AddOutcome, Contents, Host, TimeDomain, TimeWindow, TimerSink};
+use super::panes::PaneLayout;
+use super::{AddOutcome, FiredWindowContents, TimeDomain, TimeWindow, TimerSink, WindowCallbacks};
 
 /// State of a key with open windows of earlier layouts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl<A> KeyLayouts<A> {
     }
 
     /// Returns whether the current panes match `layout`.
-    pub(super) fn fits(&self, layout: &Panes) -> bool {
+    pub(super) fn fits(&self, layout: &PaneLayout) -> bool {
         self.now.fits(layout)
     }
 
@@ -52,7 +52,13 @@ impl<A> KeyLayouts<A> {
 
 impl<A: Clone> KeyLayouts<A> {
     /// Switches from `before` to `layout`. Earlier windows merge into new windows that contain them.
-    pub(super) fn change(&mut self, before: Aligned, layout: &Panes, watermark: i64, merge: &mut dyn FnMut(&mut A, A)) {
+    pub(super) fn change(
+        &mut self,
+        before: Aligned,
+        layout: &PaneLayout,
+        watermark: i64,
+        merge: &mut dyn FnMut(&mut A, A),
+    ) {
         self.earlier.push(Earlier { windows: before, panes: std::mem::take(&mut self.now) });
         self.settle(layout, watermark, merge);
     }
@@ -60,7 +66,7 @@ impl<A: Clone> KeyLayouts<A> {
     /// Takes whole windows, which have fired if they end up to `passed`.
     pub(super) fn of_windows(
         windows: Vec<(TimeWindow, A)>,
-        layout: &Panes,
+        layout: &PaneLayout,
         passed: i64,
         merge: &mut dyn FnMut(&mut A, A),
     ) -> Self {
@@ -71,7 +77,7 @@ impl<A: Clone> KeyLayouts<A> {
     }
 
     /// Adds whole windows, each as the only pane of a tumbling window.
-    fn add_windows(&mut self, windows: Vec<(TimeWindow, A)>, layout: &Panes, passed: i64) {
+    fn add_windows(&mut self, windows: Vec<(TimeWindow, A)>, layout: &PaneLayout, passed: i64) {
         let mut by_layout = BTreeMap::<_, Vec<_>>::new();
         for (window, contents) in windows {
             let size = window.end.saturating_sub(window.start).max(1);
@@ -86,19 +92,19 @@ impl<A: Clone> KeyLayouts<A> {
     /// Returns the contents of the windows that are not forgotten at `passed`. A window may occur once per layout.
     pub(super) fn windows(
         &self,
-        layout: &Panes,
+        layout: &PaneLayout,
         passed: i64,
         merge: &mut dyn FnMut(&mut A, A),
     ) -> Vec<(TimeWindow, A)> {
         let earlier = self.earlier.iter().map(|earlier| (layout.of_windows(earlier.windows), &earlier.panes));
-        let of_layout = |(layout, panes): (Panes, &KeyPanes<A>)| {
+        let of_layout = |(layout, panes): (PaneLayout, &KeyPanes<A>)| {
             panes.windows(&layout, |window| layout.window_forgotten(window) > passed.max(panes.passed()), merge)
         };
         earlier.chain([(*layout, &self.now)]).flat_map(of_layout).collect()
     }
 
     /// Resets event time. What ended windows shared with open ones counts only for the open windows.
-    pub(super) fn begin_anew(&mut self, layout: &Panes, watermark: i64, merge: &mut dyn FnMut(&mut A, A)) {
+    pub(super) fn begin_anew(&mut self, layout: &PaneLayout, watermark: i64, merge: &mut dyn FnMut(&mut A, A)) {
         let earlier = self.earlier.iter_mut().map(|earlier| (layout.of_windows(earlier.windows), &mut earlier.panes));
         let all = earlier.chain([(*layout, &mut self.now)]);
         let shared: Vec<_> = all.map(|(layout, panes)| panes.begin_anew(&layout, watermark, merge)).collect();
@@ -107,7 +113,7 @@ impl<A: Clone> KeyLayouts<A> {
     }
 
     /// Moves the earlier windows that `layout` contains into its panes.
-    fn settle(&mut self, layout: &Panes, watermark: i64, merge: &mut dyn FnMut(&mut A, A)) {
+    fn settle(&mut self, layout: &PaneLayout, watermark: i64, merge: &mut dyn FnMut(&mut A, A)) {
         for earlier in std::mem::take(&mut self.earlier) {
             if earlier.windows == layout.windows() || layout.contain(&layout.of_windows(earlier.windows)) {
                 self.now.take_in(layout, earlier.panes, watermark, merge);
@@ -122,39 +128,43 @@ impl<A: Clone> KeyLayouts<A> {
     #[inline(never)]
     pub(super) fn add<T>(
         &mut self,
-        layout: &Panes,
+        layout: &PaneLayout,
         value: T,
         time: i64,
         watermark: i64,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
-        let mut joint = MergingHost { host, layout, earlier: &self.earlier, fired: &mut Vec::new() };
+        let mut joint = MergingWindowCallbacks { host, layout, earlier: &self.earlier, fired: &mut Vec::new() };
         self.now.add(layout, value, time, watermark, &mut joint)
     }
 
     /// Fires and expires windows up to `time`.
-    pub(super) fn on_timer<T>(&mut self, layout: &Panes, time: i64, host: &mut impl Host<T, A>) {
+    pub(super) fn on_timer<T>(&mut self, layout: &PaneLayout, time: i64, host: &mut impl WindowCallbacks<T, A>) {
         let fired = &mut Vec::new();
-        self.now.on_timer(layout, time, &mut MergingHost { host, layout, earlier: &self.earlier, fired });
+        self.now.on_timer(layout, time, &mut MergingWindowCallbacks { host, layout, earlier: &self.earlier, fired });
         for index in (0..self.earlier.len()).rev() {
             let (earlier, rest) = self.earlier.split_at_mut(index);
             let Earlier { windows, panes } = &mut rest[0];
-            panes.on_timer(&layout.of_windows(*windows), time, &mut MergingHost { host, layout, earlier, fired });
+            panes.on_timer(
+                &layout.of_windows(*windows),
+                time,
+                &mut MergingWindowCallbacks { host, layout, earlier, fired },
+            );
         }
         self.earlier.retain(|earlier| !earlier.panes.is_empty());
     }
 }
 
 /// A host that fires a window shared by several layouts once, with merged contents.
-struct MergingHost<'a, A, H> {
+struct MergingWindowCallbacks<'a, A, H> {
     host: &'a mut H,
-    layout: &'a Panes,
+    layout: &'a PaneLayout,
     earlier: &'a [Earlier<A>],
     /// Windows already fired in this call.
     fired: &'a mut Vec<TimeWindow>,
 }
 
-impl<A, H: TimerSink> TimerSink for MergingHost<'_, A, H> {
+impl<A, H: TimerSink> TimerSink for MergingWindowCallbacks<'_, A, H> {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         self.host.register(domain, time);
     }
@@ -164,7 +174,7 @@ impl<A, H: TimerSink> TimerSink for MergingHost<'_, A, H> {
     }
 }
 
-impl<T, A: Clone, H: Host<T, A>> Host<T, A> for MergingHost<'_, A, H> {
+impl<T, A: Clone, H: WindowCallbacks<T, A>> WindowCallbacks<T, A> for MergingWindowCallbacks<'_, A, H> {
     fn fold(&mut self, contents: &mut Option<A>, value: T) {
         self.host.fold(contents, value);
     }
@@ -173,7 +183,7 @@ impl<T, A: Clone, H: Host<T, A>> Host<T, A> for MergingHost<'_, A, H> {
         self.host.merge(into, from);
     }
 
-    fn emit(&mut self, window: TimeWindow, contents: Contents<'_, A>) {
+    fn emit(&mut self, window: TimeWindow, contents: FiredWindowContents<'_, A>) {
         if !self.layout.merges {
             return self.host.emit(window, contents);
         }
@@ -190,6 +200,6 @@ impl<T, A: Clone, H: Host<T, A>> Host<T, A> for MergingHost<'_, A, H> {
         let Some(mut held) = parts.next() else { return host.emit(window, contents) };
         parts.for_each(|part| host.merge(&mut held, part));
         host.merge(&mut held, contents.into_owned());
-        host.emit(window, Contents::Given(held));
+        host.emit(window, FiredWindowContents::Given(held));
     }
 }

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::panes::Panes;
+use super::panes::PaneLayout;
 use super::time_window::clamp;
 use super::timer::Armed;
-use super::{AddOutcome, Contents, Host, TimeDomain, TimeWindow};
+use super::{AddOutcome, FiredWindowContents, TimeDomain, TimeWindow, WindowCallbacks};
 use crate::engine::long_list::LongList;
 
 /// State of one key. A window merges its panes when it fires.
@@ -37,7 +37,7 @@ impl<A> Default for KeyPanes<A> {
 
 impl<A> KeyPanes<A> {
     /// Builds the state from non-empty, sorted panes at event time `passed`.
-    pub(super) fn new(layout: &Panes, panes: Vec<(i64, A)>, passed: i64) -> Self {
+    pub(super) fn new(layout: &PaneLayout, panes: Vec<(i64, A)>, passed: i64) -> Self {
         let panes = panes.into_iter().map(|(start, contents)| Pane { start, contents: Some(contents) }).collect();
         let mut made = Self { panes, passed, ..Self::default() };
         made.arm(layout, passed);
@@ -45,7 +45,7 @@ impl<A> KeyPanes<A> {
     }
 
     /// Computes the next firing and expiry times.
-    fn arm(&mut self, layout: &Panes, passed: i64) {
+    fn arm(&mut self, layout: &PaneLayout, passed: i64) {
         let next = self.panes.iter().filter_map(|pane| layout.first_window_after(layout.start(pane.start), passed));
         self.fire = Armed::at(next.min().map(|window| layout.window_fires(window)));
         self.forget = Armed::at(self.first_forgotten(layout));
@@ -73,12 +73,12 @@ impl<A> KeyPanes<A> {
     }
 
     /// Returns whether the panes align with `layout`.
-    pub(super) fn fits(&self, layout: &Panes) -> bool {
+    pub(super) fn fits(&self, layout: &PaneLayout) -> bool {
         self.panes.iter().all(|pane| layout.of(pane.start) == Some(layout.start(pane.start)))
     }
 
     /// Returns the first pane's expiry, or `None` if it needs no separate timer.
-    fn first_forgotten(&self, layout: &Panes) -> Option<i64> {
+    fn first_forgotten(&self, layout: &PaneLayout) -> Option<i64> {
         let first = self.panes.get(0).filter(|_| layout.lateness > 0)?;
         Some(layout.forgotten(layout.start(first.start))).filter(|time| *time < i64::MAX)
     }
@@ -95,11 +95,11 @@ impl<A: Clone> KeyPanes<A> {
     #[inline]
     pub(super) fn add<T>(
         &mut self,
-        layout: &Panes,
+        layout: &PaneLayout,
         value: T,
         time: i64,
         watermark: i64,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
         let passed = match layout.domain {
             TimeDomain::Event => watermark.max(self.passed),
@@ -117,11 +117,11 @@ impl<A: Clone> KeyPanes<A> {
     /// Adds a value to a pane that is new, not the last, or part of a fired window.
     fn add_anywhere<T>(
         &mut self,
-        layout: &Panes,
+        layout: &PaneLayout,
         value: T,
         time: i64,
         passed: i64,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
         let Some(pane) = layout.of(time) else { return AddOutcome::NoWindow(value) };
         let forgotten = layout.forgotten(pane);
@@ -146,7 +146,7 @@ impl<A: Clone> KeyPanes<A> {
     }
 
     /// Refires the pane's windows that have fired but not expired.
-    fn fire_again<T>(&mut self, layout: &Panes, pane: i128, passed: i64, host: &mut impl Host<T, A>) {
+    fn fire_again<T>(&mut self, layout: &PaneLayout, pane: i128, passed: i64, host: &mut impl WindowCallbacks<T, A>) {
         let last = layout.last_window(pane);
         let mut window = layout.first_window(pane);
         while window <= last && layout.window_fires(window) <= passed {
@@ -159,7 +159,7 @@ impl<A: Clone> KeyPanes<A> {
     }
 
     /// Fires and expires windows up to `time`.
-    pub(super) fn on_timer<T>(&mut self, layout: &Panes, time: i64, host: &mut impl Host<T, A>) {
+    pub(super) fn on_timer<T>(&mut self, layout: &PaneLayout, time: i64, host: &mut impl WindowCallbacks<T, A>) {
         if let Some(armed) = self.fire.time().filter(|armed| *armed <= time) {
             let mut next = self.window_from(layout, layout.window_until(armed));
             while let Some(window) = next.filter(|window| layout.window_fires(*window) <= time) {
@@ -179,7 +179,7 @@ impl<A: Clone> KeyPanes<A> {
     }
 
     /// Returns the first non-empty window at or after `window`.
-    fn window_from(&self, layout: &Panes, window: i128) -> Option<i128> {
+    fn window_from(&self, layout: &PaneLayout, window: i128) -> Option<i128> {
         // A pane is part of windows that start at it or before.
         let index = self.panes.partition_point(|pane| layout.start(pane.start) < window);
         let pane = layout.start(self.panes.get(index)?.start);
@@ -187,7 +187,7 @@ impl<A: Clone> KeyPanes<A> {
     }
 
     /// Emits a window that has a pane.
-    fn fire<T>(&mut self, layout: &Panes, window: i128, host: &mut impl Host<T, A>) {
+    fn fire<T>(&mut self, layout: &PaneLayout, window: i128, host: &mut impl WindowCallbacks<T, A>) {
         let end = layout.window_end(window);
         // The next window does not need panes before its start.
         let last_uses_end = if layout.lateness == 0 { layout.next_window(window) } else { window };
@@ -198,7 +198,7 @@ impl<A: Clone> KeyPanes<A> {
             let last_use = layout.start(pane.start) < last_uses_end;
             if layout.single() && !last_use {
                 if let Some(contents) = &mut pane.contents {
-                    host.emit(layout.window(window), Contents::Kept(contents));
+                    host.emit(layout.window(window), FiredWindowContents::Kept(contents));
                 }
                 return;
             }
@@ -210,12 +210,12 @@ impl<A: Clone> KeyPanes<A> {
             }
         }
         if let Some(result) = result {
-            host.emit(layout.window(window), Contents::Given(result));
+            host.emit(layout.window(window), FiredWindowContents::Given(result));
         }
     }
 
     /// Returns the merged contents of a window's panes.
-    pub(super) fn of_window(&self, layout: &Panes, window: i128, merge: &mut dyn FnMut(&mut A, A)) -> Option<A> {
+    pub(super) fn of_window(&self, layout: &PaneLayout, window: i128, merge: &mut dyn FnMut(&mut A, A)) -> Option<A> {
         let start = |pane: &Pane<A>| layout.start(pane.start);
         let end = layout.window_end(window);
         let panes = self
@@ -231,7 +231,7 @@ impl<A: Clone> KeyPanes<A> {
     /// Returns the contents of each window that `is_wanted` by its start.
     pub(super) fn windows(
         &self,
-        layout: &Panes,
+        layout: &PaneLayout,
         is_wanted: impl Fn(i128) -> bool,
         merge: &mut dyn FnMut(&mut A, A),
     ) -> Vec<(TimeWindow, A)> {
@@ -245,7 +245,7 @@ impl<A: Clone> KeyPanes<A> {
     /// their contents by open window.
     pub(super) fn begin_anew(
         &mut self,
-        layout: &Panes,
+        layout: &PaneLayout,
         watermark: i64,
         merge: &mut dyn FnMut(&mut A, A),
     ) -> Vec<(TimeWindow, A)> {
@@ -260,7 +260,13 @@ impl<A: Clone> KeyPanes<A> {
     }
 
     /// Merges in the panes of windows that `layout` contains.
-    pub(super) fn take_in(&mut self, layout: &Panes, panes: Self, watermark: i64, merge: &mut dyn FnMut(&mut A, A)) {
+    pub(super) fn take_in(
+        &mut self,
+        layout: &PaneLayout,
+        panes: Self,
+        watermark: i64,
+        merge: &mut dyn FnMut(&mut A, A),
+    ) {
         self.passed = self.passed.max(panes.passed);
         let passed = match layout.domain {
             TimeDomain::Event => watermark.max(self.passed),

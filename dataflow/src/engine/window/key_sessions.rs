@@ -1,18 +1,18 @@
 //! Merging of one key's session windows.
 
 use super::key_windows::KeyEntries;
-use super::windowing::Windowing;
-use super::{AddOutcome, CurrentTimes, Host, TimeDomain, TimeWindow};
+use super::windowing::WindowDefinition;
+use super::{AddOutcome, CurrentTimes, TimeDomain, TimeWindow, WindowCallbacks};
 
 impl<A> KeyEntries<A> {
     /// Adds a value to its session, merging overlapping sessions.
     pub(super) fn add_to_session<T>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
         let window = TimeWindow::session(time, gap);
         // The overlapped sessions are contiguous, because sessions are disjoint.
@@ -36,7 +36,7 @@ impl<A> KeyEntries<A> {
     /// Moves the ends of the open sessions by the change of the gap, and merges those that then overlap.
     pub(super) fn change_gap<T>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         longer: i64,
         now: CurrentTimes,
         merge: &mut dyn FnMut(&mut A, A),
@@ -62,7 +62,7 @@ impl<A> KeyEntries<A> {
     /// Merges the windows in `range` into the earliest.
     fn join<T>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         range: std::ops::Range<usize>,
         merged: TimeWindow,
         now: CurrentTimes,

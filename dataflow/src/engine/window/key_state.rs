@@ -6,7 +6,7 @@ use super::key_layouts::KeyLayouts;
 use super::key_panes::KeyPanes;
 use super::key_windows::KeyEntries;
 use super::open_sessions::OpenSessions;
-use super::panes::Panes;
+use super::panes::PaneLayout;
 
 /// Window state of one key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ impl<A> Form<A> {
 
 impl<A> KeyWindows<A> {
     /// Builds the state from non-empty, sorted panes at event time `passed`.
-    pub(crate) fn of_panes(layout: &Panes, panes: Vec<(i64, A)>, passed: i64) -> Self {
+    pub(crate) fn of_panes(layout: &PaneLayout, panes: Vec<(i64, A)>, passed: i64) -> Self {
         Self { form: Form::Panes(KeyPanes::new(layout, panes, passed)) }
     }
 

@@ -7,8 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::assigner::Kind;
 use super::timer::Armed;
 use super::trigger_state::TriggerState;
-use super::windowing::Windowing;
-use super::{AddOutcome, Contents, CurrentTimes, Host, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult};
+use super::windowing::WindowDefinition;
+use super::{
+    AddOutcome, CurrentTimes, FiredWindowContents, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult,
+    WindowCallbacks,
+};
 use crate::engine::long_list::LongList;
 
 /// With more windows than this, a key's timers find their windows through an index.
@@ -87,7 +90,7 @@ impl<A> KeyEntries<A> {
 
     /// Takes whole windows. Equal windows are merged if their contents allow it.
     pub(super) fn of_windows<T>(
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         mut windows: Vec<(TimeWindow, A)>,
         now: CurrentTimes,
         merge: &mut dyn FnMut(&mut A, A),
@@ -112,7 +115,7 @@ impl<A> KeyEntries<A> {
     }
 
     /// Adds the timers of the window at `index` to the timer index, or removes them.
-    pub(super) fn set_indexed<T>(&mut self, windowing: &Windowing<T>, index: usize, is_indexed: bool) {
+    pub(super) fn set_indexed<T>(&mut self, windowing: &WindowDefinition<T>, index: usize, is_indexed: bool) {
         for domain in DOMAINS {
             let (Some(timers), Some(entry)) = (self.index.of(domain), self.entries.get(index)) else { return };
             let Some(time) = entry.next_timer(windowing, domain, self.passed) else { continue };
@@ -146,11 +149,11 @@ impl<A> KeyEntries<A> {
     /// Puts a value into its windows, or with a gap into its session.
     pub(super) fn add<T: Clone>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
         self.passed = self.passed.max(now.watermark);
         let now = CurrentTimes { watermark: self.passed, ..now };
@@ -172,11 +175,11 @@ impl<A> KeyEntries<A> {
     /// Puts a value into those of its windows that have not expired.
     fn add_to_all<T: Clone>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         windows: impl Iterator<Item = TimeWindow>,
         (value, timestamp): (T, i64),
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
         let mut windows = windows.peekable();
         if windows.peek().is_none() {
@@ -196,12 +199,12 @@ impl<A> KeyEntries<A> {
     /// Puts a value into one window.
     fn add_to<T>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         window: TimeWindow,
         value: T,
         timestamp: i64,
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) {
         let index = self.entries.partition_point(|entry| entry.window < window);
         if self.entries.get(index).is_none_or(|entry| entry.window != window) {
@@ -217,12 +220,12 @@ impl<A> KeyEntries<A> {
     /// Adds a value to the window at `index`, which may remove that window.
     pub(super) fn add_at<T>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         index: usize,
         value: T,
         timestamp: i64,
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) {
         let entry = &mut self.entries[index];
         let result = windowing.trigger().on_element(&value, timestamp, entry.window, &mut entry.trigger, now);
@@ -242,10 +245,10 @@ impl<A> KeyEntries<A> {
     /// Runs due triggers and removes expired windows.
     pub(super) fn on_timer<T>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         (domain, time): (TimeDomain, i64),
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) {
         if self.index.0.is_none() && self.entries.len() > VISITED_MAX {
             self.index.0 = Some(Box::default());
@@ -295,10 +298,10 @@ impl<A> KeyEntries<A> {
     /// Sets a domain's next timer after handling `due`.
     fn rearm<T>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         domain: TimeDomain,
         due: (TimeDomain, i64),
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) {
         let next = match self.index.of(domain) {
             Some(timers) => timers.first().map(|(time, _)| *time),
@@ -316,7 +319,7 @@ impl<A> KeyEntries<A> {
     }
 
     /// Migrates the windows to a new trigger.
-    pub(super) fn change_trigger<T>(&mut self, windowing: &Windowing<T>, now: CurrentTimes) {
+    pub(super) fn change_trigger<T>(&mut self, windowing: &WindowDefinition<T>, now: CurrentTimes) {
         self.passed = self.passed.max(now.watermark);
         for index in 0..self.entries.len() {
             let Entry { window, trigger, .. } = &mut self.entries[index];
@@ -326,14 +329,14 @@ impl<A> KeyEntries<A> {
     }
 
     /// Resets event time, discarding ended windows and retaining open ones.
-    pub(super) fn begin_anew<T>(&mut self, windowing: &Windowing<T>, watermark: i64) {
+    pub(super) fn begin_anew<T>(&mut self, windowing: &WindowDefinition<T>, watermark: i64) {
         let passed = watermark.max(std::mem::replace(&mut self.passed, i64::MIN));
         self.entries.retain(|entry| entry.window.max_timestamp() > passed);
         self.wait_anew(windowing);
     }
 
     /// Recomputes the timers, which the caller must register.
-    fn wait_anew<T>(&mut self, windowing: &Windowing<T>) {
+    fn wait_anew<T>(&mut self, windowing: &WindowDefinition<T>) {
         let next = |domain| {
             let timers = self.entries.iter().filter_map(|entry| entry.next_timer(windowing, domain, self.passed));
             Armed::at(timers.min())
@@ -343,7 +346,7 @@ impl<A> KeyEntries<A> {
         self.processing = next(TimeDomain::Processing);
     }
 
-    pub(super) fn disarm_if_empty<T>(&mut self, host: &mut impl Host<T, A>) {
+    pub(super) fn disarm_if_empty<T>(&mut self, host: &mut impl WindowCallbacks<T, A>) {
         if self.entries.is_empty() {
             self.index.0 = None;
             self.event.disarm(TimeDomain::Event, host);
@@ -354,14 +357,14 @@ impl<A> KeyEntries<A> {
 
 impl<A> Entry<A> {
     /// Applies a trigger result.
-    fn settle<T>(&mut self, result: TriggerResult, last_use: bool, host: &mut impl Host<T, A>) {
+    fn settle<T>(&mut self, result: TriggerResult, last_use: bool, host: &mut impl WindowCallbacks<T, A>) {
         if result.fires() {
             if result.purges() || last_use {
                 if let Some(contents) = self.contents.take() {
-                    host.emit(self.window, Contents::Given(contents));
+                    host.emit(self.window, FiredWindowContents::Given(contents));
                 }
             } else if let Some(contents) = &mut self.contents {
-                host.emit(self.window, Contents::Kept(contents));
+                host.emit(self.window, FiredWindowContents::Kept(contents));
             }
         }
         if result.purges() {
@@ -370,13 +373,13 @@ impl<A> Entry<A> {
     }
 
     /// Returns whether the entry can be removed. Sessions retain their bounds for later records.
-    fn is_spent<T>(&self, windowing: &Windowing<T>) -> bool {
+    fn is_spent<T>(&self, windowing: &WindowDefinition<T>) -> bool {
         let session = matches!(windowing.kind(), Kind::Session { .. });
         self.contents.is_none() && self.trigger.is_empty() && !session
     }
 
     /// Returns the next trigger or expiry time, if any.
-    fn next_timer<T>(&self, windowing: &Windowing<T>, domain: TimeDomain, passed: i64) -> Option<i64> {
+    fn next_timer<T>(&self, windowing: &WindowDefinition<T>, domain: TimeDomain, passed: i64) -> Option<i64> {
         let forget = windowing.forgets(self.window).filter(|_| domain == windowing.domain());
         let trigger = windowing.trigger().next_timer(domain, self.window, &self.trigger, passed);
         trigger.into_iter().chain(forget).min()

@@ -81,11 +81,11 @@ impl fmt::Display for WindowLayout {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{PaneSharing, Windowing};
+    use super::super::{PaneSharing, WindowDefinition};
     use super::*;
 
     fn layout(assigner: Assigner, trigger: Option<AnyTrigger<()>>, lateness: i64) -> WindowLayout {
-        Windowing::new(assigner, trigger, lateness, PaneSharing::Panes).unwrap().layout()
+        WindowDefinition::new(assigner, trigger, lateness, PaneSharing::Panes).unwrap().layout()
     }
 
     #[test]

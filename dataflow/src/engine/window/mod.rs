@@ -38,15 +38,15 @@ mod tests;
 pub use assigner::Assigner;
 pub use custom::{CustomState, Trigger, TriggerContext};
 pub use evictor::{AnyEvictor, Evictor, Order, Stamped};
-pub use host::{AddOutcome, ClosureHost, Contents, Host};
+pub use host::{AddOutcome, ClosureWindowCallbacks, FiredWindowContents, WindowCallbacks};
 pub use key_state::KeyWindows;
 pub use layout::WindowLayout;
-pub(crate) use open_sessions::{OpenSessions, Session, SessionDue};
-pub(crate) use panes::Panes;
+pub(crate) use open_sessions::{OpenSessions, Session, SessionTimerOutcome};
+pub(crate) use panes::PaneLayout;
 pub use time_window::TimeWindow;
 pub use timer::{CurrentTimes, TimeDomain, TimerSink};
 pub use trigger::{AnyTrigger, TriggerResult};
-pub use windowing::{CustomWindows, PaneSharing, Windowing};
+pub use windowing::{CustomWindows, PaneSharing, WindowDefinition};
 
 /// An invalid window definition.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]

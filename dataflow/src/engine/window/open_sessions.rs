@@ -17,7 +17,7 @@ pub(crate) struct Session<A> {
 pub(crate) struct OpenSessions<A>(pub(super) Few<Session<A>>);
 
 /// Outcome of a timer for a key.
-pub(crate) enum SessionDue<A> {
+pub(crate) enum SessionTimerOutcome<A> {
     /// The session has ended and was removed.
     Ended(Session<A>),
     /// The session has grown and needs a timer at this time.
@@ -71,13 +71,13 @@ impl<A> OpenSessions<A> {
 
     /// Handles a timer. Timers arrive in order, so only the first session can be meant.
     #[inline(always)]
-    pub(crate) fn on_timer(&mut self, time: i64) -> SessionDue<A> {
+    pub(crate) fn on_timer(&mut self, time: i64) -> SessionTimerOutcome<A> {
         match self.0.get(0).map(|first| first.window) {
             Some(window) if window.max_timestamp() <= time => {
-                self.0.remove(0).map_or(SessionDue::Nothing, SessionDue::Ended)
+                self.0.remove(0).map_or(SessionTimerOutcome::Nothing, SessionTimerOutcome::Ended)
             }
-            Some(window) if window.start <= time => SessionDue::Later(window.max_timestamp()),
-            Some(_) | None => SessionDue::Nothing,
+            Some(window) if window.start <= time => SessionTimerOutcome::Later(window.max_timestamp()),
+            Some(_) | None => SessionTimerOutcome::Nothing,
         }
     }
 

@@ -15,7 +15,7 @@ use super::{TimeDomain, TimeWindow};
 /// Panes and windows are identified by their unclamped starts, which may lie below `i64`. Stored starts are clamped but
 /// remain unique, because only the pane containing `i64::MIN` is affected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Panes {
+pub(crate) struct PaneLayout {
     windows: Aligned,
     pub(crate) domain: TimeDomain,
     /// Invariant: zero in processing time.
@@ -31,7 +31,7 @@ pub(crate) struct Panes {
     lowest: i128,
 }
 
-impl Panes {
+impl PaneLayout {
     pub(super) fn new(windows: Aligned, domain: TimeDomain, lateness: i64) -> Self {
         let Aligned { size, slide, offset } = windows;
         let (length, step) = if slide >= size {
@@ -173,8 +173,8 @@ fn greatest_common_divisor(mut left: i64, mut right: i64) -> i64 {
 mod tests {
     use super::*;
 
-    fn panes(size: i64, slide: i64, offset: i64) -> Panes {
-        Panes::new(Aligned { size, slide, offset }, TimeDomain::Event, 0)
+    fn panes(size: i64, slide: i64, offset: i64) -> PaneLayout {
+        PaneLayout::new(Aligned { size, slide, offset }, TimeDomain::Event, 0)
     }
 
     #[test]

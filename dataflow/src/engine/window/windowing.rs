@@ -8,8 +8,8 @@ use super::key_layouts::KeyLayouts;
 use super::key_panes::KeyPanes;
 use super::key_state::{Form, KeyWindows};
 use super::key_windows::KeyEntries;
-use super::panes::Panes;
-use super::{AddOutcome, AnyTrigger, CurrentTimes, Error, Host, TimeDomain, TimeWindow, WindowLayout};
+use super::panes::PaneLayout;
+use super::{AddOutcome, AnyTrigger, CurrentTimes, Error, TimeDomain, TimeWindow, WindowCallbacks, WindowLayout};
 
 /// Whether windows may share contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,12 +32,12 @@ impl fmt::Debug for CustomWindows {
 
 /// A window definition: assigner, trigger and allowed lateness.
 #[derive(Debug, Clone)]
-pub struct Windowing<T> {
+pub struct WindowDefinition<T> {
     assigner: Assigner,
     trigger: AnyTrigger<T>,
     lateness: i64,
     /// Pane layout. `None` if the fast path does not apply.
-    panes: Option<Panes>,
+    panes: Option<PaneLayout>,
     sharing: PaneSharing,
     /// Windows that end up to this time were discarded under a shorter lateness.
     discarded: i64,
@@ -45,7 +45,7 @@ pub struct Windowing<T> {
     custom: Option<CustomWindows>,
 }
 
-impl<T: Clone> Windowing<T> {
+impl<T: Clone> WindowDefinition<T> {
     /// Defines windows retained for `lateness` milliseconds of event time after their end. `None` selects the default
     /// trigger.
     pub fn new(
@@ -59,7 +59,7 @@ impl<T: Clone> Windowing<T> {
         }
         let panes = match (assigner.kind, &trigger) {
             (Kind::Aligned(aligned), None) => {
-                let mut panes = Panes::new(aligned, assigner.domain, lateness);
+                let mut panes = PaneLayout::new(aligned, assigner.domain, lateness);
                 panes.merges = sharing == PaneSharing::Panes;
                 Some(panes).filter(|panes| panes.single() || sharing == PaneSharing::Panes)
             }
@@ -110,7 +110,7 @@ impl<T: Clone> Windowing<T> {
         value: T,
         timestamp: i64,
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
         self.add_with_gap(keys, value, timestamp, 0, now, host)
     }
@@ -124,7 +124,7 @@ impl<T: Clone> Windowing<T> {
         timestamp: i64,
         gap: i64,
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
         let time = match self.assigner.domain {
             TimeDomain::Event => timestamp,
@@ -153,7 +153,7 @@ impl<T: Clone> Windowing<T> {
         domain: TimeDomain,
         time: i64,
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) {
         match (&self.panes, &mut keys.form) {
             (Some(panes), Form::Panes(state)) if panes.domain == domain => state.on_timer(panes, time, host),
@@ -181,7 +181,7 @@ impl<T: Clone> Windowing<T> {
         merge: &mut dyn FnMut(&mut A, A),
     ) {
         let old = match before.assigner.kind {
-            Kind::Aligned(windows) => Some(Panes::new(windows, before.assigner.domain, before.lateness)),
+            Kind::Aligned(windows) => Some(PaneLayout::new(windows, before.assigner.domain, before.lateness)),
             Kind::Session { .. } | Kind::Global | Kind::Custom => None,
         };
         let passed = if self.domain() == TimeDomain::Event { now.watermark } else { i64::MIN };
@@ -259,7 +259,7 @@ impl<T: Clone> Windowing<T> {
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
         now: CurrentTimes,
-        host: &mut impl Host<T, A>,
+        host: &mut impl WindowCallbacks<T, A>,
     ) -> AddOutcome<T> {
         let gap = self.gap(gap);
         if gap <= 0 {
@@ -278,7 +278,7 @@ impl<T: Clone> Windowing<T> {
     }
 }
 
-impl<T> Windowing<T> {
+impl<T> WindowDefinition<T> {
     /// Returns the time domain that ends the windows.
     #[must_use]
     pub fn domain(&self) -> TimeDomain {
@@ -293,7 +293,7 @@ impl<T> Windowing<T> {
     }
 
     /// Returns the pane layout, if these are event-time windows that use panes.
-    pub(crate) fn panes(&self) -> Option<Panes> {
+    pub(crate) fn panes(&self) -> Option<PaneLayout> {
         self.panes.filter(|panes| panes.domain == TimeDomain::Event)
     }
 

@@ -3,9 +3,9 @@
 use super::element::Element;
 use super::overtaking::UnalignedSnapshot;
 use super::{InputGate, InputTask, LATEST_TIME, ReadPurpose};
-use crate::push::Stopped;
-use crate::record::{Control, END_OF_TIME};
-use crate::task::{TakeTurns, TaskContext};
+use crate::push::TaskStopped;
+use crate::record::{ControlElement, END_OF_TIME};
+use crate::task::{ChainHead, TaskContext};
 
 impl InputGate {
     /// Adds the highest event time to the snapshot of the barrier about to pass.
@@ -20,11 +20,15 @@ impl InputGate {
 impl InputTask {
     /// Waits for all inputs of a task restored as finished to end again. Returns false on the first other element,
     /// which it processes: after a savepoint, the inputs may differ.
-    pub(super) fn has_nothing_more(&mut self) -> Result<bool, Stopped> {
+    pub(super) fn has_nothing_more(&mut self) -> Result<bool, TaskStopped> {
         while !self.ended() {
             let Some((channel, taken)) = self.gate.next(ReadPurpose::Come)? else { continue };
             match taken.as_ref().ok().and_then(Element::control) {
-                Some(control @ (Control::Ending | Control::Watermark(END_OF_TIME) | Control::EndOfInput)) => {
+                Some(
+                    control @ (ControlElement::Ending
+                    | ControlElement::Watermark(END_OF_TIME)
+                    | ControlElement::EndOfInput),
+                ) => {
                     self.gate.alignment.step(channel, control);
                 }
                 _ => {
@@ -41,11 +45,11 @@ impl InputTask {
 
     /// Takes an unaligned snapshot if the barriers have not all arrived in time.
     #[cold]
-    pub(super) fn overtake_if_late(&mut self) -> Result<(), Stopped> {
+    pub(super) fn overtake_if_late(&mut self) -> Result<(), TaskStopped> {
         let context = self.gate.context.clone();
         if let Some(checkpoint) = self.gate.alignment.overtake(context.processing_time()) {
             self.gate.keep_time();
-            self.next.control(Control::Barrier(checkpoint))?;
+            self.next.control(ControlElement::Barrier(checkpoint))?;
             self.gate.begin_overtaking(UnalignedSnapshot::new(checkpoint, context.begin_snapshot(checkpoint)));
         } else if let Some(overtake_at) = self.gate.alignment.overtakes_at() {
             context.wake_at(overtake_at);
@@ -54,16 +58,16 @@ impl InputTask {
     }
 }
 
-impl TakeTurns for InputTask {
+impl ChainHead for InputTask {
     fn context(&self) -> &TaskContext {
         &self.gate.context
     }
 
-    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+    fn send(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.next.control(control)
     }
 
-    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), TaskStopped> {
         if let Some(overtake_at) = self.gate.context.overtaking_time(checkpoint) {
             self.gate.alignment.expect(checkpoint, overtake_at);
         }

@@ -4,7 +4,7 @@ use crossbeam_channel::TryRecvError;
 
 use crate::network::wiring::ReceivingHalf;
 use crate::network::{ConnectionLost, WireElement};
-use crate::record::{Control, Error};
+use crate::record::{ControlElement, Error};
 use crate::support::any_batch::StreamElement;
 
 /// An element from this process, or an encoded element from another process or a checkpoint.
@@ -14,7 +14,7 @@ pub(super) enum Element {
 }
 
 /// The reason a channel closed before the end of input.
-pub(super) enum ChannelLoss {
+pub(super) enum ChannelCloseReason {
     /// The local producer was dropped.
     Abandoned,
     /// The connection was closed.
@@ -23,7 +23,7 @@ pub(super) enum ChannelLoss {
     Connection(ConnectionLost),
 }
 
-pub(super) type ChannelItem = Result<Element, ChannelLoss>;
+pub(super) type ChannelItem = Result<Element, ChannelCloseReason>;
 
 /// Whether an element is taken for processing or read ahead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,18 +37,18 @@ pub(super) enum ReadPurpose {
 
 impl Element {
     /// Returns the control signal, or `None` for a batch.
-    pub(super) fn control(&self) -> Option<Control> {
+    pub(super) fn control(&self) -> Option<ControlElement> {
         match self {
             Self::Local(StreamElement::Batch(_)) | Self::Encoded(WireElement::Batch(_)) => None,
             Self::Local(StreamElement::Control(control)) => Some(*control),
-            Self::Encoded(WireElement::Watermark(time)) => Some(Control::Watermark(*time)),
-            Self::Encoded(WireElement::Barrier(checkpoint)) => Some(Control::Barrier(*checkpoint)),
-            Self::Encoded(WireElement::Idle) => Some(Control::Idle),
-            Self::Encoded(WireElement::Vacant) => Some(Control::Vacant),
-            Self::Encoded(WireElement::Active) => Some(Control::Active),
-            Self::Encoded(WireElement::Round(round)) => Some(Control::Round(*round)),
-            Self::Encoded(WireElement::Ending) => Some(Control::Ending),
-            Self::Encoded(WireElement::EndOfInput) => Some(Control::EndOfInput),
+            Self::Encoded(WireElement::Watermark(time)) => Some(ControlElement::Watermark(*time)),
+            Self::Encoded(WireElement::Barrier(checkpoint)) => Some(ControlElement::Barrier(*checkpoint)),
+            Self::Encoded(WireElement::Idle) => Some(ControlElement::Idle),
+            Self::Encoded(WireElement::Vacant) => Some(ControlElement::Vacant),
+            Self::Encoded(WireElement::Active) => Some(ControlElement::Active),
+            Self::Encoded(WireElement::Round(round)) => Some(ControlElement::Round(*round)),
+            Self::Encoded(WireElement::Ending) => Some(ControlElement::Ending),
+            Self::Encoded(WireElement::EndOfInput) => Some(ControlElement::EndOfInput),
         }
     }
 
@@ -56,7 +56,7 @@ impl Element {
     pub(super) fn kept(&self) -> Result<Vec<WireElement>, Error> {
         Ok(match self {
             Self::Local(StreamElement::Batch(batch)) => batch.encode()?.into_iter().map(WireElement::Batch).collect(),
-            Self::Local(StreamElement::Control(Control::Watermark(time))) => vec![WireElement::Watermark(*time)],
+            Self::Local(StreamElement::Control(ControlElement::Watermark(time))) => vec![WireElement::Watermark(*time)],
             Self::Local(StreamElement::Control(_)) => Vec::new(),
             Self::Encoded(element @ (WireElement::Batch(_) | WireElement::Watermark(_))) => vec![element.clone()],
             Self::Encoded(
@@ -78,13 +78,13 @@ impl ReceivingHalf {
     pub(super) fn try_hold(&self) -> Option<ChannelItem> {
         let (taken, closed) = match self {
             Self::Local(receiver) => {
-                (receiver.try_hold().map(|element| Ok(Element::Local(element))), ChannelLoss::Abandoned)
+                (receiver.try_hold().map(|element| Ok(Element::Local(element))), ChannelCloseReason::Abandoned)
             }
             Self::Remote(receiver) => {
                 let received = receiver.elements().try_recv();
                 (
-                    received.map(|received| received.map(Element::Encoded).map_err(ChannelLoss::Connection)),
-                    ChannelLoss::Closed,
+                    received.map(|received| received.map(Element::Encoded).map_err(ChannelCloseReason::Connection)),
+                    ChannelCloseReason::Closed,
                 )
             }
         };

@@ -2,38 +2,38 @@
 
 use std::marker::PhantomData;
 
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Data, Error, decode_batch};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, Data, Error, decode_batch};
 use crate::support::any_batch::AnyBatch;
 
 /// A consumer of a gate's elements, independent of the record type.
 pub(crate) trait ElementConsumer {
     /// Processes a batch.
-    fn batch(&mut self, batch: &mut dyn AnyBatch) -> Result<(), Stopped>;
+    fn batch(&mut self, batch: &mut dyn AnyBatch) -> Result<(), TaskStopped>;
 
     /// Decodes a batch from its wire form.
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn AnyBatch>, Error>;
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped>;
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped>;
 
     /// Flushes the chain when no input is available.
-    fn flush(&mut self) -> Result<(), Stopped>;
+    fn flush(&mut self) -> Result<(), TaskStopped>;
 }
 
 /// A chain that takes records of type `T`.
-pub(crate) struct ChainIntake<T, N> {
+pub(crate) struct ChainConsumer<T, N> {
     next: N,
     records: PhantomData<fn(T)>,
 }
 
-impl<T, N> ChainIntake<T, N> {
+impl<T, N> ChainConsumer<T, N> {
     pub(crate) fn new(next: N) -> Self {
         Self { next, records: PhantomData }
     }
 }
 
-impl<T: Data, N: Push<T>> ElementConsumer for ChainIntake<T, N> {
-    fn batch(&mut self, batch: &mut dyn AnyBatch) -> Result<(), Stopped> {
+impl<T: Data, N: Push<T>> ElementConsumer for ChainConsumer<T, N> {
+    fn batch(&mut self, batch: &mut dyn AnyBatch) -> Result<(), TaskStopped> {
         self.next.push_batch(batch.typed())
     }
 
@@ -41,11 +41,11 @@ impl<T: Data, N: Push<T>> ElementConsumer for ChainIntake<T, N> {
         Ok(Box::new(decode_batch::<T>(bytes)?))
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.next.control(control)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.next.flush()
     }
 }

@@ -6,7 +6,7 @@ use tidemill_model::mutant::{self, Mutant};
 
 use super::element::Element;
 use crate::checkpoint::{Content, StatePart};
-use crate::engine::in_flight::InFlight;
+use crate::engine::in_flight::InFlightElements;
 use crate::network::ChannelId;
 use crate::task::TaskContext;
 
@@ -19,7 +19,7 @@ pub(super) struct UnalignedSnapshot {
     checkpoint: u64,
     parts: Vec<StatePart>,
     /// In-flight data by edge.
-    in_flight: BTreeMap<u32, InFlight>,
+    in_flight: BTreeMap<u32, InFlightElements>,
 }
 
 impl UnalignedSnapshot {
@@ -39,7 +39,7 @@ impl UnalignedSnapshot {
         for kept in element.kept().map_err(|error| error.to_string())? {
             self.in_flight.entry(channel.edge).or_default().push(channel, kept).map_err(|error| error.to_string())?;
         }
-        if self.in_flight.values().map(InFlight::len).sum::<usize>() > IN_FLIGHT_BYTES_MAX {
+        if self.in_flight.values().map(InFlightElements::len).sum::<usize>() > IN_FLIGHT_BYTES_MAX {
             return Err(format!("more than {IN_FLIGHT_BYTES_MAX} bytes are in flight, and barriers are missing"));
         }
         Ok(())

@@ -16,12 +16,12 @@ const BATCH: i64 = 10;
 
 /// A source that emits timestamps from 1 to `last`, then stays silent.
 #[derive(Debug, Clone)]
-struct Ticks {
+struct TimestampSource {
     split: Option<i64>,
     last: i64,
 }
 
-impl Source for Ticks {
+impl Source for TimestampSource {
     type Out = i64;
     type Split = i64;
     type Enumerator = Self;
@@ -40,7 +40,7 @@ impl Source for Ticks {
     }
 }
 
-impl SplitEnumerator for Ticks {
+impl SplitEnumerator for TimestampSource {
     type Split = i64;
     type State = ();
 
@@ -51,7 +51,7 @@ impl SplitEnumerator for Ticks {
     }
 }
 
-impl SplitReader for Ticks {
+impl SplitReader for TimestampSource {
     type Out = i64;
     type Split = i64;
 
@@ -77,7 +77,7 @@ fn slow_and_fast() -> Flow {
     for (name, last) in [("Slow", 1), ("Fast", i64::MAX)] {
         let times =
             WithTimes::new(|time: &i64| *time, BoundedOutOfOrderness::new(Duration::ZERO), WatermarkClock::default());
-        let ticks = Ticks { split: Some(0), last };
+        let ticks = TimestampSource { split: Some(0), last };
         let (vertex, operator, pipe) = add_source(&mut builder, (name, Vec::new()), 1, ticks, times);
         builder.align_watermarks(operator, WatermarkAlignment { group: "ticks".to_owned(), drift_max_ms: DRIFT });
         builder.add_operator(vertex, "Sink", Vec::new());

@@ -18,11 +18,11 @@ const LONG: Duration = Duration::from_secs(100_000);
 
 /// A source that emits one record, then waits for the rest of the test.
 #[derive(Clone)]
-struct OneRecord {
+struct OneRecordSource {
     emitted: bool,
 }
 
-impl PlainSource for OneRecord {
+impl PlainSource for OneRecordSource {
     type Out = u64;
     type Reader = Self;
 
@@ -31,12 +31,12 @@ impl PlainSource for OneRecord {
     }
 }
 
-impl PlainReader<u64> for OneRecord {
+impl PlainReader<u64> for OneRecordSource {
     type Position = ();
 
     fn position(&self) {}
 
-    fn read<N: Push<u64>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<u64>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, TaskStopped> {
         if !std::mem::replace(&mut self.emitted, true) {
             context.count_in(1);
             next.push(7, 0)?;
@@ -64,7 +64,7 @@ where
         results.send(result).unwrap();
         result
     };
-    let numbers = FromSource::new(OneRecord { emitted: false });
+    let numbers = FromSource::new(OneRecordSource { emitted: false });
     if exchanged {
         let target = builder.add_vertex(1);
         builder.exchange(source, numbers, target, crate::flow::UnkeyedPartitioning::Rebalance);
@@ -116,9 +116,9 @@ fn async_result_is_emitted_without_further_input() {
 
 /// Builds a flow that feeds an unbounded sequence into calls that never complete.
 fn stuck(begun: Arc<AtomicU64>, dropped: Arc<AtomicU64>) -> Flow {
-    struct CountDrop(Arc<AtomicU64>);
+    struct DropCounter(Arc<AtomicU64>);
 
-    impl Drop for CountDrop {
+    impl Drop for DropCounter {
         fn drop(&mut self) {
             self.0.fetch_add(1, Ordering::SeqCst);
         }
@@ -131,7 +131,7 @@ fn stuck(begun: Arc<AtomicU64>, dropped: Arc<AtomicU64>) -> Flow {
     let numbers = FromSource::new(SequenceSource::new(0, None, None));
     let function = move |_: u64| {
         begun.fetch_add(1, Ordering::SeqCst);
-        let counted = CountDrop(Arc::clone(&dropped));
+        let counted = DropCounter(Arc::clone(&dropped));
         async move {
             let _counted = counted;
             pending::<Result<Vec<u64>, UserError>>().await

@@ -21,7 +21,7 @@ const BEFORE: u64 = 2_000;
 
 /// Synchronization points for the sources, and the count's progress.
 #[derive(Clone, Default)]
-struct Gates {
+struct SourceSyncPoints {
     /// Number of subtasks that have reached a gate.
     waiting: Arc<AtomicUsize>,
     /// Set once the checkpoint is triggered.
@@ -31,7 +31,7 @@ struct Gates {
     even: Arc<AtomicU64>,
 }
 
-impl Gates {
+impl SourceSyncPoints {
     fn wait(&self, number: u64) {
         let gate = match number {
             1 => &self.counted,
@@ -44,7 +44,7 @@ impl Gates {
 }
 
 /// Builds a flow that counts numbers by parity and writes each count to rolling parts.
-fn counts(output: &Path, gates: &Gates) -> Flow {
+fn counts(output: &Path, gates: &SourceSyncPoints) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = builder.add_vertex(2);
     let operator = builder.add_operator(source, "Source", Vec::new());
@@ -109,7 +109,7 @@ fn last_counts(output: &Path) -> BTreeMap<u64, u64> {
 fn at_least_once_may_duplicate_but_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let output = folder.path().join("out");
-    let gates = Gates::default();
+    let gates = SourceSyncPoints::default();
     let settings = CheckpointSettings {
         directory: folder.path().join("checkpoints").display().to_string(),
         mode: CheckpointingMode::AtLeastOnce,

@@ -8,38 +8,38 @@ use crate::function::{AsyncCall, AsyncOptions, Collector, OutputTag, ProcessCont
 use crate::operator::{AsyncFlatMap, Process};
 use crate::pipe::Input;
 use crate::push::Push;
-use crate::record::{Control, Timestamp};
+use crate::record::{ControlElement, Timestamp};
 use crate::sink::Sink;
 use crate::user_error::UserError;
 
 /// A sink whose first flush lets a call complete, then consumes the wake-up mail, as a blocked exchange would.
 #[derive(Clone)]
-struct ReadsMail(Arc<tokio::sync::Semaphore>);
+struct MailConsumingSink(Arc<tokio::sync::Semaphore>);
 
-struct MailReader {
+struct MailConsumingWriter {
     permits: Option<Arc<tokio::sync::Semaphore>>,
     context: TaskContext,
 }
 
-impl Sink<u64> for ReadsMail {
-    type Writer = MailReader;
+impl Sink<u64> for MailConsumingSink {
+    type Writer = MailConsumingWriter;
 
-    fn open(&self, setup: &TaskSetup) -> Result<MailReader, Failure> {
-        Ok(MailReader { permits: Some(Arc::clone(&self.0)), context: setup.context().clone() })
+    fn open(&self, setup: &TaskSetup) -> Result<MailConsumingWriter, Failure> {
+        Ok(MailConsumingWriter { permits: Some(Arc::clone(&self.0)), context: setup.context().clone() })
     }
 }
 
-impl Push<u64> for MailReader {
-    fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), Stopped> {
+impl Push<u64> for MailConsumingWriter {
+    fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), TaskStopped> {
         self.context.count_out(1);
         Ok(())
     }
 
-    fn control(&mut self, _control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, _control: ControlElement) -> Result<(), TaskStopped> {
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         let Some(permits) = self.permits.take() else { return Ok(()) };
         permits.add_permits(1);
         while self.context.mailbox().is_empty() {
@@ -79,7 +79,7 @@ fn call_completing_during_back_pressure_wakes_the_task() {
         let numbers = FromSource::new(SequenceSource::new(0, Some(3), None));
         let operator = builder.add_operator(vertex, "Async", Vec::new());
         let calls = AsyncFlatMap::new(numbers, AsyncCall::new(function, options), operator);
-        builder.end_in_sink(vertex, calls, ReadsMail(permits));
+        builder.end_in_sink(vertex, calls, MailConsumingSink(permits));
         let flow = builder.build(RuntimeMode::Automatic).unwrap();
         let deployment = deployment(&flow, AttemptNumber(0));
         let (mut executor, events) = executor(flow);

@@ -85,7 +85,7 @@ fn counts(input: &Path, output: &Path, slow: SlowOperator, released: &Arc<Atomic
 
 /// The outcome of a fully acknowledged checkpoint.
 #[derive(Clone, Copy)]
-enum CheckpointFate {
+enum AckedCheckpointOutcome {
     /// Completed and notified: sinks commit.
     Known,
     /// Aborted: prepared output waits for the next checkpoint.
@@ -96,7 +96,7 @@ enum CheckpointFate {
     Lost,
 }
 
-impl CheckpointFate {
+impl AckedCheckpointOutcome {
     const ALL: [Self; 4] = [Self::Known, Self::Aborted, Self::Completed, Self::Lost];
 }
 
@@ -311,20 +311,22 @@ fn with_failures(job: &Job) -> Outcome {
     loop {
         let (mut executor, events, deployment) = job.start(attempt, restore.clone());
         let mut finished = BTreeMap::new();
-        for fate in CheckpointFate::ALL {
+        for fate in AckedCheckpointOutcome::ALL {
             id += 1;
             executor.checkpoint(&command(CheckpointAction::Trigger(CheckpointKind::Periodic), id, &deployment));
             let states = acknowledged(&events, &deployment, id, &mut finished);
-            if matches!(fate, CheckpointFate::Known | CheckpointFate::Completed) {
+            if matches!(fate, AckedCheckpointOutcome::Known | AckedCheckpointOutcome::Completed) {
                 in_flight_count += in_flight(job, &states);
                 restore = Some(RestoreFrom { checkpoint: CheckpointId(id), states });
             }
             match fate {
-                CheckpointFate::Known => {
+                AckedCheckpointOutcome::Known => {
                     executor.checkpoint(&command(CheckpointAction::NotifyComplete, id, &deployment))
                 }
-                CheckpointFate::Aborted => executor.checkpoint(&command(CheckpointAction::Abort, id, &deployment)),
-                CheckpointFate::Completed | CheckpointFate::Lost => {}
+                AckedCheckpointOutcome::Aborted => {
+                    executor.checkpoint(&command(CheckpointAction::Abort, id, &deployment))
+                }
+                AckedCheckpointOutcome::Completed | AckedCheckpointOutcome::Lost => {}
             }
         }
         let length = job.published().len();

@@ -10,10 +10,10 @@ use tidemill_model::job::RuntimeMode;
 
 use super::checkpoints::{acknowledged, command};
 use super::*;
-use crate::engine::window::{Assigner, PaneSharing, TimeWindow, Windowing};
-use crate::operator::window::{AggregateWindow, NoGap, Reducing, Window};
+use crate::engine::window::{Assigner, PaneSharing, TimeWindow, WindowDefinition};
+use crate::operator::window::{AggregateWindow, NoGap, ReduceAggregator, Window};
 use crate::push::Push;
-use crate::record::{Control, Timestamp};
+use crate::record::{ControlElement, Timestamp};
 use crate::source::{PlainReader, PlainSource, Reading, StartPosition};
 
 /// The records' timestamps. The second record closes the first record's window.
@@ -49,14 +49,14 @@ impl PlainReader<Timestamp> for Times {
         self.next
     }
 
-    fn read<N: Push<Timestamp>>(&mut self, next: &mut N, _context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<Timestamp>>(&mut self, next: &mut N, _context: &TaskContext) -> Result<Reading, TaskStopped> {
         let Some(&time) = TIMES.get(self.next) else { return Ok(Reading::Ended) };
         if self.next == BEFORE && !self.released.load(Ordering::Acquire) {
             next.flush()?;
             return Ok(Reading::Wait(Duration::from_millis(1)));
         }
         next.push(time, time)?;
-        next.control(Control::Watermark(time - 1))?;
+        next.control(ControlElement::Watermark(time - 1))?;
         self.next += 1;
         Ok(Reading::More)
     }
@@ -75,9 +75,9 @@ fn windows(released: &Arc<AtomicBool>, fired: &Arc<Mutex<Vec<Timestamp>>>) -> Fl
     builder.exchange_hashed(source, times, key.clone(), keyed);
     let operator = builder.add_operator(keyed, "Window", Vec::new());
     builder.mark_needs_time(operator);
-    let windowing = Windowing::new(Assigner::tumbling(1_000, 0).unwrap(), None, 0, PaneSharing::Panes).unwrap();
+    let windowing = WindowDefinition::new(Assigner::tumbling(1_000, 0).unwrap(), None, 0, PaneSharing::Panes).unwrap();
     let begin = |_: &u8, window: TimeWindow, _: Timestamp| window.start;
-    let function = AggregateWindow::new(Reducing(|_: &mut Timestamp, _: Timestamp| ()), begin);
+    let function = AggregateWindow::new(ReduceAggregator(|_: &mut Timestamp, _: Timestamp| ()), begin);
     let window = Window::new(key, (windowing, NoGap), function, None, operator);
     let map = builder.add_operator(keyed, "Map", Vec::new());
     let fired = Arc::clone(fired);

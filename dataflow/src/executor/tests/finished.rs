@@ -43,7 +43,7 @@ impl PlainReader<u64> for WaitingSource {
 
     fn position(&self) {}
 
-    fn read<N: Push<u64>>(&mut self, next: &mut N, _context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<u64>>(&mut self, next: &mut N, _context: &TaskContext) -> Result<Reading, TaskStopped> {
         if self.left == 0 {
             return Ok(Reading::Ended);
         }

@@ -14,7 +14,7 @@ use crate::function::{BoundedOutOfOrderness, Collector, ProcessContext, ProcessF
 use crate::operator::{AssignTimestamps, Process};
 use crate::pipe::Input;
 use crate::push::Push;
-use crate::record::{Control, Timestamp};
+use crate::record::{ControlElement, Timestamp};
 use crate::sink::Sink;
 use crate::source::{
     Boundedness, Discovery, PlainReader, PlainSource, Reading, Source, SourceOutput, SplitEnumerator, SplitReader,
@@ -35,9 +35,9 @@ struct RecordingSink {
     flush_ms: i64,
 }
 
-struct SeenWriter(RecordingSink, ProcessingClock);
+struct RecordingWriter(RecordingSink, ProcessingClock);
 
-impl SeenWriter {
+impl RecordingWriter {
     fn take_long(&self, time_ms: i64) {
         let ProcessingClock::Manual(time) = &self.1 else { panic!("the clock is set by hand") };
         time.fetch_add(time_ms, Ordering::AcqRel);
@@ -45,30 +45,30 @@ impl SeenWriter {
 }
 
 impl Sink<u64> for RecordingSink {
-    type Writer = SeenWriter;
+    type Writer = RecordingWriter;
 
-    fn open(&self, setup: &TaskSetup) -> Result<SeenWriter, Failure> {
-        Ok(SeenWriter(self.clone(), setup.context().clock()))
+    fn open(&self, setup: &TaskSetup) -> Result<RecordingWriter, Failure> {
+        Ok(RecordingWriter(self.clone(), setup.context().clock()))
     }
 }
 
-impl Push<u64> for SeenWriter {
-    fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), Stopped> {
+impl Push<u64> for RecordingWriter {
+    fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), TaskStopped> {
         self.0.records.fetch_add(1, Ordering::AcqRel);
         // Advance to the next watermark interval.
         self.take_long(200);
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        if let Control::ProcessingTime(now) = control {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if let ControlElement::ProcessingTime(now) = control {
             self.0.time.store(now, Ordering::Release);
         }
-        self.0.idle.fetch_or(control == Control::Idle, Ordering::AcqRel);
+        self.0.idle.fetch_or(control == ControlElement::Idle, Ordering::AcqRel);
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.take_long(self.0.flush_ms);
         Ok(())
     }
@@ -98,7 +98,7 @@ impl PlainReader<u64> for IntermittentReader {
         self.0
     }
 
-    fn read<N: Push<u64>>(&mut self, next: &mut N, _context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<u64>>(&mut self, next: &mut N, _context: &TaskContext) -> Result<Reading, TaskStopped> {
         self.0 += 1;
         match self.0 {
             10 => Ok(Reading::Ended),
@@ -144,20 +144,20 @@ fn a_stream_whose_consumer_takes_long_is_not_idle() {
 /// A reader whose first subtask emits one record before the barrier and one after. The second subtask emits nothing
 /// and blocks, without a barrier, until released.
 #[derive(Clone, Default)]
-struct BeforeAndBehind {
+struct AroundBarrierReader {
     emitted: u64,
     triggered: Arc<AtomicBool>,
     released: Arc<AtomicBool>,
 }
 
-impl PlainReader<u64> for BeforeAndBehind {
+impl PlainReader<u64> for AroundBarrierReader {
     type Position = u64;
 
     fn position(&self) -> u64 {
         self.emitted
     }
 
-    fn read<N: Push<u64>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
+    fn read<N: Push<u64>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, TaskStopped> {
         if context.subtask() == SubtaskIndex(1) {
             while !self.released.load(Ordering::Acquire) {
                 std::thread::yield_now();
@@ -176,7 +176,7 @@ impl PlainReader<u64> for BeforeAndBehind {
 
 #[test]
 fn a_stream_whose_records_wait_for_a_barrier_is_not_idle() {
-    let source = BeforeAndBehind::default();
+    let source = AroundBarrierReader::default();
     let seen = RecordingSink::default();
     let clock = Arc::<AtomicI64>::default();
     let mut builder = FlowBuilder::new(Counters::default());
@@ -222,13 +222,13 @@ const SPLITS: [Timestamp; 4] = [0, 1_000_000, 1_000_000, 1_000_000];
 
 /// A source whose splits are read round robin until enough records have followed a watermark.
 #[derive(Clone, Default)]
-struct InTurn {
+struct RoundRobinSource {
     split: Timestamp,
     discovered: bool,
     enough: Arc<AtomicBool>,
 }
 
-impl Source for InTurn {
+impl Source for RoundRobinSource {
     type Out = Timestamp;
     type Split = Timestamp;
     type Enumerator = Self;
@@ -251,7 +251,7 @@ impl Source for InTurn {
     }
 }
 
-impl SplitEnumerator for InTurn {
+impl SplitEnumerator for RoundRobinSource {
     type Split = Timestamp;
     type State = ();
 
@@ -263,7 +263,7 @@ impl SplitEnumerator for InTurn {
     }
 }
 
-impl SplitReader for InTurn {
+impl SplitReader for RoundRobinSource {
     type Out = Timestamp;
     type Split = Timestamp;
 
@@ -323,7 +323,7 @@ impl ProcessFunction<Timestamp> for SlowFunction {
 
 #[test]
 fn a_split_that_waits_for_its_turn_is_not_idle() {
-    let source = InTurn::default();
+    let source = RoundRobinSource::default();
     let slow = SlowFunction::default();
     let slow = SlowFunction { enough: Arc::clone(&source.enough), ..slow };
     let mut builder = FlowBuilder::new(Counters::default());

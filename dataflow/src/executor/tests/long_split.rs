@@ -24,7 +24,7 @@ impl Source for GrowingSource {
     type Out = u64;
     type Split = u64;
     type Enumerator = Self;
-    type Reader = ArrivingReader;
+    type Reader = GrowingSourceReader;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Unbounded
@@ -38,8 +38,8 @@ impl Source for GrowingSource {
         Ok(self.clone())
     }
 
-    fn reader(&self, split: u64) -> Result<ArrivingReader, UserError> {
-        Ok(ArrivingReader { split, read: Arc::clone(&self.read) })
+    fn reader(&self, split: u64) -> Result<GrowingSourceReader, UserError> {
+        Ok(GrowingSourceReader { split, read: Arc::clone(&self.read) })
     }
 }
 
@@ -56,12 +56,12 @@ impl SplitEnumerator for GrowingSource {
     }
 }
 
-struct ArrivingReader {
+struct GrowingSourceReader {
     split: u64,
     read: Arc<AtomicU64>,
 }
 
-impl SplitReader for ArrivingReader {
+impl SplitReader for GrowingSourceReader {
     type Out = u64;
     type Split = u64;
 

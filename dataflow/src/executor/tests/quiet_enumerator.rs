@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A source with one split. Its reader blocks until `release` closes.
 #[derive(Clone)]
-struct OneSplit {
+struct SingleSplitSource {
     is_found: bool,
     /// Receives a message for each snapshot of the enumerator.
     snapshots: Sender<()>,
@@ -27,7 +27,7 @@ struct OneSplit {
     release: Receiver<()>,
 }
 
-impl Source for OneSplit {
+impl Source for SingleSplitSource {
     type Out = u64;
     type Split = u64;
     type Enumerator = Self;
@@ -47,7 +47,7 @@ impl Source for OneSplit {
     }
 }
 
-impl SplitEnumerator for OneSplit {
+impl SplitEnumerator for SingleSplitSource {
     type Split = u64;
     type State = ();
 
@@ -61,7 +61,7 @@ impl SplitEnumerator for OneSplit {
     }
 }
 
-impl SplitReader for OneSplit {
+impl SplitReader for SingleSplitSource {
     type Out = u64;
     type Split = u64;
 
@@ -79,7 +79,7 @@ fn checkpoint_trigger_during_a_blocked_send_is_not_lost() {
     let folder = tempfile::tempdir().unwrap();
     let (snapshots, taken) = bounded(4 * ROOM_MAX);
     let (hold, release) = bounded(0);
-    let source = OneSplit { is_found: false, snapshots, release };
+    let source = SingleSplitSource { is_found: false, snapshots, release };
     let mut builder = FlowBuilder::new(Counters::default());
     let (vertex, _, numbers) = add_source(&mut builder, ("Source", Vec::new()), 1, source, NoTimes);
     builder.add_operator(vertex, "Sink", Vec::new());

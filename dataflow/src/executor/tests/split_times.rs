@@ -33,7 +33,7 @@ impl Source for SequentialSource {
     type Out = Timestamp;
     type Split = Timestamp;
     type Enumerator = Self;
-    type Reader = OneRecord;
+    type Reader = OneRecordReader;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Bounded
@@ -43,8 +43,8 @@ impl Source for SequentialSource {
         Ok(self.clone())
     }
 
-    fn reader(&self, time: Timestamp) -> Result<OneRecord, UserError> {
-        Ok(OneRecord { time, emitted: false, source: self.clone() })
+    fn reader(&self, time: Timestamp) -> Result<OneRecordReader, UserError> {
+        Ok(OneRecordReader { time, emitted: false, source: self.clone() })
     }
 }
 
@@ -64,13 +64,13 @@ impl SplitEnumerator for SequentialSource {
     }
 }
 
-struct OneRecord {
+struct OneRecordReader {
     time: Timestamp,
     emitted: bool,
     source: SequentialSource,
 }
 
-impl SplitReader for OneRecord {
+impl SplitReader for OneRecordReader {
     type Out = Timestamp;
     type Split = Timestamp;
 

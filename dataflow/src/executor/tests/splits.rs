@@ -26,16 +26,16 @@ const IN_HAND: u64 = 3;
 
 /// A source that discovers each split after the previous one is assigned. Readers wait until released.
 #[derive(Clone, Default)]
-struct HeldSource {
+struct GatedSplitSource {
     found: Arc<AtomicU64>,
     released: Arc<AtomicBool>,
 }
 
-impl Source for HeldSource {
+impl Source for GatedSplitSource {
     type Out = u64;
     type Split = u64;
     type Enumerator = Self;
-    type Reader = HeldReader;
+    type Reader = GatedSplitReader;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Bounded
@@ -45,12 +45,12 @@ impl Source for HeldSource {
         Ok(self.clone())
     }
 
-    fn reader(&self, split: u64) -> Result<HeldReader, UserError> {
-        Ok(HeldReader { split, released: Arc::clone(&self.released) })
+    fn reader(&self, split: u64) -> Result<GatedSplitReader, UserError> {
+        Ok(GatedSplitReader { split, released: Arc::clone(&self.released) })
     }
 }
 
-impl SplitEnumerator for HeldSource {
+impl SplitEnumerator for GatedSplitSource {
     type Split = u64;
     type State = ();
 
@@ -62,12 +62,12 @@ impl SplitEnumerator for HeldSource {
     }
 }
 
-struct HeldReader {
+struct GatedSplitReader {
     split: u64,
     released: Arc<AtomicBool>,
 }
 
-impl SplitReader for HeldReader {
+impl SplitReader for GatedSplitReader {
     type Out = u64;
     type Split = u64;
 
@@ -87,7 +87,7 @@ impl SplitReader for HeldReader {
 #[test]
 fn checkpoints_bring_a_reader_no_more_splits_than_it_has_room_for() {
     let folder = tempfile::tempdir().unwrap();
-    let source = HeldSource::default();
+    let source = GatedSplitSource::default();
     let mut builder = FlowBuilder::new(Counters::default());
     let (vertex, _, numbers) = add_source(&mut builder, ("Source", Vec::new()), READERS, source.clone(), NoTimes);
     builder.add_operator(vertex, "Sink", Vec::new());

@@ -10,11 +10,11 @@ use tidemill_storage::CheckpointStorage;
 
 use super::*;
 use crate::checkpoint::RestoredSnapshots;
-use crate::engine::in_flight::InFlight;
+use crate::engine::in_flight::InFlightElements;
 use crate::engine::snapshot::StateId;
 use crate::network::WireElement;
 use crate::push::Push;
-use crate::record::{Control, Timestamp, decode_batch};
+use crate::record::{ControlElement, Timestamp, decode_batch};
 use crate::sink::Sink;
 
 const PRODUCERS: u32 = 2;
@@ -48,7 +48,7 @@ impl Sink<u64> for StuckSink {
 }
 
 impl Push<u64> for StuckWriter {
-    fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), TaskStopped> {
         self.count += 1;
         let StuckSink { emitted, stuck_at, released, .. } = &self.sink;
         if emitted.load(Ordering::Relaxed) >= self.count + UNDER_WAY && stuck_at.load(Ordering::Relaxed) == 0 {
@@ -59,14 +59,14 @@ impl Push<u64> for StuckWriter {
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        if let Control::Barrier(_) = control {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
+        if let ControlElement::Barrier(_) = control {
             self.sink.at_barrier.send(self.count).unwrap();
         }
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         Ok(())
     }
 }
@@ -94,7 +94,7 @@ fn stuck(sink: StuckSink) -> Flow {
 fn records_in_flight(restored: &RestoredSnapshots) -> usize {
     let ids: Vec<StateId> = restored.states().filter(|id| id.name.starts_with("in flight from")).cloned().collect();
     let values = ids.iter().flat_map(|id| restored.values_of_any_type(id).unwrap());
-    let elements = values.flat_map(|value| InFlight::decode(&value.bytes).unwrap());
+    let elements = values.flat_map(|value| InFlightElements::decode(&value.bytes).unwrap());
     let count = |element| {
         let WireElement::Batch(batch) = element else { panic!("no {element:?} was sent") };
         decode_batch::<u64>(&batch).unwrap().records.len()

@@ -8,14 +8,14 @@ use tidemill_model::mutant::{self, Mutant};
 
 use super::rolling::{PartsState, RollingParts};
 use super::staged::{self, StagedPart, StagedPosition};
-use crate::checkpoint::{EarlierFile, FileText};
+use crate::checkpoint::{FilePrefix, RestoredInProgressFile};
 use crate::engine::snapshot::StateId;
 use crate::format::Format;
 use crate::id::{OperatorIndex, OutputIndex};
 use crate::operator_name::OperatorName;
 use crate::plan::FileOutput;
-use crate::push::{Push, Stopped, blame_on};
-use crate::record::{Control, Data, Timestamp};
+use crate::push::{Push, TaskStopped, blame_on};
+use crate::record::{ControlElement, Data, Timestamp};
 use crate::sink::Sink;
 use crate::task::{TaskContext, TaskSetup};
 
@@ -52,7 +52,7 @@ impl FileOutput {
 fn go_on(
     part: &mut StagedPart,
     position: &StagedPosition,
-    earlier: &EarlierFile<'_>,
+    earlier: &RestoredInProgressFile<'_>,
     context: &TaskContext,
 ) -> Result<(), Failure> {
     let mut text = earlier.text().peekable();
@@ -118,7 +118,7 @@ impl Files {
         match self {
             Self::Staged(part) => {
                 let position = part.position();
-                let text = FileText { path: position.part.clone(), length: position.length };
+                let text = FilePrefix { path: position.part.clone(), length: position.length };
                 context.keep_file(state.clone(), position, text);
             }
             Self::Rolling(parts) => {
@@ -205,13 +205,13 @@ impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
 
 impl<T, F> FileWriter<T, F> {
     #[cold]
-    fn fail(&self, kind: FailureKind, message: String) -> Stopped {
+    fn fail(&self, kind: FailureKind, message: String) -> TaskStopped {
         self.context.fail(self.context.failure(kind, Some(&self.operator), message))
     }
 
     #[cold]
     #[inline(never)]
-    fn write_out(&mut self) -> Result<(), Stopped> {
+    fn write_out(&mut self) -> Result<(), TaskStopped> {
         let written = self.files.write(&self.text, self.context.processing_time());
         self.text.clear();
         self.check(written)?;
@@ -220,7 +220,7 @@ impl<T, F> FileWriter<T, F> {
     }
 
     #[cold]
-    fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), Stopped> {
+    fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), TaskStopped> {
         self.write_out()?;
         if let (true, Some(parts)) = (mutant::active(Mutant::SinkAbortsOnCheckpointAbort), self.files.rolling()) {
             parts.forget(self.context.aborted());
@@ -235,7 +235,7 @@ impl<T, F> FileWriter<T, F> {
         Ok(())
     }
 
-    fn check(&self, result: Result<(), staged::Error>) -> Result<(), Stopped> {
+    fn check(&self, result: Result<(), staged::Error>) -> Result<(), TaskStopped> {
         result.map_err(|error| {
             let (kind, message) = error.into_failure(self.context.takes_checkpoints());
             self.fail(kind, message)
@@ -253,7 +253,7 @@ impl<T, F> FileWriter<T, F> {
 impl<T: Data, F: Format<T>> FileWriter<T, F> {
     #[cold]
     #[inline(never)]
-    fn begin(&mut self, first: Option<&T>) -> Result<(), Stopped> {
+    fn begin(&mut self, first: Option<&T>) -> Result<(), TaskStopped> {
         self.has_begun = true;
         let heading = self.format.heading(first).map_err(|reason| {
             self.fail(FailureKind::InvalidInput, format!("cannot write {}: {reason}", self.files.path().display()))
@@ -265,7 +265,7 @@ impl<T: Data, F: Format<T>> FileWriter<T, F> {
 
 impl<T: Data, F: Format<T>> Push<T> for FileWriter<T, F> {
     #[inline]
-    fn push(&mut self, record: T, _time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, _time: Timestamp) -> Result<(), TaskStopped> {
         if !self.has_begun {
             self.begin(Some(&record))?;
         }
@@ -278,38 +278,38 @@ impl<T: Data, F: Format<T>> Push<T> for FileWriter<T, F> {
         if self.text.len() >= self.text_bytes { self.write_out() } else { Ok(()) }
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         match control {
-            Control::EndOfInput | Control::FinishedBefore => {
+            ControlElement::EndOfInput | ControlElement::FinishedBefore => {
                 if !self.has_begun {
                     self.begin(None)?;
                 }
                 self.prepare(None)
             }
-            Control::Barrier(checkpoint) if self.context.takes_checkpoints() => self.prepare(Some(checkpoint)),
-            Control::Completed(checkpoint) => {
+            ControlElement::Barrier(checkpoint) if self.context.takes_checkpoints() => self.prepare(Some(checkpoint)),
+            ControlElement::Completed(checkpoint) => {
                 let committed = self.files.rolling().map_or(Ok(()), |parts| parts.commit(checkpoint));
                 self.check(committed)
             }
-            Control::ProcessingTime(now) => {
+            ControlElement::ProcessingTime(now) => {
                 let rolled = self.files.rolling().map_or(Ok(()), |parts| parts.roll_if_due(now));
                 self.check(rolled)?;
                 self.wake();
                 Ok(())
             }
-            Control::Watermark(_)
-            | Control::Barrier(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending => Ok(()),
+            ControlElement::Watermark(_)
+            | ControlElement::Barrier(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending => Ok(()),
         }
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         if self.files.rolling().is_some() && !self.text.is_empty() {
             // Writing starts the part's roll interval, so the part is published even without further input.
             return self.write_out();

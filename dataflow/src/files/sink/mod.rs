@@ -9,4 +9,4 @@ pub mod staged;
 
 pub(crate) use file::FILES;
 pub use file::FileSink;
-pub use owner::Claim;
+pub use owner::OutputOwnership;

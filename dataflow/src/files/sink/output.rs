@@ -5,7 +5,7 @@ use std::path::Path;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::JobId;
 
-use super::owner::Claim;
+use super::owner::OutputOwnership;
 use super::rolling::{PartsState, PublishPoint};
 use super::staged::written_through;
 use crate::checkpoint::RestoredSnapshots;
@@ -39,10 +39,10 @@ impl FileOutput {
     }
 
     /// Claims the output for a job that only this process can run.
-    pub(crate) fn claim(&self, job: JobId) -> Option<Claim> {
+    pub(crate) fn claim(&self, job: JobId) -> Option<OutputOwnership> {
         match self {
             Self::Staged(output) => output.claim(job),
-            Self::Rolling(output) => Claim::new(output, job),
+            Self::Rolling(output) => OutputOwnership::new(output, job),
         }
     }
 

@@ -7,7 +7,7 @@ use std::{fs, io};
 use glob::{MatchOptions, glob_with};
 
 use super::folder::{Listing, UploadNotices, retain_one_name};
-use super::named_files::{FoundFile, Mark};
+use super::named_files::{FileIdentity, FoundFile};
 
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {source}", path.display())]
@@ -34,8 +34,11 @@ pub(super) fn list(
     }
     notices.tell(list.uploads.into_iter().map(|(path, metadata)| (path, metadata.len())), come_and_go);
     retain_one_name(&mut list.files);
-    let found =
-        |(path, metadata): (_, Metadata)| FoundFile { path, mark: Mark::of(&metadata), is_regular: metadata.is_file() };
+    let found = |(path, metadata): (_, Metadata)| FoundFile {
+        path,
+        mark: FileIdentity::of(&metadata),
+        is_regular: metadata.is_file(),
+    };
     Ok(list.files.into_iter().map(found).collect())
 }
 

@@ -15,21 +15,21 @@ use crate::support::any_path;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FoundFile {
     pub(super) path: PathBuf,
-    pub(super) mark: Mark,
+    pub(super) mark: FileIdentity,
     /// Whether this is a regular file. Pipes and devices have no length.
     pub(super) is_regular: bool,
 }
 
 /// A byte position in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct FilePosition {
     pub(super) path: PathBuf,
     pub(super) byte: u64,
 }
 
 /// Metadata that identifies a file independently of its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct FileIdentity {
     inode: u64,
     /// Nanoseconds since the Unix epoch, or 0 if the file system has no creation times.
     created: u64,
@@ -37,7 +37,7 @@ pub(super) struct Mark {
     modified: u64,
 }
 
-impl Mark {
+impl FileIdentity {
     pub(super) fn of(metadata: &Metadata) -> Self {
         let nanoseconds = |time: std::io::Result<SystemTime>| {
             let since = time.ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
@@ -61,7 +61,7 @@ impl WatchedFile for FoundFile {
 
     /// The inode alone is not enough, because file systems reuse inodes.
     fn identity(&self) -> Option<(u64, u64)> {
-        let Mark { inode, created, modified, .. } = self.mark;
+        let FileIdentity { inode, created, modified, .. } = self.mark;
         Some((inode, if created == 0 { modified } else { created }))
     }
 
@@ -74,7 +74,7 @@ impl WatchedFile for FoundFile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct DiscoveredFile {
     /// `None` if restored from an earlier release's format, which stores only the path.
-    mark: Option<Mark>,
+    mark: Option<FileIdentity>,
     /// Seconds since the epoch.
     last_seen: u64,
     /// Whether the last scan found the file.
@@ -88,7 +88,7 @@ pub(super) struct NamedFiles {
     /// A watched folder's files, by path.
     watched: BTreeMap<PathBuf, DiscoveredFile>,
     /// Start of a bounded input's next split. `None` before the first split and after the last.
-    pub(super) next: Option<Place>,
+    pub(super) next: Option<FilePosition>,
     /// The paths that name a bounded input. Empty when watching, and in snapshots of 4fdad5b.
     pub(super) input: BTreeSet<PathBuf>,
 }
@@ -99,8 +99,9 @@ impl NamedFiles {
         let marks: BTreeMap<_, _> = found.iter().map(|file| (&file.path, file.mark)).collect();
         let inodes: BTreeSet<_> = found.iter().map(|file| file.mark.inode).collect();
         let known = self.watched.iter().filter_map(|(path, seen)| {
-            let may_be_copied = |was: Mark| is_restored && seen.present && !inodes.contains(&was.inode);
-            let is_copy = |now: &Mark| seen.mark.is_none_or(|was| may_be_copied(was) && was.length == now.length);
+            let may_be_copied = |was: FileIdentity| is_restored && seen.present && !inodes.contains(&was.inode);
+            let is_copy =
+                |now: &FileIdentity| seen.mark.is_none_or(|was| may_be_copied(was) && was.length == now.length);
             let mark = marks.get(path).copied().filter(is_copy).or(seen.mark)?;
             (mark.length > 0).then(|| (FoundFile { path: path.clone(), mark, is_regular: true }, seen.present))
         });
@@ -127,13 +128,14 @@ impl From<NamedFiles> for Vec<String> {
     fn from(files: NamedFiles) -> Self {
         let text = |(path, seen): (PathBuf, DiscoveredFile)| {
             let path = any_path::to_text(&path);
-            let Some(Mark { inode, created, length, modified }) = seen.mark else { return path };
+            let Some(FileIdentity { inode, created, length, modified }) = seen.mark else { return path };
             let last_seen = seen.last_seen;
             let present = u8::from(seen.present);
             format!("{SEPARATOR}{inode} {created} {length} {modified} {last_seen} {present}{SEPARATOR}{path}")
         };
-        let next =
-            files.next.map(|Place { path, byte }| format!("{SEPARATOR}{byte}{SEPARATOR}{}", any_path::to_text(&path)));
+        let next = files
+            .next
+            .map(|FilePosition { path, byte }| format!("{SEPARATOR}{byte}{SEPARATOR}{}", any_path::to_text(&path)));
         let input = files.input.into_iter().map(|path| format!("{SEPARATOR}{SEPARATOR}{}", any_path::to_text(&path)));
         files.watched.into_iter().map(text).chain(next).chain(input).collect()
     }
@@ -151,11 +153,11 @@ impl From<Vec<String>> for NamedFiles {
                     continue;
                 }
                 (Some((_, path)), Some(&[byte])) => {
-                    files.next = any_path::from_text(path.to_owned()).map(|path| Place { path, byte });
+                    files.next = any_path::from_text(path.to_owned()).map(|path| FilePosition { path, byte });
                     continue;
                 }
                 (Some((_, path)), Some(&[inode, created, length, modified, last_seen, present])) => {
-                    let mark = Some(Mark { inode, created, length, modified });
+                    let mark = Some(FileIdentity { inode, created, length, modified });
                     (path.to_owned(), DiscoveredFile { mark, last_seen, present: present == 1 })
                 }
                 // A bare path: the file was present at the checkpoint.
@@ -175,7 +177,7 @@ mod tests {
 
     /// Builds a file whose modification time equals its length.
     fn file(path: &str, inode: u64, length: u64) -> FoundFile {
-        let mark = Mark { inode, created: inode + 100, length, modified: length };
+        let mark = FileIdentity { inode, created: inode + 100, length, modified: length };
         FoundFile { path: path.into(), mark, is_regular: true }
     }
 

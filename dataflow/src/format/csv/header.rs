@@ -1,7 +1,7 @@
 //! Maps CSV columns to struct fields.
 
 use super::row::Row;
-use crate::format::shape::Shape;
+use crate::format::shape::TypeShape;
 
 /// Maximum number of names in error messages.
 const NAMES_MAX: usize = 10;
@@ -12,10 +12,10 @@ const DELIMITERS: [char; 4] = [';', ',', '\t', '|'];
 /// Returns the field name for each column.
 ///
 /// Exact matches win. Otherwise, case and surrounding whitespace are ignored if the match is unambiguous.
-pub(super) fn names(header: &Row, shape: Shape) -> Result<Vec<String>, String> {
+pub(super) fn names(header: &Row, shape: TypeShape) -> Result<Vec<String>, String> {
     let columns: Vec<&str> = header.fields().collect();
     let mut names: Vec<String> = columns.iter().map(|column| (*column).to_owned()).collect();
-    let Shape::Fields(fields) = shape else { return Ok(names) };
+    let TypeShape::Fields(fields) = shape else { return Ok(names) };
     let plain = |name: &str| name.trim().to_lowercase();
     let is_free = |field: &&&str| !columns.contains(*field);
     for (name, column) in names.iter_mut().zip(&columns) {
@@ -60,7 +60,7 @@ mod tests {
     fn of(header: &str, fields: &'static [&'static str]) -> Result<String, String> {
         let mut row = Row::default();
         row.cut(header, Quoting { delimiter: ',' }).unwrap();
-        names(&row, Shape::Fields(fields)).map(|names| names.join("|"))
+        names(&row, TypeShape::Fields(fields)).map(|names| names.join("|"))
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub use self::quoting::{Quoting, RecordExtent};
 use self::row::Row;
 pub use self::values::Values;
 pub use self::write::{CsvFormat, CsvRows, CsvStyle};
-use super::shape::{Shape, shape};
+use super::shape::{TypeShape, shape};
 use super::{BadLine, LeadingLine, LineDecoder, LineFormat, text};
 
 /// Prefix of the line that declares the delimiter to spreadsheets.
@@ -93,7 +93,7 @@ pub struct CsvDecoder<T> {
     names: Option<Vec<String>>,
     /// Fields per record, or 0 for any number.
     columns: usize,
-    shape: Shape,
+    shape: TypeShape,
     row: Row,
     records: PhantomData<fn() -> T>,
 }
@@ -177,7 +177,7 @@ impl<T: DeserializeOwned> LineDecoder<T> for CsvDecoder<T> {
             return Ok(LeadingLine::Header);
         }
         // A list takes as many fields as there are.
-        if self.shape != Shape::List && self.value().is_ok() {
+        if self.shape != TypeShape::List && self.value().is_ok() {
             self.columns = self.row.len();
         }
         Ok(LeadingLine::Record)

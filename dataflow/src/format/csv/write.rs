@@ -8,7 +8,7 @@ mod rows;
 use serde::Serialize;
 
 use crate::format::Format;
-use crate::format::flatten::{Error, Fields, Row};
+use crate::format::flatten::{Error, FlatteningSerializer, Row};
 
 pub use self::rows::{CsvRows, CsvStyle};
 
@@ -24,7 +24,8 @@ pub struct CsvFormat {
 impl<T: Serialize> Format<T> for CsvFormat {
     #[inline]
     fn write(&mut self, record: &T, text: &mut Vec<u8>) -> Result<(), String> {
-        let mut fields = Fields(UnquotedFields { text, delimiter: self.field_delimiter.as_bytes(), is_first: true });
+        let mut fields =
+            FlatteningSerializer(UnquotedFields { text, delimiter: self.field_delimiter.as_bytes(), is_first: true });
         record.serialize(&mut fields).map_err(|Error(message)| message)?;
         text.extend_from_slice(self.row_delimiter.as_bytes());
         Ok(())

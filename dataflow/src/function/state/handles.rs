@@ -7,7 +7,7 @@ use tidemill_model::key::Key;
 use super::merging::{MergingTable, Reduce};
 use crate::function::{Aggregate, KeyedContext};
 use crate::record::Data;
-use crate::state::{ListTable, Maps, ValueTable};
+use crate::state::{ListTable, MapStateEntries, ValueTable};
 
 /// Defines a handle: a state index that is `Copy` regardless of its type parameters.
 macro_rules! handle {
@@ -139,22 +139,27 @@ impl<T: Data> ListState<T> {
 impl<U: Ord + Data, V: Data> MapState<U, V> {
     /// Looks up `entry` in the current key's map.
     pub fn get<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>, entry: &U) -> Option<&'a V> {
-        context.runtime.states.state::<Maps<K, U, V>>(self.index).0.get(context.hash, context.key, entry)
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.get(context.hash, context.key, entry)
     }
 
     /// Looks up `entry` in the current key's map for modification. Counts as a write.
     pub fn get_mut<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>, entry: &U) -> Option<&'a mut V> {
-        context.runtime.states.state::<Maps<K, U, V>>(self.index).0.get_mut(context.hash, context.key, entry)
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.get_mut(context.hash, context.key, entry)
     }
 
     /// Inserts or replaces `entry` in the current key's map.
     pub fn put<K: Key>(self, context: &mut KeyedContext<'_, K>, entry: U, value: V) {
-        context.runtime.states.state::<Maps<K, U, V>>(self.index).0.put(context.hash, context.key, entry, value);
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.put(
+            context.hash,
+            context.key,
+            entry,
+            value,
+        );
     }
 
     /// Removes `entry` from the current key's map and returns its value.
     pub fn remove<K: Key>(self, context: &mut KeyedContext<'_, K>, entry: &U) -> Option<V> {
-        context.runtime.states.state::<Maps<K, U, V>>(self.index).0.remove(context.hash, context.key, entry)
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.remove(context.hash, context.key, entry)
     }
 
     /// Returns whether the current key's map contains `entry`.
@@ -164,12 +169,12 @@ impl<U: Ord + Data, V: Data> MapState<U, V> {
 
     /// Iterates over the current key's map, ordered by map key.
     pub fn iter<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>) -> impl Iterator<Item = (&'a U, &'a V)> {
-        context.runtime.states.state::<Maps<K, U, V>>(self.index).0.iter(context.hash, context.key)
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.iter(context.hash, context.key)
     }
 
     /// Removes all entries of the current key.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) {
-        context.runtime.states.state::<Maps<K, U, V>>(self.index).0.clear(context.hash, context.key);
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.clear(context.hash, context.key);
     }
 }
 

@@ -5,7 +5,7 @@ use tidemill_model::key::{Key, KeyHash};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::function::Aggregate;
 use crate::record::{self, Data};
-use crate::state::{AnyState, FrozenState, Section, ValueTable};
+use crate::state::{AnyState, EncodedKeyGroup, KeyedStateSnapshot, ValueTable};
 use crate::user_error::UserError;
 
 /// Folds a value into another.
@@ -58,11 +58,11 @@ impl<K: Key, V: Data, F: 'static> AnyState<K> for MergingTable<K, V, F> {
         self.values.settle()
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         self.values.freeze()
     }
 
-    fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
         self.values.restore(section, was)
     }
 }

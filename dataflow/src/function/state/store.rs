@@ -15,7 +15,10 @@ use crate::function::Aggregate;
 use crate::record::{self, Data};
 #[cfg(all(test, feature = "rocksdb"))]
 use crate::state::rocks::tests::TestStore;
-use crate::state::{AnyState, Expiry, ListTable, Maps, StateBackend, StateDescriptor, StateSchema, Tables, ValueTable};
+use crate::state::{
+    AnyState, Expiry, ListTable, MapStateEntries, StateBackend, StateDescriptor, StateSchema, StateTableFactory,
+    ValueTable,
+};
 use crate::support::clock::ProcessingClock;
 use crate::task::{OperatorUid, TaskContext, TaskSetup};
 use crate::user_error::UserError;
@@ -82,13 +85,13 @@ impl<K: Key> StateStore<K> {
         Self { states: Vec::new(), owner: Owner::TestOnDisk(test), clock }
     }
 
-    fn tables(&self, name: &str) -> Tables<'_> {
+    fn tables(&self, name: &str) -> StateTableFactory<'_> {
         match &self.owner {
-            Owner::Operator(backend, uid) => Tables::Of(backend, uid.state(name)),
+            Owner::Operator(backend, uid) => StateTableFactory::Of(backend, uid.state(name)),
             #[cfg(test)]
-            Owner::Test(range, max_parallelism) => Tables::InMemory(range, *max_parallelism),
+            Owner::Test(range, max_parallelism) => StateTableFactory::InMemory(range, *max_parallelism),
             #[cfg(all(test, feature = "rocksdb"))]
-            Owner::TestOnDisk(test) => Tables::OnDisk(test, name.to_owned()),
+            Owner::TestOnDisk(test) => StateTableFactory::OnDisk(test, name.to_owned()),
         }
     }
 
@@ -96,7 +99,7 @@ impl<K: Key> StateStore<K> {
         &mut self,
         StateDescriptor { name, time_to_live }: StateDescriptor,
         (kind, types): (StateKind, Vec<&'static str>),
-        make: impl FnOnce(&Tables<'_>, Option<Expiry>) -> S,
+        make: impl FnOnce(&StateTableFactory<'_>, Option<Expiry>) -> S,
     ) -> Result<usize, Error> {
         record::check::<K>()?;
         if self.states.iter().any(|other| other.schema.name == name) {
@@ -220,7 +223,7 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         record::check::<U>()?;
         record::check::<V>()?;
         let shape = (StateKind::Map, vec![type_name::<U>(), type_name::<V>()]);
-        self.store.register(descriptor.into(), shape, Maps::<K, U, V>::new).map(MapState::new)
+        self.store.register(descriptor.into(), shape, MapStateEntries::<K, U, V>::new).map(MapState::new)
     }
 
     /// Registers a state with one value per key. `reduce` folds each added value into the stored value.
@@ -235,8 +238,10 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         record::check::<V>()?;
         let shape = (StateKind::Reducing, vec![type_name::<V>()]);
         let function: Reduce<V> = Box::new(reduce);
-        let make =
-            |tables: &Tables<'_>, expiry| MergingTable { values: ValueTable::<K, V>::new(tables, expiry), function };
+        let make = |tables: &StateTableFactory<'_>, expiry| MergingTable {
+            values: ValueTable::<K, V>::new(tables, expiry),
+            function,
+        };
         self.store.register(descriptor.into(), shape, make).map(ReducingState::new)
     }
 
@@ -251,7 +256,7 @@ impl<'a, K: Key> StateRegistry<'a, K> {
     ) -> Result<AggregatingState<T, A>, Error> {
         record::check::<A::Accumulator>()?;
         let shape = (StateKind::Aggregating, vec![type_name::<T>(), type_name::<A::Accumulator>()]);
-        let make = |tables: &Tables<'_>, expiry| MergingTable {
+        let make = |tables: &StateTableFactory<'_>, expiry| MergingTable {
             values: ValueTable::<K, A::Accumulator>::new(tables, expiry),
             function: aggregate,
         };

@@ -10,7 +10,7 @@ use tidemill_proto::pb::data_handshake_answer::Answer;
 use super::{ATTEMPT, graph, id, schedule, task_manager};
 use crate::engine::topology::Topology;
 use crate::network::handshake::MAX_HANDSHAKE_BYTES;
-use crate::network::link::Link;
+use crate::network::link::PeerLink;
 use crate::network::tcp::{Error, dial};
 use crate::network::{Identity, message};
 
@@ -20,7 +20,7 @@ fn dialled(answers: Vec<Answer>) -> Result<(), Error> {
     let addresses = ["127.0.0.1:1".to_owned(), listener.local_addr().expect("bound").to_string()];
     let schedule = schedule(2, &addresses);
     let peer = schedule.task_managers[&task_manager(1)].clone();
-    let link = Link::new(task_manager(0), peer, Arc::new(Topology::new(&graph(2), &schedule)));
+    let link = PeerLink::new(task_manager(0), peer, Arc::new(Topology::new(&graph(2), &schedule)));
     assert!(link.start_dialling());
     let identity = Identity { cluster: id(0xC), job: id(0x1), attempt: ATTEMPT, task_manager: task_manager(0) };
     std::thread::spawn(move || {

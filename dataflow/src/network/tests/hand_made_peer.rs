@@ -15,12 +15,12 @@ use crate::network::handshake::MAX_HANDSHAKE_BYTES;
 use crate::network::{Handshake, Network, RemoteReceiver, TcpNetwork, WireElement, message};
 
 /// A scripted executor 0, connecting to a real executor 1.
-struct HandMadePeer {
+struct ScriptedPeer {
     network: Arc<TcpNetwork>,
     listener: TcpListener,
 }
 
-impl HandMadePeer {
+impl ScriptedPeer {
     fn new() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let addresses = ["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()];
@@ -61,7 +61,7 @@ fn element(sequence: u64, element: WireElement) -> Frame {
 
 #[test]
 fn redial_replaces_only_an_unconfirmed_connection() {
-    let peer = HandMadePeer::new();
+    let peer = ScriptedPeer::new();
     let receiver = peer.receiver();
     let sender = peer.network.sender(task_manager(0), channel(1, 0)).expect("a channel");
     let _unread = peer.dial();
@@ -80,7 +80,7 @@ fn redial_replaces_only_an_unconfirmed_connection() {
 
 #[test]
 fn stale_connection_does_not_replace_the_live_one() {
-    let peer = HandMadePeer::new();
+    let peer = ScriptedPeer::new();
     let receiver = peer.receiver();
     let (stale, stale_accepted) = {
         let stream = TcpStream::connect(peer.listener.local_addr().expect("bound")).expect("listens");
@@ -98,7 +98,7 @@ fn stale_connection_does_not_replace_the_live_one() {
 
 #[test]
 fn handshakes_for_another_executor_are_refused() {
-    let peer = HandMadePeer::new();
+    let peer = ScriptedPeer::new();
     let good = handshake();
     let refusal = |handshake: Handshake| {
         let (answer, reason) = answer(&peer.dial_as(handshake));
@@ -120,7 +120,7 @@ fn handshakes_for_another_executor_are_refused() {
 #[test]
 fn invalid_frames_end_the_connection_with_a_reason() {
     let reason = |frames: &[Vec<u8>]| {
-        let peer = HandMadePeer::new();
+        let peer = ScriptedPeer::new();
         let receiver = peer.receiver();
         let mut stream = peer.dial();
         assert_eq!(answer(&stream).0, Answer::Accepted);
@@ -167,7 +167,7 @@ fn invalid_frames_end_the_connection_with_a_reason() {
 #[test]
 fn truncated_frame_ends_the_connection_with_a_reason() {
     let whole = [bytes(&Frame::Open), bytes(&element(0, batch(7)))].concat();
-    let peer = HandMadePeer::new();
+    let peer = ScriptedPeer::new();
     let receiver = peer.receiver();
     let mut stream = peer.dial();
     assert_eq!(answer(&stream).0, Answer::Accepted);

@@ -37,7 +37,7 @@ fn events(mode: RuntimeMode, times: &[i64]) -> Vec<TestEvent<i64>> {
     builder.end_in_sink(vertex, timed, sink);
     let mut harness = Harness::start(builder.build(mode).unwrap(), bench, &JobSettings::default());
     times.iter().for_each(|time| harness.push(&feeder, *time, None).unwrap());
-    harness.control(&feeder, Control::EndOfInput).unwrap();
+    harness.control(&feeder, ControlElement::EndOfInput).unwrap();
     observations.take()
 }
 

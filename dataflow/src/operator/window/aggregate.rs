@@ -7,7 +7,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{Contents, PaneSharing, TimeWindow};
+use crate::engine::window::{FiredWindowContents, PaneSharing, TimeWindow};
 use crate::function::{Aggregate, Collector, WindowContext};
 use crate::record::{self, Data, Timestamp};
 use crate::user_error::UserError;
@@ -45,9 +45,9 @@ pub trait Incremental<T>: Clone + Send + Sync + 'static {
 
 /// A function that reduces one record into another.
 #[derive(Clone)]
-pub struct Reducing<F>(pub F);
+pub struct ReduceAggregator<F>(pub F);
 
-impl<T: Data, F: FnMut(&mut T, T) + Clone + Send + Sync + 'static> Incremental<T> for Reducing<F> {
+impl<T: Data, F: FnMut(&mut T, T) + Clone + Send + Sync + 'static> Incremental<T> for ReduceAggregator<F> {
     type Accumulator = T;
     type Out = T;
     const KIND: StateKind = StateKind::Reducing;
@@ -102,20 +102,20 @@ impl<V, M: FnMut(&mut V, V) + Clone + Send + Sync + 'static> Merge<V> for M {
 
 /// An initial value, a fold function and an optional merge function.
 #[derive(Clone)]
-pub struct Folding<V, F, M> {
+pub struct FoldAggregator<V, F, M> {
     initial: V,
     add: F,
     merge: M,
 }
 
-impl<V, F, M> Folding<V, F, M> {
+impl<V, F, M> FoldAggregator<V, F, M> {
     /// Folds with `add`, starting from `initial`.
     pub fn new(initial: V, add: F, merge: M) -> Self {
         Self { initial, add, merge }
     }
 }
 
-impl<T, V, F, M> Incremental<T> for Folding<V, F, M>
+impl<T, V, F, M> Incremental<T> for FoldAggregator<V, F, M>
 where
     V: Data + Sync,
     F: FnMut(&mut V, T) + Clone + Send + Sync + 'static,
@@ -160,9 +160,9 @@ where
 
 /// A user-defined [`Aggregate`].
 #[derive(Clone)]
-pub struct Typed<A>(pub A);
+pub struct UserAggregator<A>(pub A);
 
-impl<T, A: Aggregate<T>> Incremental<T> for Typed<A> {
+impl<T, A: Aggregate<T>> Incremental<T> for UserAggregator<A> {
     type Accumulator = A::Accumulator;
     type Out = A::Out;
     const KIND: StateKind = StateKind::Aggregating;
@@ -254,7 +254,7 @@ where
     #[inline(always)]
     fn fire(
         &mut self,
-        contents: Contents<'_, A::Accumulator>,
+        contents: FiredWindowContents<'_, A::Accumulator>,
         context: &mut WindowContext<'_, K>,
         out: &mut Collector<O>,
     ) -> Result<(), UserError> {

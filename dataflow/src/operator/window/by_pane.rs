@@ -9,12 +9,14 @@ use tidemill_model::key::{Key, KeyHash};
 use super::host::WindowResources;
 use super::operator::WindowOperator;
 use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
-use crate::engine::window::{Contents, KeyWindows, Panes, TimeWindow};
+use crate::engine::window::{FiredWindowContents, KeyWindows, PaneLayout, TimeWindow};
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame};
+use crate::push::{Push, TaskStopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
-use crate::state::{FrozenState, KeyedTable, NO_GUESS, PREFETCH_BLOCK, PaneHost, PaneTables, Table, prefetch};
+use crate::state::{
+    KeyedStateSnapshot, KeyedTable, NO_GUESS, PREFETCH_BLOCK, PaneCallbacks, PaneTables, Table, prefetch,
+};
 use crate::task::TaskContext;
 
 /// Maximum number of panes on this path. Short windows that wait for the end of input can exceed it. Most panes then
@@ -24,8 +26,8 @@ const PANES_MAX: usize = 4096;
 /// Pane index of records that have no window, or whose windows were discarded.
 const NOWHERE: usize = usize::MAX;
 
-pub(super) struct ByPane<K, A> {
-    layout: Panes,
+pub(super) struct PaneWindowState<K, A> {
+    layout: PaneLayout,
     tables: PaneTables<K, A>,
     /// The time up to which windows have fired.
     passed: Timestamp,
@@ -33,11 +35,11 @@ pub(super) struct ByPane<K, A> {
     places: Vec<usize>,
 }
 
-impl<K: Key, A: Data> ByPane<K, A> {
+impl<K: Key, A: Data> PaneWindowState<K, A> {
     /// Moves restored per-key windows into panes. Returns `None` if a key's windows have no pane form at watermark
     /// `passed`, or if there are too many panes.
     pub(super) fn take_over(
-        layout: Panes,
+        layout: PaneLayout,
         table: &mut KeyedTable<K, KeyWindows<A>>,
         passed: Timestamp,
         context: &TaskContext,
@@ -75,7 +77,7 @@ impl<K: Key, A: Data> ByPane<K, A> {
         }
     }
 
-    pub(super) fn freeze(&mut self) -> Box<dyn FrozenState> {
+    pub(super) fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         self.tables.freeze(self.passed)
     }
 
@@ -150,13 +152,13 @@ struct WindowFiring<'a, K: Key, T, F: WindowFunction<K, T>, S> {
     gathered: usize,
 }
 
-impl<K, T, F, S> PaneHost<K, F::Contents> for WindowFiring<'_, K, T, F, S>
+impl<K, T, F, S> PaneCallbacks<K, F::Contents> for WindowFiring<'_, K, T, F, S>
 where
     K: Key,
     F: WindowFunction<K, T>,
-    S: FnMut(&mut WindowResources<K, T, F>) -> Result<(), Stopped>,
+    S: FnMut(&mut WindowResources<K, T, F>) -> Result<(), TaskStopped>,
 {
-    type Error = Stopped;
+    type Error = TaskStopped;
 
     fn merge(&mut self, into: &mut F::Contents, from: F::Contents) {
         let function = &mut self.works.function;
@@ -164,8 +166,8 @@ where
     }
 
     #[inline(always)]
-    fn emit(&mut self, key: &K, held: F::Contents) -> Result<(), Stopped> {
-        blame(self.operator, || self.works.fire(key, self.window, Contents::Given(held)));
+    fn emit(&mut self, key: &K, held: F::Contents) -> Result<(), TaskStopped> {
+        blame(self.operator, || self.works.fire(key, self.window, FiredWindowContents::Given(held)));
         self.gathered += 1;
         if self.gathered < FIRED_PER_POLL && !self.works.must_send() {
             return Ok(());
@@ -186,10 +188,10 @@ where
     /// Adds a batch of records; `hashes` is scratch space.
     pub(super) fn push_by_pane(
         &mut self,
-        panes: &mut ByPane<S::Key, F::Contents>,
+        panes: &mut PaneWindowState<S::Key, F::Contents>,
         batch: &mut Batch<T>,
         hashes: &mut Vec<KeyHash>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         if batch.times.len() < batch.records.len() {
             return Err(self.refuse_untimed());
         }
@@ -318,12 +320,12 @@ where
     #[inline(never)]
     fn add_late(
         &mut self,
-        panes: &mut ByPane<S::Key, F::Contents>,
+        panes: &mut PaneWindowState<S::Key, F::Contents>,
         place: usize,
         hash: KeyHash,
         record: T,
         time: Timestamp,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         let layout = panes.layout;
         let Some(pane) = panes.tables.get_mut(place) else { return Ok(()) };
         let start = layout.start(pane.start);
@@ -349,9 +351,9 @@ where
     /// Fires the windows that end up to a watermark, in order of time.
     pub(super) fn advance_panes(
         &mut self,
-        panes: &mut ByPane<S::Key, F::Contents>,
+        panes: &mut PaneWindowState<S::Key, F::Contents>,
         watermark: Timestamp,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         let layout = panes.layout;
         loop {
             let next = |start: i64| layout.first_window_after(layout.start(start), panes.passed);
@@ -375,7 +377,11 @@ where
         Ok(())
     }
 
-    fn fire_panes(&mut self, panes: &mut ByPane<S::Key, F::Contents>, window: i128) -> Result<(), Stopped> {
+    fn fire_panes(
+        &mut self,
+        panes: &mut PaneWindowState<S::Key, F::Contents>,
+        window: i128,
+    ) -> Result<(), TaskStopped> {
         let shown = panes.layout.window(window);
         let Self { works, next, operator, .. } = self;
         let send = |works: &mut WindowResources<S::Key, T, F>| {

@@ -7,22 +7,24 @@ use tidemill_model::key::{Key, KeyHash};
 use super::operator::WindowOperator;
 use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
 use crate::engine::timer_wheel::TimerWheel;
-use crate::engine::window::{AddOutcome, Contents, KeyWindows, OpenSessions, Session, SessionDue, TimeWindow};
+use crate::engine::window::{
+    AddOutcome, FiredWindowContents, KeyWindows, OpenSessions, Session, SessionTimerOutcome, TimeWindow,
+};
 use crate::key_selector::KeySelector;
-use crate::push::{Push, Stopped, blame};
+use crate::push::{Push, TaskStopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
-use crate::state::{FrozenState, KeyedTable, SessionTables};
+use crate::state::{KeyedStateSnapshot, KeyedTable, SessionTables};
 use crate::task::TaskContext;
 
 /// Invariant: each session has a timer within its window and after the watermark.
-pub(super) struct BySession<K, A> {
+pub(super) struct SessionWindowState<K, A> {
     tables: SessionTables<K, A>,
     timers: TimerWheel,
     /// Scratch space for the timers of one millisecond.
     due: Vec<KeyHash>,
 }
 
-impl<K: Key, A: Data> BySession<K, A> {
+impl<K: Key, A: Data> SessionWindowState<K, A> {
     /// Moves all sessions out of the general table. Returns `None` if any key needs the general form.
     pub(super) fn take_over(
         table: &mut KeyedTable<K, KeyWindows<A>>,
@@ -38,7 +40,7 @@ impl<K: Key, A: Data> BySession<K, A> {
         Some(Self { tables, timers, due: Vec::new() })
     }
 
-    pub(super) fn freeze(&mut self, watermark: Timestamp) -> Box<dyn FrozenState> {
+    pub(super) fn freeze(&mut self, watermark: Timestamp) -> Box<dyn KeyedStateSnapshot> {
         self.tables.freeze(watermark)
     }
 }
@@ -53,10 +55,10 @@ where
 {
     pub(super) fn push_by_session(
         &mut self,
-        sessions: &mut BySession<S::Key, F::Contents>,
+        sessions: &mut SessionWindowState<S::Key, F::Contents>,
         batch: &mut Batch<T>,
         hashes: &mut Vec<KeyHash>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         self.hash_all(batch, hashes);
         let (records, times) = batch.take();
         for (index, record) in records.enumerate() {
@@ -70,7 +72,7 @@ where
     #[inline(always)]
     fn add_to_session(
         &mut self,
-        BySession { tables, timers, .. }: &mut BySession<S::Key, F::Contents>,
+        SessionWindowState { tables, timers, .. }: &mut SessionWindowState<S::Key, F::Contents>,
         hashes: &[KeyHash],
         index: usize,
         record: T,
@@ -125,9 +127,9 @@ where
     /// Fires the sessions that end up to a watermark, in the order of their ends and then of their keys' hashes.
     pub(super) fn advance_sessions(
         &mut self,
-        BySession { tables, timers, due }: &mut BySession<S::Key, F::Contents>,
+        SessionWindowState { tables, timers, due }: &mut SessionWindowState<S::Key, F::Contents>,
         watermark: Timestamp,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         while let Some(time) = timers.pop_due(watermark, due) {
             // Merged sessions leave duplicate timers.
             due.sort_unstable();
@@ -138,11 +140,13 @@ where
                     let (table, _) = tables.table_at(hashes, index);
                     table.retain_hash(hash, |key, sessions| {
                         match sessions.on_timer(time) {
-                            SessionDue::Ended(Session { window, contents }) => {
-                                blame(&self.operator, || self.works.fire(key, window, Contents::Given(contents)));
+                            SessionTimerOutcome::Ended(Session { window, contents }) => {
+                                blame(&self.operator, || {
+                                    self.works.fire(key, window, FiredWindowContents::Given(contents))
+                                });
                             }
-                            SessionDue::Later(end) => timers.set(end, hash),
-                            SessionDue::Nothing => {}
+                            SessionTimerOutcome::Later(end) => timers.set(end, hash),
+                            SessionTimerOutcome::Nothing => {}
                         }
                         !sessions.is_empty()
                     });

@@ -4,7 +4,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{Contents, PaneSharing};
+use crate::engine::window::{FiredWindowContents, PaneSharing};
 use crate::function::{Collector, ProcessWindowFunction, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::sink::Subtask;
@@ -40,7 +40,7 @@ impl<K: Key, T: Data, F: ProcessWindowFunction<K, T>> WindowFunction<K, T> for P
 
     fn fire(
         &mut self,
-        contents: Contents<'_, Vec<T>>,
+        contents: FiredWindowContents<'_, Vec<T>>,
         context: &mut WindowContext<'_, K>,
         out: &mut Collector<F::Out>,
     ) -> Result<(), UserError> {

@@ -6,7 +6,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{AnyEvictor, Contents, PaneSharing, Stamped};
+use crate::engine::window::{AnyEvictor, FiredWindowContents, PaneSharing, Stamped};
 use crate::function::{Collector, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::sink::Subtask;
@@ -75,7 +75,7 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> WindowFunction<K, T> for Evicting
 
     fn fire(
         &mut self,
-        contents: Contents<'_, Vec<Stamped<T>>>,
+        contents: FiredWindowContents<'_, Vec<Stamped<T>>>,
         context: &mut WindowContext<'_, K>,
         out: &mut Collector<F::Out>,
     ) -> Result<(), UserError> {
@@ -87,7 +87,7 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> WindowFunction<K, T> for Evicting
                 function.fold(&mut left, element.value.clone(), element.timestamp);
             }
             if let Some(left) = left {
-                result = function.fire(Contents::Given(left), context, out);
+                result = function.fire(FiredWindowContents::Given(left), context, out);
             }
         });
         result

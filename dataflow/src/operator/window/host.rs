@@ -3,11 +3,11 @@
 use tidemill_model::key::{Key, KeyHash};
 
 use super::WindowFunction;
-use crate::engine::window::{Contents, Host, TimeDomain, TimeWindow, TimerSink};
+use crate::engine::window::{FiredWindowContents, TimeDomain, TimeWindow, TimerSink, WindowCallbacks};
 use crate::function::{Collector, KeyedRuntime, WindowContext};
 use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped};
+use crate::push::{Push, TaskStopped};
 use crate::record::Timestamp;
 use crate::user_error::UserError;
 
@@ -31,7 +31,7 @@ where
 impl<K: Key, T, F: WindowFunction<K, T>> WindowResources<K, T, F> {
     /// Calls the function for a window, unless it has failed. The results wait for [`send_results`](Self::send_results).
     #[inline(always)]
-    pub(super) fn fire(&mut self, key: &K, window: TimeWindow, contents: Contents<'_, F::Contents>) {
+    pub(super) fn fire(&mut self, key: &K, window: TimeWindow, contents: FiredWindowContents<'_, F::Contents>) {
         self.fired = true;
         if self.error.is_some() {
             return;
@@ -55,7 +55,7 @@ impl<K: Key, T, F: WindowFunction<K, T>> WindowResources<K, T, F> {
         &mut self,
         operator: &OperatorName,
         next: &mut N,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         self.fired = false;
         if let Some(error) = self.error.take() {
             let task = &self.runtime.task;
@@ -66,7 +66,7 @@ impl<K: Key, T, F: WindowFunction<K, T>> WindowResources<K, T, F> {
     }
 }
 
-pub(super) struct KeyHost<'a, K: Key, T, F: WindowFunction<K, T>> {
+pub(super) struct KeyedWindowCallbacks<'a, K: Key, T, F: WindowFunction<K, T>> {
     pub(super) hash: KeyHash,
     pub(super) key: &'a K,
     /// The event time of the record that is added.
@@ -74,7 +74,7 @@ pub(super) struct KeyHost<'a, K: Key, T, F: WindowFunction<K, T>> {
     pub(super) works: &'a mut WindowResources<K, T, F>,
 }
 
-impl<K: Key, T, F: WindowFunction<K, T>> TimerSink for KeyHost<'_, K, T, F> {
+impl<K: Key, T, F: WindowFunction<K, T>> TimerSink for KeyedWindowCallbacks<'_, K, T, F> {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         let runtime = &mut self.works.runtime;
         match domain {
@@ -95,7 +95,7 @@ impl<K: Key, T, F: WindowFunction<K, T>> TimerSink for KeyHost<'_, K, T, F> {
     }
 }
 
-impl<K: Key, T, F: WindowFunction<K, T>> Host<T, F::Contents> for KeyHost<'_, K, T, F> {
+impl<K: Key, T, F: WindowFunction<K, T>> WindowCallbacks<T, F::Contents> for KeyedWindowCallbacks<'_, K, T, F> {
     #[inline(always)]
     fn fold(&mut self, contents: &mut Option<F::Contents>, value: T) {
         self.works.function.fold(contents, value, self.time);
@@ -105,7 +105,7 @@ impl<K: Key, T, F: WindowFunction<K, T>> Host<T, F::Contents> for KeyHost<'_, K,
         self.works.function.merge(into, from);
     }
 
-    fn emit(&mut self, window: TimeWindow, contents: Contents<'_, F::Contents>) {
+    fn emit(&mut self, window: TimeWindow, contents: FiredWindowContents<'_, F::Contents>) {
         self.works.fire(self.key, window, contents);
     }
 }

@@ -6,7 +6,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{Contents, PaneSharing};
+use crate::engine::window::{FiredWindowContents, PaneSharing};
 use crate::function::{Collector, Either, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
@@ -90,7 +90,7 @@ where
 
     fn fire(
         &mut self,
-        contents: Contents<'_, Sides<L, R>>,
+        contents: FiredWindowContents<'_, Sides<L, R>>,
         context: &mut WindowContext<'_, K>,
         out: &mut Collector<O>,
     ) -> Result<(), UserError> {

@@ -16,18 +16,18 @@ use tidemill_model::key::Key;
 use self::operator::WindowOperator;
 use self::state::WindowState;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{Contents, PaneSharing, Windowing};
+use crate::engine::window::{FiredWindowContents, PaneSharing, WindowDefinition};
 use crate::flow::OperatorIndex;
 use crate::function::{Collector, OutputTag, WindowContext};
 use crate::key_selector::KeySelector;
-use crate::pipe::{Input, Pipe, Placement};
+use crate::pipe::{Input, OperatorPlacement, Pipe};
 use crate::push::Push;
 use crate::record::{Data, Timestamp};
 use crate::sink::Subtask;
 use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
-pub use aggregate::{AggregateWindow, Folding, Incremental, NoMerge, Reducing, Typed};
+pub use aggregate::{AggregateWindow, FoldAggregator, Incremental, NoMerge, ReduceAggregator, UserAggregator};
 pub use elements::ProcessWindow;
 pub use evicting::{EvictingWindow, Eviction, NoEvictor};
 pub use joined::{CoGroupWindow, Sides};
@@ -90,7 +90,7 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     /// Emits the results of a firing window.
     fn fire(
         &mut self,
-        contents: Contents<'_, Self::Contents>,
+        contents: FiredWindowContents<'_, Self::Contents>,
         context: &mut WindowContext<'_, K>,
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
@@ -119,7 +119,7 @@ pub struct Window<T, S, G, F> {
     selector: S,
     gap: G,
     function: F,
-    windowing: Windowing<T>,
+    windowing: WindowDefinition<T>,
     late: Option<OutputTag<T>>,
     operator: OperatorIndex,
 }
@@ -129,7 +129,7 @@ impl<T, S, G, F> Window<T, S, G, F> {
     /// records go to the side output `late`. If it is `None`, they are discarded and counted.
     pub fn new(
         selector: S,
-        (windowing, gap): (Windowing<T>, G),
+        (windowing, gap): (WindowDefinition<T>, G),
         function: F,
         late: Option<OutputTag<T>>,
         operator: OperatorIndex,
@@ -156,7 +156,7 @@ where
         WindowState::<S::Key, F::Contents>::open(self, setup, None).map(|_| ())
     }
 
-    fn place(self, placement: &mut Placement<'_>) -> Self {
+    fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }

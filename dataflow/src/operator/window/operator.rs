@@ -5,17 +5,17 @@ use std::borrow::Borrow;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::{Key, KeyHash};
 
-use super::host::{KeyHost, WindowResources};
+use super::host::{KeyedWindowCallbacks, WindowResources};
 use super::state::{DISCARDED, RECORDS_KEPT, WindowRepresentation, WindowState, arm, typed};
 use super::{SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
-use crate::engine::window::{AddOutcome, CurrentTimes, KeyWindows, TimeDomain, Windowing};
+use crate::engine::window::{AddOutcome, CurrentTimes, KeyWindows, TimeDomain, WindowDefinition};
 use crate::function::{Collector, OutputTag};
 use crate::key_selector::KeySelector;
 use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
-use crate::push::{Push, Stopped, blame};
-use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
+use crate::push::{Push, TaskStopped, blame};
+use crate::record::{Batch, ControlElement, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::sink::Subtask;
 use crate::state::{KeyedTable, PREFETCH_DISTANCE};
 use crate::task::TaskSetup;
@@ -25,7 +25,7 @@ pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::K
     table: KeyedTable<S::Key, KeyWindows<F::Contents>>,
     path: WindowRepresentation<S::Key, F::Contents>,
     state: StateId,
-    pub(super) windowing: Windowing<T>,
+    pub(super) windowing: WindowDefinition<T>,
     pub(super) selector: S,
     pub(super) gap: G,
     late: Option<OutputTag<T>>,
@@ -81,7 +81,7 @@ where
         hashes.extend(batch.records.iter().map(|record| self.hash(record)));
     }
 
-    fn push_general(&mut self, batch: &mut Batch<T>, hashes: &mut Vec<KeyHash>) -> Result<(), Stopped> {
+    fn push_general(&mut self, batch: &mut Batch<T>, hashes: &mut Vec<KeyHash>) -> Result<(), TaskStopped> {
         self.hash_all(batch, hashes);
         // Batches are short, so one clock reading suffices.
         let clock = self.works.runtime.task.processing_time();
@@ -97,7 +97,7 @@ where
 
     /// Adds a record with its event time. `clock` is the processing time.
     #[inline(always)]
-    fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp, clock: Timestamp) -> Result<(), Stopped> {
+    fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp, clock: Timestamp) -> Result<(), TaskStopped> {
         let selector = &mut self.selector;
         let gap = &mut self.gap;
         let works = &mut self.works;
@@ -114,8 +114,14 @@ where
                 }
                 None => group.add(hash, S::into_key(found), KeyWindows::default()),
             };
-            let added =
-                windowing.add_with_gap(windows, record, time, gap, now, &mut KeyHost { hash, key, time, works });
+            let added = windowing.add_with_gap(
+                windows,
+                record,
+                time,
+                gap,
+                now,
+                &mut KeyedWindowCallbacks { hash, key, time, works },
+            );
             if windows.is_empty() {
                 let key = key.clone();
                 group.remove(hash, |other| *other == key);
@@ -130,7 +136,7 @@ where
 
     /// Handles a record that no window has taken.
     #[inline(always)]
-    pub(super) fn on_added(&mut self, added: AddOutcome<T>, time: Timestamp) -> Result<(), Stopped> {
+    pub(super) fn on_added(&mut self, added: AddOutcome<T>, time: Timestamp) -> Result<(), TaskStopped> {
         match added {
             AddOutcome::Kept | AddOutcome::NoWindow(_) => Ok(()),
             AddOutcome::Late(record) => self.on_late(record, time),
@@ -149,19 +155,19 @@ where
         }
     }
 
-    pub(super) fn send_results(&mut self) -> Result<(), Stopped> {
+    pub(super) fn send_results(&mut self) -> Result<(), TaskStopped> {
         self.works.send_results(&self.operator, &mut self.next)
     }
 
     #[cold]
     #[inline(never)]
-    pub(super) fn on_late(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    pub(super) fn on_late(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let runtime = &mut self.works.runtime;
         runtime.divert_late(self.late.as_ref(), record, time)
     }
 
     #[cold]
-    pub(super) fn refuse_untimed(&self) -> Stopped {
+    pub(super) fn refuse_untimed(&self) -> TaskStopped {
         self.refuse(
             "cannot put a record into a window of event time: the record has no event time; call \
              assign_timestamps_and_watermarks first, or use windows in processing time",
@@ -169,20 +175,20 @@ where
     }
 
     #[cold]
-    fn refuse(&self, message: &str) -> Stopped {
+    fn refuse(&self, message: &str) -> TaskStopped {
         let task = &self.works.runtime.task;
         task.fail(task.failure(FailureKind::InvalidInput, Some(&self.operator), message.to_owned()))
     }
 
     /// Fails the task if any state read or write has failed since the last call.
     #[inline]
-    fn settle(&mut self) -> Result<(), Stopped> {
+    fn settle(&mut self) -> Result<(), TaskStopped> {
         let task = &self.works.runtime.task;
         self.table.settle().map_err(|error| task.fail(user_failure(task, &self.operator, &error)))
     }
 
     /// Fires the windows that a watermark ends.
-    fn advance(&mut self, watermark: Timestamp) -> Result<(), Stopped> {
+    fn advance(&mut self, watermark: Timestamp) -> Result<(), TaskStopped> {
         let watermark = self.works.runtime.advance(watermark);
         let mut path = std::mem::replace(&mut self.path, WindowRepresentation::General);
         match &mut path {
@@ -195,7 +201,7 @@ where
     }
 
     /// Fires the timers of a domain up to this time.
-    fn fire_timers(&mut self, domain: TimeDomain, until: Timestamp) -> Result<(), Stopped> {
+    fn fire_timers(&mut self, domain: TimeDomain, until: Timestamp) -> Result<(), TaskStopped> {
         let clock = self.works.runtime.task.processing_time();
         if until == END_OF_TIME && self.ends_at_once(domain) {
             let queue = self.works.runtime.queue(domain);
@@ -225,7 +231,7 @@ where
         (domain, time): (TimeDomain, Timestamp),
         (hash, key): (KeyHash, &S::Key),
         clock: Timestamp,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), TaskStopped> {
         self.works.runtime.task.poll()?;
         let group = self.table.group(hash);
         let works = &mut self.works;
@@ -233,7 +239,13 @@ where
         let Some(windows) = group.get_mut(hash, |other| other == key) else { return Ok(()) };
         let now = CurrentTimes { watermark: works.runtime.watermark, processing_time: clock };
         blame(&self.operator, || {
-            windowing.on_timer(windows, domain, time, now, &mut KeyHost { hash, key, time: NO_TIME, works });
+            windowing.on_timer(
+                windows,
+                domain,
+                time,
+                now,
+                &mut KeyedWindowCallbacks { hash, key, time: NO_TIME, works },
+            );
         });
         if windows.is_empty() {
             group.remove(hash, |other| other == key);
@@ -250,11 +262,11 @@ where
     F: WindowFunction<S::Key, T>,
     N: Push<F::Out>,
 {
-    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.push_batch(&mut Batch::new(vec![record], vec![time]))
     }
 
-    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {
+    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), TaskStopped> {
         let mut hashes = std::mem::take(&mut self.hashes);
         let mut path = std::mem::replace(&mut self.path, WindowRepresentation::General);
         match &mut path {
@@ -275,20 +287,20 @@ where
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         // Records without event time may follow the final watermark, and belong to a window over the whole input.
         if self.windowing.is_endless() && !self.windowing.has_custom_trigger() {
-            if control == Control::Watermark(END_OF_TIME) && !std::mem::replace(&mut self.withholds_end, true) {
+            if control == ControlElement::Watermark(END_OF_TIME) && !std::mem::replace(&mut self.withholds_end, true) {
                 return Ok(());
-            } else if control == Control::EndOfInput && self.withholds_end {
-                self.control(Control::Watermark(END_OF_TIME))?;
+            } else if control == ControlElement::EndOfInput && self.withholds_end {
+                self.control(ControlElement::Watermark(END_OF_TIME))?;
             }
         }
         match control {
-            Control::Watermark(time) => self.advance(time)?,
-            Control::ProcessingTime(time) => self.fire_timers(TimeDomain::Processing, time)?,
-            Control::EndOfInput => self.fire_timers(TimeDomain::Processing, END_OF_TIME)?,
-            Control::Barrier(_) if self.works.runtime.task.takes_checkpoints() => {
+            ControlElement::Watermark(time) => self.advance(time)?,
+            ControlElement::ProcessingTime(time) => self.fire_timers(TimeDomain::Processing, time)?,
+            ControlElement::EndOfInput => self.fire_timers(TimeDomain::Processing, END_OF_TIME)?,
+            ControlElement::Barrier(_) if self.works.runtime.task.takes_checkpoints() => {
                 let frozen = match &mut self.path {
                     WindowRepresentation::Panes(panes) => panes.freeze(),
                     WindowRepresentation::Sessions(sessions) => sessions.freeze(self.works.runtime.watermark),
@@ -306,22 +318,22 @@ where
                     runtime.task.keep_value(runtime.state(DISCARDED), self.windowing.discarded());
                 }
             }
-            Control::Barrier(_)
-            | Control::Idle
-            | Control::Vacant
-            | Control::Active
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Round(_)
-            | Control::Ending
-            | Control::Completed(_)
-            | Control::FinishedBefore => {}
+            ControlElement::Barrier(_)
+            | ControlElement::Idle
+            | ControlElement::Vacant
+            | ControlElement::Active
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Round(_)
+            | ControlElement::Ending
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => {}
         }
         self.settle()?;
         self.works.runtime.forward(control, &mut self.next)
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         self.works.runtime.sides.flush()?;
         self.next.flush()
     }

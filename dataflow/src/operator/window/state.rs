@@ -6,13 +6,13 @@ use std::convert::Infallible;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::Key;
 
-use super::by_pane::ByPane;
-use super::by_session::BySession;
+use super::by_pane::PaneWindowState;
+use super::by_session::SessionWindowState;
 use super::{Window, WindowFunction};
 use crate::checkpoint::{Error, StateName};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
-use crate::engine::window::{CurrentTimes, KeyWindows, TimeDomain, Windowing};
+use crate::engine::window::{CurrentTimes, KeyWindows, TimeDomain, WindowDefinition};
 use crate::function::KeyedRuntime;
 use crate::record::Data;
 use crate::state::KeyedTable;
@@ -29,7 +29,7 @@ pub(super) const RECORDS_KEPT: &str = "$records-kept";
 
 /// Calls `show` with the window state's type description, which snapshots store and restores compare.
 pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
-    windowing: &Windowing<T>,
+    windowing: &WindowDefinition<T>,
     show: impl FnOnce(StateType<'_>) -> R,
 ) -> R {
     let shape = StateShape { windows: Some(windowing.layout()), ..StateShape::of(F::KIND) };
@@ -51,23 +51,23 @@ pub(super) struct WindowState<K, A> {
 pub(super) enum WindowRepresentation<K, A> {
     /// Windows are in the general table, and timers in the queue.
     General,
-    Panes(Box<ByPane<K, A>>),
-    Sessions(Box<BySession<K, A>>),
+    Panes(Box<PaneWindowState<K, A>>),
+    Sessions(Box<SessionWindowState<K, A>>),
 }
 
 impl<K: Key, A: Data> WindowRepresentation<K, A> {
     /// Moves the windows of an in-memory table to the fastest applicable path. `by_pane`: the function allows panes.
     #[cold]
     fn choose<T>(
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         by_pane: bool,
         table: &mut KeyedTable<K, KeyWindows<A>>,
         KeyedRuntime { watermark, task, .. }: &KeyedRuntime<K>,
     ) -> Self {
         let fast = match windowing.panes().filter(|_| by_pane) {
-            Some(layout) => ByPane::take_over(layout, table, *watermark, task).map(Box::new).map(Self::Panes),
+            Some(layout) => PaneWindowState::take_over(layout, table, *watermark, task).map(Box::new).map(Self::Panes),
             None if windowing.has_plain_sessions() => {
-                BySession::take_over(table, *watermark, task).map(Box::new).map(Self::Sessions)
+                SessionWindowState::take_over(table, *watermark, task).map(Box::new).map(Self::Sessions)
             }
             None => None,
         };
@@ -82,7 +82,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
         window: &Window<T, S, G, F>,
         setup: &TaskSetup,
         merge: Option<Merge<'_, A>>,
-    ) -> Result<(Self, Windowing<T>), Failure>
+    ) -> Result<(Self, WindowDefinition<T>), Failure>
     where
         T: Data,
         F: WindowFunction<K, T, Contents = A>,
@@ -122,7 +122,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
     /// Adapts each key's restored windows to the current window settings. Sets their timers if `has_timers` is true.
     fn go_on<T: Data>(
         &mut self,
-        windowing: &Windowing<T>,
+        windowing: &WindowDefinition<T>,
         mut merge: Option<Merge<'_, A>>,
         has_timers: bool,
         setup: &TaskSetup,
@@ -172,7 +172,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
 /// Sets the timers of each key's windows.
 #[cold]
 pub(super) fn arm<K: Key, A: Data, T: Data>(
-    windowing: &Windowing<T>,
+    windowing: &WindowDefinition<T>,
     table: &mut KeyedTable<K, KeyWindows<A>>,
     runtime: &mut KeyedRuntime<K>,
 ) {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use super::PIECE_BYTES;
 use super::contract::Gathering;
-use super::overflow::Overflow;
-use crate::checkpoint::{Piece, PieceBytes};
+use super::overflow::SpillFiles;
+use crate::checkpoint::{LocalFileRange, Piece};
 use crate::record::Timestamp;
 
 /// Most bytes of pieces that a subtask holds in memory. Further pieces go to the local disk.
@@ -20,29 +20,29 @@ struct Entry {
 }
 
 /// Unwritten pieces, in the order of their marks.
-pub(super) struct Backlog {
+pub(super) struct UnwrittenOutput {
     entries: VecDeque<Entry>,
     sealed: u64,
     /// The highest mark that was handed out for writing.
     released: u64,
-    overflow: Overflow,
+    overflow: SpillFiles,
     /// The emptied buffers of written pieces. A fast sink would otherwise spend much time on page faults.
     spares: Vec<Vec<u8>>,
 }
 
-impl Backlog {
+impl UnwrittenOutput {
     pub(super) fn new(folder: PathBuf) -> Self {
-        Self { entries: VecDeque::new(), sealed: 0, released: 0, overflow: Overflow::new(folder), spares: Vec::new() }
+        Self { entries: VecDeque::new(), sealed: 0, released: 0, overflow: SpillFiles::new(folder), spares: Vec::new() }
     }
 
     /// Empties `staged` into a piece with the next mark.
     pub(super) fn seal(&mut self, staged: &mut Vec<u8>, now: Timestamp) -> Result<(), String> {
-        let in_memory = self.pieces().filter(|piece| matches!(piece.bytes, PieceBytes::Memory(_)));
+        let in_memory = self.pieces().filter(|piece| matches!(piece.bytes, LocalFileRange::Memory(_)));
         let bytes = if in_memory.map(Piece::length).sum::<usize>() + staged.len() <= MEMORY_BYTES_MAX {
             let next = self.spares.pop().unwrap_or_else(|| Vec::with_capacity(staged.len()));
             let mut full = std::mem::replace(staged, next);
             full.shrink_to_fit();
-            PieceBytes::Memory(full.into())
+            LocalFileRange::Memory(full.into())
         } else {
             self.overflow.write(staged)?
         };
@@ -85,7 +85,7 @@ impl Backlog {
     /// Discards the pieces that the destination has.
     pub(super) fn written(&mut self, mark: u64) {
         for entry in self.entries.drain(..self.entries.partition_point(|entry| entry.piece.mark <= mark)) {
-            if let PieceBytes::Memory(bytes) = entry.piece.bytes
+            if let LocalFileRange::Memory(bytes) = entry.piece.bytes
                 && bytes.len() >= PIECE_BYTES
                 && let Ok(mut buffer) = bytes.try_into_mut()
             {

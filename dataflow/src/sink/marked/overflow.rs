@@ -6,25 +6,25 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::checkpoint::PieceBytes;
+use crate::checkpoint::LocalFileRange;
 
 /// One file without a name per checkpoint interval.
 ///
 /// While pieces keep overflowing, an interval overwrites a file whose pieces are all gone. The kernel then needs no new
 /// pages for it.
-pub(super) struct Overflow {
+pub(super) struct SpillFiles {
     folder: PathBuf,
     /// The current interval's file. `None` while its pieces fit into memory.
     current: Option<Arc<File>>,
     earlier: Vec<Arc<File>>,
 }
 
-impl Overflow {
+impl SpillFiles {
     pub(super) fn new(folder: PathBuf) -> Self {
         Self { folder, current: None, earlier: Vec::new() }
     }
 
-    pub(super) fn write(&mut self, staged: &[u8]) -> Result<PieceBytes, String> {
+    pub(super) fn write(&mut self, staged: &[u8]) -> Result<LocalFileRange, String> {
         self.append(staged).map_err(|error| {
             let folder = self.folder.display();
             format!("cannot stage records in {folder}: {error}; make room there, or take checkpoints more often")
@@ -38,12 +38,12 @@ impl Overflow {
         }
     }
 
-    fn append(&mut self, staged: &[u8]) -> io::Result<PieceBytes> {
+    fn append(&mut self, staged: &[u8]) -> io::Result<LocalFileRange> {
         let mut file = self.current.take().map_or_else(|| self.open(), Ok)?;
         let offset = file.stream_position()?;
         file.write_all(staged)?;
         self.current = Some(Arc::clone(&file));
-        Ok(PieceBytes::Disk { file, offset, length: staged.len() })
+        Ok(LocalFileRange::Disk { file, offset, length: staged.len() })
     }
 
     /// Returns an unused file, and closes the other unused files.
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
     use crate::checkpoint::Piece;
 
-    fn interval(overflow: &mut Overflow, text: &str) -> (Piece, Weak<File>) {
+    fn interval(overflow: &mut SpillFiles, text: &str) -> (Piece, Weak<File>) {
         let piece = Piece { mark: 1, bytes: overflow.write(text.as_bytes()).unwrap() };
         let file = Arc::downgrade(overflow.current.as_ref().unwrap());
         overflow.end_interval();
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn spill_file_is_reused_only_when_unreferenced() {
         let folder = tempfile::tempdir().unwrap();
-        let mut overflow = Overflow::new(folder.path().to_owned());
+        let mut overflow = SpillFiles::new(folder.path().to_owned());
         let (first, first_file) = interval(&mut overflow, "first piece");
         let (second, _) = interval(&mut overflow, "second");
         assert_eq!(first.read().unwrap(), "first piece");

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tidemill_failpoint::FailPoint;
 
 use super::contract::MarkedSink;
-use crate::checkpoint::{EarlierFile, RestoredSnapshots};
+use crate::checkpoint::{RestoredInProgressFile, RestoredSnapshots};
 use crate::engine::snapshot::StateId;
 use crate::user_error::{UserError, permanent};
 
@@ -37,10 +37,10 @@ struct Unwritten {
 pub(super) fn writers<'a>(
     restored: &'a RestoredSnapshots,
     id: &'a StateId,
-) -> Result<Vec<(WriterState, EarlierFile<'a>)>, UserError> {
+) -> Result<Vec<(WriterState, RestoredInProgressFile<'a>)>, UserError> {
     let is_old = restored.is_stored_as::<Unwritten>(id);
     let name = if is_old { std::any::type_name::<Unwritten>() } else { std::any::type_name::<WriterState>() };
-    let decode = |file: EarlierFile<'a>| {
+    let decode = |file: RestoredInProgressFile<'a>| {
         if !is_old {
             return Ok((file.value.decode()?, file));
         }
@@ -54,7 +54,11 @@ pub(super) fn writers<'a>(
 
 impl WriterState {
     /// Writes the missing pieces under their writer's name. Any number of processes may try this at the same time.
-    pub(super) fn recover<T>(&self, mut sink: impl MarkedSink<T>, snapshot: &EarlierFile<'_>) -> Result<(), UserError> {
+    pub(super) fn recover<T>(
+        &self,
+        mut sink: impl MarkedSink<T>,
+        snapshot: &RestoredInProgressFile<'_>,
+    ) -> Result<(), UserError> {
         if let Some(stored) = &self.destination
             && let current = sink.destination()?
             && current.as_ref() != Some(stored)

@@ -4,8 +4,8 @@ use tidemill_model::job::RuntimeMode;
 
 use super::SplitTask;
 use super::open_split::OpenSplit;
-use crate::push::{Push, Stopped, blame};
-use crate::record::{Control, END_OF_TIME, PendingSplits, Timestamp};
+use crate::push::{Push, TaskStopped, blame};
+use crate::record::{ControlElement, END_OF_TIME, PendingSplits, Timestamp};
 use crate::source::{Source, SplitReader, SplitStatus, Times};
 
 /// Name of the state that holds the highest event time reached.
@@ -24,12 +24,12 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     /// Tells downstream operators whether splits are waiting, if that has changed.
-    pub(super) fn say_waiting(&mut self) -> Result<(), Stopped> {
+    pub(super) fn say_waiting(&mut self) -> Result<(), TaskStopped> {
         let mut pending = self.pending();
         let turn = self.source.turn();
         if let Some((begun, has_waiting)) = turn {
             if std::mem::replace(&mut self.begun, begun) != begun {
-                self.target.next.control(Control::SplitBegins)?;
+                self.target.next.control(ControlElement::SplitBegins)?;
             }
             pending =
                 if has_waiting && pending == PendingSplits::Later { PendingSplits::AsDiscovered } else { pending };
@@ -37,7 +37,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         if !(self.reads_one_by_one() || turn.is_some()) || self.said_waiting.replace(pending) == Some(pending) {
             return Ok(());
         }
-        self.target.next.control(Control::SplitsWait(pending))
+        self.target.next.control(ControlElement::SplitsWait(pending))
     }
 
     fn pending(&self) -> PendingSplits {
@@ -52,7 +52,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     /// Tells downstream operators whether the subtask is vacant, and of which round that is said.
-    pub(super) fn say_pending(&mut self) -> Result<(), Stopped> {
+    pub(super) fn say_pending(&mut self) -> Result<(), TaskStopped> {
         let is_settled = self.waiting.borrow().is_settled();
         let mut said = Vec::new();
         if self.timed {
@@ -61,18 +61,18 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         } else if self.context.mode() == RuntimeMode::Streaming {
             let is_idle = is_settled && self.open.is_empty() && !self.input.ended();
             if std::mem::replace(&mut self.said_idle, is_idle) != is_idle {
-                said.push(if is_idle { Control::Vacant } else { Control::Active });
+                said.push(if is_idle { ControlElement::Vacant } else { ControlElement::Active });
             }
         }
         if let Some(round) = self.waiting.borrow_mut().round.take() {
             // It follows the end of idleness, and precedes the new splits' watermarks.
-            said.insert(usize::from(said.first() == Some(&Control::Active)), Control::Round(round));
+            said.insert(usize::from(said.first() == Some(&ControlElement::Active)), ControlElement::Round(round));
         }
         self.target.say(said)
     }
 
     /// Applies a finished split's last watermark and stops tracking the split.
-    pub(super) fn close_split(&mut self, mut split: OpenSplit<S::Reader, W::Split>) -> Result<(), Stopped> {
+    pub(super) fn close_split(&mut self, mut split: OpenSplit<S::Reader, W::Split>) -> Result<(), TaskStopped> {
         split.ask(&self.operator);
         self.target.reach(split.unsaid);
         self.vacant_since = None;
@@ -85,7 +85,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     /// Asks why a split emitted nothing. Records that wait must hold event time back, or they would arrive late.
-    pub(super) fn note_silence(&mut self, split: &mut OpenSplit<S::Reader, W::Split>) -> Result<(), Stopped> {
+    pub(super) fn note_silence(&mut self, split: &mut OpenSplit<S::Reader, W::Split>) -> Result<(), TaskStopped> {
         let status = blame(&self.operator, || split.reader.status());
         let was_behind = std::mem::replace(&mut split.is_behind, status != SplitStatus::CaughtUp);
         if let SplitStatus::Unavailable(reason) = status {
@@ -117,7 +117,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     /// Sends periodic watermarks and detects idle splits.
-    pub(super) fn on_interval(&mut self, now: Timestamp) -> Result<(), Stopped> {
+    pub(super) fn on_interval(&mut self, now: Timestamp) -> Result<(), TaskStopped> {
         let idle_after_ms = self.times.clock().idle_after_ms();
         self.next_interval = now.saturating_add(self.times.clock().interval_ms());
         if !self.target.watermarks.is_vacant() {
@@ -175,12 +175,12 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 
     /// Sends the final watermarks and the end of input.
-    pub(super) fn say_end(&mut self) -> Result<(), Stopped> {
+    pub(super) fn say_end(&mut self) -> Result<(), TaskStopped> {
         self.ask_all();
-        self.target.say(vec![Control::Ending])?;
+        self.target.say(vec![ControlElement::Ending])?;
         let last = self.target.watermarks.end(self.target.latest);
         self.target.say(last)?;
-        self.target.say(vec![Control::Watermark(END_OF_TIME), Control::EndOfInput])
+        self.target.say(vec![ControlElement::Watermark(END_OF_TIME), ControlElement::EndOfInput])
     }
 
     pub(super) fn sleep_until_interval(&self) {

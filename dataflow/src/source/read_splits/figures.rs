@@ -3,7 +3,7 @@
 use tidemill_model::status::SplitFigures;
 
 use super::SplitTask;
-use crate::figures::SourceFigures;
+use crate::figures::SourceMetrics;
 use crate::push::{Push, blame};
 use crate::record::Timestamp;
 use crate::source::{Source, SplitReader, Times};
@@ -14,7 +14,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     #[cold]
     pub(super) fn publish_figures(&self) {
         let backlogs = self.open.iter().map(|split| blame(&self.operator, || split.reader.backlog()));
-        self.context.meter().set_source(SourceFigures {
+        self.context.meter().set_source(SourceMetrics {
             backlog_records: backlogs.reduce(|sum, next| Some(sum?.saturating_add(next?))).flatten(),
             backlog_splits: Some(self.unread_splits() as u64),
             slowest_split: self.slowest_split(),

@@ -3,7 +3,7 @@
 use crate::operator_name::OperatorName;
 use crate::push::blame;
 use crate::record::Timestamp;
-use crate::source::SplitTimes;
+use crate::source::SplitEventTimeTracker;
 use crate::support::progress::OutageReport;
 use crate::support::watermark_group::GroupMember;
 
@@ -35,7 +35,7 @@ impl<R, C> OpenSplit<R, C> {
     /// Polls the split's watermark into `unsaid`.
     pub(super) fn ask<T>(&mut self, operator: &OperatorName)
     where
-        C: SplitTimes<T>,
+        C: SplitEventTimeTracker<T>,
     {
         let times = &mut self.times;
         self.unsaid = self.unsaid.max(blame(operator, || times.on_interval()));

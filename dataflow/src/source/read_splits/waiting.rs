@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use crate::exchange::gate::InputTask;
-use crate::push::{Push, Stopped};
-use crate::record::{Control, Round, Timestamp};
+use crate::push::{Push, TaskStopped};
+use crate::record::{ControlElement, DiscoveryRound, Timestamp};
 use crate::source::enumerate::RESUMES;
 
 /// Queued splits, and whether more are expected.
@@ -26,7 +26,7 @@ pub(super) struct WaitingSplits<S> {
     /// Whether the restored splits come from several subtasks.
     is_mixed: bool,
     /// The enumerator's last round, until it is passed on.
-    pub(super) round: Option<Round>,
+    pub(super) round: Option<DiscoveryRound>,
 }
 
 impl<S> WaitingSplits<S> {
@@ -71,7 +71,7 @@ impl<S> WaitingSplits<S> {
 
 /// The queue is shared between the input gate and the reading task.
 impl<S> Push<S> for Rc<RefCell<WaitingSplits<S>>> {
-    fn push(&mut self, split: S, _time: Timestamp) -> Result<(), Stopped> {
+    fn push(&mut self, split: S, _time: Timestamp) -> Result<(), TaskStopped> {
         let mut waiting = self.borrow_mut();
         waiting.splits.push_back(split);
         waiting.held += 1;
@@ -79,25 +79,27 @@ impl<S> Push<S> for Rc<RefCell<WaitingSplits<S>>> {
         Ok(())
     }
 
-    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+    fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         self.borrow_mut().resumes.get_or_insert(control == RESUMES);
         match control {
-            Control::Idle | Control::Vacant | Control::EndOfInput => self.borrow_mut().complete = true,
-            Control::Active => self.borrow_mut().complete = false,
-            Control::Round(round) => self.borrow_mut().round = Some(round),
-            Control::Watermark(_)
-            | Control::Barrier(_)
-            | Control::ProcessingTime(_)
-            | Control::SplitBegins
-            | Control::SplitsWait(_)
-            | Control::Ending
-            | Control::Completed(_)
-            | Control::FinishedBefore => {}
+            ControlElement::Idle | ControlElement::Vacant | ControlElement::EndOfInput => {
+                self.borrow_mut().complete = true
+            }
+            ControlElement::Active => self.borrow_mut().complete = false,
+            ControlElement::Round(round) => self.borrow_mut().round = Some(round),
+            ControlElement::Watermark(_)
+            | ControlElement::Barrier(_)
+            | ControlElement::ProcessingTime(_)
+            | ControlElement::SplitBegins
+            | ControlElement::SplitsWait(_)
+            | ControlElement::Ending
+            | ControlElement::Completed(_)
+            | ControlElement::FinishedBefore => {}
         }
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), Stopped> {
+    fn flush(&mut self) -> Result<(), TaskStopped> {
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use tidemill_model::key::KeyHash;
 
-use crate::state::FrozenState;
+use crate::state::KeyedStateSnapshot;
 use crate::state::dirty_entries::DirtyEntries;
 use crate::user_error::UserError;
 
@@ -37,7 +37,7 @@ pub(crate) trait Disk<K, V>: 'static {
     fn check(&mut self) -> Result<(), UserError>;
 
     /// Returns a snapshot of all committed entries plus `changed`.
-    fn freeze(&mut self, changed: DirtyEntries<K, V>) -> Box<dyn FrozenState>;
+    fn freeze(&mut self, changed: DirtyEntries<K, V>) -> Box<dyn KeyedStateSnapshot>;
 
     /// Ensures that all handed-over entries are written. May block for a long time.
     fn settle(&mut self);

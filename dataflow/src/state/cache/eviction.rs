@@ -3,9 +3,9 @@
 use tidemill_model::key::{Key, KeyHash};
 
 use super::memory::filling_tables;
-use super::{Cache, Residency, SCANNED_AT_ONCE};
+use super::{Cache, CacheEntryMetadata, SCANNED_AT_ONCE};
 use crate::record::Data;
-use crate::state::groups::Groups;
+use crate::state::groups::KeyGroupTables;
 
 /// Memory may overflow by `1 / OVERFLOW_PART` while a pending snapshot blocks disk writes.
 const OVERFLOW_PART: usize = 4;
@@ -21,7 +21,7 @@ impl<K: Key, V: Data> Cache<K, V> {
 
     /// Evicts cold entries if memory is short.
     #[inline]
-    pub(super) fn make_room(&mut self, groups: &mut Groups<K, V>) {
+    pub(super) fn make_room(&mut self, groups: &mut KeyGroupTables<K, V>) {
         let share = self.memory.bytes();
         let (usual, limit) = if Self::ON_HEAP {
             (share, share + share / OVERFLOW_PART)
@@ -39,7 +39,7 @@ impl<K: Key, V: Data> Cache<K, V> {
 
     #[cold]
     #[inline(never)]
-    fn evict(&mut self, share: usize, groups: &mut Groups<K, V>) {
+    fn evict(&mut self, share: usize, groups: &mut KeyGroupTables<K, V>) {
         // Evicted entries must be readable from disk.
         self.disk.settle();
         if Self::ON_HEAP {
@@ -77,7 +77,7 @@ impl<K: Key, V: Data> Cache<K, V> {
     }
 
     /// Removes hashes from memory, and writes those that are marked as changed.
-    fn remove(&mut self, mut leaving: Vec<(KeyHash, bool)>, groups: &mut Groups<K, V>) {
+    fn remove(&mut self, mut leaving: Vec<(KeyHash, bool)>, groups: &mut KeyGroupTables<K, V>) {
         // RocksDB inserts faster in the order of its keys.
         leaving.sort_unstable();
         for (hash, is_changed) in leaving {
@@ -92,7 +92,7 @@ impl<K: Key, V: Data> Cache<K, V> {
         if self.evicted.len() > self.changed.len() / 2 {
             let resident = &self.resident;
             let epoch = self.epoch;
-            let is_changed = |kept: &Residency| kept.changed_in() == epoch;
+            let is_changed = |kept: &CacheEntryMetadata| kept.changed_in() == epoch;
             self.changed.retain(|hash| resident.get(*hash, |()| true).is_some_and(is_changed));
             self.changed.sort_unstable();
             self.changed.dedup();

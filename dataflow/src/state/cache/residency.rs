@@ -2,7 +2,7 @@
 
 /// Metadata of a hash whose entries, if any, are in memory.
 #[derive(Debug, Clone)]
-pub(super) struct Residency {
+pub(super) struct CacheEntryMetadata {
     /// Estimated heap memory of the hash's entries.
     pub(super) heap_bytes: u32,
     /// Bit 0: whether the hash was used since the last eviction pass. Other bits: the cache epoch of the last change
@@ -10,7 +10,7 @@ pub(super) struct Residency {
     marks: u32,
 }
 
-impl Residency {
+impl CacheEntryMetadata {
     /// The epoch of clean entries.
     pub(super) const UNCHANGED: u32 = 0;
 

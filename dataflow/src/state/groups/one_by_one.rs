@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidemill_model::key::KeyHash;
 
-use super::{Group, Groups, TableOwnership};
+use super::{Group, KeyGroupTables, TableOwnership};
 use crate::state::table::Table;
 
 /// The table removed from a group.
@@ -37,7 +37,7 @@ impl<K: Clone, V: Clone> Content<K, V> {
     }
 }
 
-impl<K, V> Groups<K, V> {
+impl<K, V> KeyGroupTables<K, V> {
     pub(in crate::state) fn count(&self) -> usize {
         self.groups.len()
     }
@@ -58,7 +58,7 @@ impl<K, V> Groups<K, V> {
     }
 }
 
-impl<K: Clone, V: Clone> Groups<K, V> {
+impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     /// Returns a group's table for reading, after merging its overlay.
     pub(in crate::state) fn look(&mut self, index: usize) -> &Table<K, V> {
         let group: &mut Group<K, V> = &mut self.groups[index];

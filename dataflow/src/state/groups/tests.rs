@@ -8,7 +8,7 @@ use tidemill_model::key::Key;
 use super::*;
 use crate::engine::snapshot::ValueEncoding;
 use crate::state::kept::tests::sections;
-use crate::state::{FrozenState, decode_entries};
+use crate::state::{KeyedStateSnapshot, decode_entries};
 
 /// Total number of key groups. The tested subtask owns a range in the middle.
 const MAX_PARALLELISM: u32 = 7;
@@ -17,8 +17,8 @@ fn range() -> KeyGroupRange {
     KeyGroupRange::of(SubtaskIndex(1), 3, MAX_PARALLELISM)
 }
 
-fn groups() -> Groups<u64, u64> {
-    Groups::of(&range(), MAX_PARALLELISM)
+fn groups() -> KeyGroupTables<u64, u64> {
+    KeyGroupTables::of(&range(), MAX_PARALLELISM)
 }
 
 /// Keys of the subtask's groups.
@@ -26,11 +26,11 @@ fn keys() -> impl Iterator<Item = u64> {
     (0..).filter(|key: &u64| range().contains(KeyGroup::of(key.key_hash(), MAX_PARALLELISM)))
 }
 
-fn put(groups: &mut Groups<u64, u64>, key: u64, value: u64) {
+fn put(groups: &mut KeyGroupTables<u64, u64>, key: u64, value: u64) {
     groups.table_mut(key.key_hash()).put(key.key_hash(), key, value);
 }
 
-fn contents(frozen: &FrozenTable<u64, u64>) -> BTreeMap<u64, u64> {
+fn contents(frozen: &TableSnapshot<u64, u64>) -> BTreeMap<u64, u64> {
     let mut contents = BTreeMap::new();
     for (section, _) in sections(frozen, ValueEncoding::Wire, MAX_PARALLELISM) {
         decode_entries(&section, |key, value| assert_eq!(contents.insert(key, value), None)).unwrap();
@@ -40,7 +40,7 @@ fn contents(frozen: &FrozenTable<u64, u64>) -> BTreeMap<u64, u64> {
 
 /// A snapshot and its expected contents.
 struct SnapshotSample {
-    frozen: FrozenTable<u64, u64>,
+    frozen: TableSnapshot<u64, u64>,
     oracle: BTreeMap<u64, u64>,
 }
 
@@ -113,7 +113,7 @@ fn snapshot_ignores_later_changes() {
 }
 
 /// Returns the number of hashes in each group's overlay; `None`: no overlay.
-fn beside(groups: &Groups<u64, u64>) -> Vec<Option<usize>> {
+fn beside(groups: &KeyGroupTables<u64, u64>) -> Vec<Option<usize>> {
     let beside = |group: &Group<u64, u64>| match &group.table {
         TableOwnership::Own(_) | TableOwnership::Shared(_) => None,
         TableOwnership::Changed(changed) => Some(changed.hashes.len()),
@@ -121,7 +121,7 @@ fn beside(groups: &Groups<u64, u64>) -> Vec<Option<usize>> {
     groups.groups.iter().map(beside).collect()
 }
 
-fn place(groups: &Groups<u64, u64>, key: u64) -> *const u64 {
+fn place(groups: &KeyGroupTables<u64, u64>, key: u64) -> *const u64 {
     std::ptr::from_ref(groups.table(key.key_hash()).get(key.key_hash(), |other| *other == key).unwrap())
 }
 

@@ -10,25 +10,29 @@ use super::page::{Page, PageKey};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data};
 use crate::state::frozen::{decode_chunks, encode_entries};
-use crate::state::{FrozenState, StoredState, Table};
+use crate::state::{KeyedStateSnapshot, StoredState, Table};
 
-pub(super) struct FrozenPages<K, U, V, C> {
-    whole: Box<dyn FrozenState>,
-    pages: Box<dyn FrozenState>,
+pub(super) struct PagesSnapshot<K, U, V, C> {
+    whole: Box<dyn KeyedStateSnapshot>,
+    pages: Box<dyn KeyedStateSnapshot>,
     stored: Option<StoredState>,
     join: fn(BTreeMap<U, V>) -> C,
     key: PhantomData<fn() -> K>,
 }
 
-impl<K, U, V, C> FrozenPages<K, U, V, C> {
-    pub(super) fn new(whole: Box<dyn FrozenState>, pages: Box<dyn FrozenState>, join: fn(BTreeMap<U, V>) -> C) -> Self {
+impl<K, U, V, C> PagesSnapshot<K, U, V, C> {
+    pub(super) fn new(
+        whole: Box<dyn KeyedStateSnapshot>,
+        pages: Box<dyn KeyedStateSnapshot>,
+        join: fn(BTreeMap<U, V>) -> C,
+    ) -> Self {
         let number = pages.stored().map(|pages| pages.number);
         let stored = whole.stored().map(|whole| StoredState { pages: number, ..whole.clone() });
         Self { whole, pages, stored, join, key: PhantomData }
     }
 }
 
-impl<K: Key, U: Ord + Data, V: Data, C: Data> FrozenState for FrozenPages<K, U, V, C> {
+impl<K: Key, U: Ord + Data, V: Data, C: Data> KeyedStateSnapshot for PagesSnapshot<K, U, V, C> {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         self.whole.groups()
     }

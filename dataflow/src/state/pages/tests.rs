@@ -7,9 +7,9 @@ use std::time::Duration;
 use tidemill_model::key_group::KeyGroupRange;
 
 use super::*;
-use crate::state::any_state::{AnyState, Tables};
+use crate::state::any_state::{AnyState, StateTableFactory};
 use crate::state::list::ListTable;
-use crate::state::map::Maps;
+use crate::state::map::MapStateEntries;
 use crate::state::paged_map::PagedMaps;
 use crate::state::rocks::tests::TestStore;
 use crate::state::time_to_live::{Expiry, TimeToLive};
@@ -35,15 +35,16 @@ impl StoreFixture {
     }
 
     /// Opens a state on the heap and one on disk.
-    fn open<S>(&self, name: i64, new: fn(&Tables<'_>, Option<Expiry>) -> S) -> [S; 2] {
-        let both = [Tables::InMemory(&RANGE, GROUPS), Tables::OnDisk(&self.disk, name.to_string())];
+    fn open<S>(&self, name: i64, new: fn(&StateTableFactory<'_>, Option<Expiry>) -> S) -> [S; 2] {
+        let both =
+            [StateTableFactory::InMemory(&RANGE, GROUPS), StateTableFactory::OnDisk(&self.disk, name.to_string())];
         both.map(|tables| new(&tables, self.expiry.clone()))
     }
 
     /// Applies `step` to both backends. Periodically restores each from the other's savepoint.
     fn compare<S: AnyState<u64>>(
         &self,
-        new: fn(&Tables<'_>, Option<Expiry>) -> S,
+        new: fn(&StateTableFactory<'_>, Option<Expiry>) -> S,
         mut step: impl FnMut(&mut [S; 2], String),
     ) {
         let mut both = self.open(0, new);
@@ -84,12 +85,12 @@ impl StoreFixture {
 fn maps_in_pages_behave_as_on_the_heap() {
     for expires in [false, true] {
         let mut random = fastrand::Rng::with_seed(1);
-        StoreFixture::new(expires).compare(Maps::<u64, i32, String>::new, |both, value| {
+        StoreFixture::new(expires).compare(MapStateEntries::<u64, i32, String>::new, |both, value| {
             let key = random.u64(..3);
             let hash = key.key_hash();
             let entry = random.i32(-100..100);
             let action = random.u32(..1_000);
-            let [heap, disk] = both.each_mut().map(|Maps(maps)| -> Vec<String> {
+            let [heap, disk] = both.each_mut().map(|MapStateEntries(maps)| -> Vec<String> {
                 match action {
                     0 => maps.clear(hash, &key),
                     1..4 => maps.retain(hash, &key, &mut |other, _| other.abs_diff(entry) > 40),
@@ -132,7 +133,7 @@ fn lists_in_pages_behave_as_on_the_heap() {
 #[test]
 fn a_map_that_outgrows_the_memory_stays_on_disk() {
     let disk = TestStore::of_groups(GROUPS);
-    let tables = Tables::OnDisk(&disk, "large".to_owned());
+    let tables = StateTableFactory::OnDisk(&disk, "large".to_owned());
     let mut maps = PagedMaps::<u64, u32, String> { whole: tables.open(), pages: tables.open_pages() };
     let hash = 7u64.key_hash();
     (0..10_000).for_each(|entry| maps.put(hash, &7, entry, format!("{entry:>200}")));
@@ -149,7 +150,8 @@ fn a_map_that_outgrows_the_memory_stays_on_disk() {
 #[test]
 fn values_that_grow_in_place_are_evicted_to_disk() {
     let disk = TestStore::of_groups(GROUPS);
-    let mut pages: Pages<u64, u32, Vec<u64>> = Tables::OnDisk(&disk, "growing".to_owned()).open_pages();
+    let mut pages: PagedEntries<u64, u32, Vec<u64>> =
+        StateTableFactory::OnDisk(&disk, "growing".to_owned()).open_pages();
     let hash = 7u64.key_hash();
     // Empty values all fit into memory, so no look-up misses while they grow.
     (0..1_000).for_each(|entry| pages.put(hash, &7, entry, Vec::new()));

@@ -5,14 +5,14 @@ use std::convert::Infallible;
 
 use super::*;
 use crate::engine::snapshot::ValueEncoding;
-use crate::engine::window::{Assigner, KeyWindows, PaneSharing, Windowing};
+use crate::engine::window::{Assigner, KeyWindows, PaneSharing, WindowDefinition};
 use crate::state::sections;
 
 /// A window's emitted sums by key.
 #[derive(Default)]
 struct Sums(BTreeMap<u64, u64>);
 
-impl PaneHost<u64, u64> for Sums {
+impl PaneCallbacks<u64, u64> for Sums {
     type Error = Infallible;
 
     fn merge(&mut self, into: &mut u64, from: u64) {
@@ -27,7 +27,7 @@ impl PaneHost<u64, u64> for Sums {
 
 fn tables(size: i64, slide: i64, lateness: i64) -> PaneTables<u64, u64> {
     let assigner = Assigner::sliding(size, slide, 0).unwrap();
-    let windowing = Windowing::<u64>::new(assigner, None, lateness, PaneSharing::Panes).unwrap();
+    let windowing = WindowDefinition::<u64>::new(assigner, None, lateness, PaneSharing::Panes).unwrap();
     PaneTables::new(windowing.panes().unwrap(), KeyGroupRange(0..128), 128)
 }
 
@@ -43,7 +43,7 @@ fn add(tables: &mut PaneTables<u64, u64>, time: i64, key: u64, value: u64) {
 }
 
 /// Decodes a snapshot into each key's panes.
-fn stored(frozen: &dyn FrozenState, layout: &Panes, passed: i64) -> BTreeMap<u64, Vec<(i64, u64)>> {
+fn stored(frozen: &dyn KeyedStateSnapshot, layout: &PaneLayout, passed: i64) -> BTreeMap<u64, Vec<(i64, u64)>> {
     let mut all = BTreeMap::new();
     for (section, _) in sections(frozen, ValueEncoding::Wire, 128) {
         super::super::decode_entries(&section, |key: u64, windows: KeyWindows<u64>| {

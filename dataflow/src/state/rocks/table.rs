@@ -12,14 +12,14 @@ use tidemill_model::key_group::KeyGroup;
 use super::key::{KEY_BYTES, end_of, hash_of, key};
 use super::options::options;
 use super::store::{BATCH_BYTES, FAMILY, RocksStore, write};
-use crate::codec::{self, Purpose, TypeEncoding};
+use crate::codec::{self, EncodingPurpose, TypeEncoding};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data, not_encoded};
 use crate::state::cache::Disk;
 use crate::state::dirty_entries::DirtyEntries;
 use crate::state::frozen::encode_entries;
 use crate::state::kept::carrier_of;
-use crate::state::{FrozenState, StoredState};
+use crate::state::{KeyedStateSnapshot, StoredState};
 use crate::user_error::UserError;
 
 /// Number of entries decoded at a time when converting a state to the heap's snapshot format.
@@ -132,7 +132,7 @@ impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
         self.error.take().map_or(Ok(()), Err)
     }
 
-    fn freeze(&mut self, changed: DirtyEntries<K, V>) -> Box<dyn FrozenState> {
+    fn freeze(&mut self, changed: DirtyEntries<K, V>) -> Box<dyn KeyedStateSnapshot> {
         // The snapshot writer may not have requested the previous barrier's files yet.
         if let Err(error) = self.store.settle_passed() {
             self.failed(error);
@@ -142,7 +142,7 @@ impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
         let opened = Arc::clone(&self.store.opened);
         let files = self.store.passing();
         files.add(Box::new(move || write_back(&opened.db, number, changed).map_err(|error| error.to_string())));
-        Box::new(FrozenRocks {
+        Box::new(RocksTableSnapshot {
             stored: StoredState { number, pages: None, files },
             groups: range.clone().map(KeyGroup).collect(),
             max_parallelism: self.store.max_parallelism,
@@ -178,7 +178,7 @@ fn put<K: Key, V: Data>(
         Some(carrier) => carrier,
         None => *carrier.insert(carrier_of(entries)?),
     };
-    let bytes = codec::encode_list::<Vec<(K, V)>>(&entries, known, Purpose::Kept);
+    let bytes = codec::encode_list::<Vec<(K, V)>>(&entries, known, EncodingPurpose::Kept);
     let bytes = bytes.map_err(|error| not_encoded::<(K, V)>(&error))?;
     batch.put(key, &bytes);
     Ok(bytes.len())
@@ -218,7 +218,7 @@ fn for_each_entry<K: Key, V: Data>(
 }
 
 /// A state as of a barrier, backed by the retained files. Can also be encoded in the heap's snapshot format.
-struct FrozenRocks<K, V> {
+struct RocksTableSnapshot<K, V> {
     stored: StoredState,
     groups: Vec<KeyGroup>,
     max_parallelism: u32,
@@ -227,7 +227,7 @@ struct FrozenRocks<K, V> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
-impl<K: Key, V: Data> FrozenRocks<K, V> {
+impl<K: Key, V: Data> RocksTableSnapshot<K, V> {
     fn encode_group(&self, group: KeyGroup, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, UserError> {
         let mut opened = self.opened.borrow_mut();
         let db = match &*opened {
@@ -263,7 +263,7 @@ impl<K: Key, V: Data> FrozenRocks<K, V> {
     }
 }
 
-impl<K: Key, V: Data> FrozenState for FrozenRocks<K, V> {
+impl<K: Key, V: Data> KeyedStateSnapshot for RocksTableSnapshot<K, V> {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         self.groups.iter().map(|group| (*group, self.version)).collect()
     }

@@ -14,7 +14,7 @@ use crate::engine::snapshot::{StateId, ValueEncoding};
 use crate::record::Data;
 use crate::state::frozen::decode_entries;
 use crate::state::kept::tests::sections;
-use crate::state::{FrozenState, KeyedTable};
+use crate::state::{KeyedStateSnapshot, KeyedTable};
 
 const GROUPS: u32 = 16;
 
@@ -68,7 +68,7 @@ fn on_disk<V: Data>(store: &std::rc::Rc<RocksStore>, name: &str) -> KeyedTable<u
     KeyedTable::with_cache(&store.range, GROUPS, store.table(&id(name)))
 }
 
-fn entries<V: Data>(frozen: &dyn FrozenState) -> BTreeMap<u64, V> {
+fn entries<V: Data>(frozen: &dyn KeyedStateSnapshot) -> BTreeMap<u64, V> {
     let mut all = BTreeMap::new();
     for (section, count) in sections(frozen, ValueEncoding::Described, GROUPS) {
         let before = all.len();

@@ -23,7 +23,7 @@ use crate::support::clock::ProcessingClock;
 const GROUPS: u32 = 8;
 
 /// A decoded copy.
-struct Cached<V> {
+struct CachedValue<V> {
     value: Option<V>,
     changed: bool,
 }
@@ -31,7 +31,7 @@ struct Cached<V> {
 /// Encoded values by key group and key; decoded copies live from one `settle` to the next.
 struct BytesTable<V> {
     stored: BTreeMap<(u32, u64), Bytes>,
-    cache: BTreeMap<u64, Cached<V>>,
+    cache: BTreeMap<u64, CachedValue<V>>,
     reads: usize,
 }
 
@@ -44,13 +44,13 @@ impl<V: Data> BytesTable<V> {
         (KeyGroup::of(key.key_hash(), GROUPS).0, key)
     }
 
-    fn cached(&mut self, key: u64) -> &mut Cached<V> {
+    fn cached(&mut self, key: u64) -> &mut CachedValue<V> {
         let stored = &self.stored;
         let reads = &mut self.reads;
         self.cache.entry(key).or_insert_with(|| {
             *reads += 1;
             let bytes = stored.get(&Self::place(key));
-            Cached { value: bytes.map(|bytes| decode(bytes).unwrap().remove(0)), changed: false }
+            CachedValue { value: bytes.map(|bytes| decode(bytes).unwrap().remove(0)), changed: false }
         })
     }
 
@@ -65,9 +65,9 @@ impl<V: Data> BytesTable<V> {
     }
 }
 
-struct FrozenBytes<V>(Vec<Vec<(u64, V)>>);
+struct BytesTableSnapshot<V>(Vec<Vec<(u64, V)>>);
 
-impl<V: Data> FrozenState for FrozenBytes<V> {
+impl<V: Data> KeyedStateSnapshot for BytesTableSnapshot<V> {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         (0..GROUPS).map(|group| (KeyGroup(group), 0)).collect()
     }
@@ -101,7 +101,7 @@ impl<V: Data> StateTable<u64, V> for BytesTable<V> {
     }
 
     fn put(&mut self, _hash: KeyHash, key: &u64, value: V) {
-        self.cache.insert(*key, Cached { value: Some(value), changed: true });
+        self.cache.insert(*key, CachedValue { value: Some(value), changed: true });
     }
 
     fn remove(&mut self, _hash: KeyHash, key: &u64) -> Option<V> {
@@ -120,14 +120,14 @@ impl<V: Data> StateTable<u64, V> for BytesTable<V> {
         Ok(())
     }
 
-    fn freeze(&mut self) -> Box<dyn FrozenState> {
+    fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
         self.write_back();
         let entry = |((_, key), bytes): (&(u32, u64), &Bytes)| (*key, decode::<V>(bytes).unwrap().remove(0));
         let of = |group| self.stored.range((group, 0)..=(group, u64::MAX)).map(entry).collect();
-        Box::new(FrozenBytes((0..GROUPS).map(of).collect()))
+        Box::new(BytesTableSnapshot((0..GROUPS).map(of).collect()))
     }
 
-    fn restore(&mut self, section: &Section) -> Result<(), record::Error> {
+    fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         decode_entries(section, |key: u64, value: V| self.put(key.key_hash(), &key, value))
     }
 }

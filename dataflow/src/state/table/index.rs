@@ -61,7 +61,7 @@ pub(super) struct Index {
 }
 
 /// The progress of a search. It stays valid when the slot that it last yielded is removed.
-pub(super) struct Search {
+pub(super) struct ProbeCursor {
     hash: u64,
     /// The number of buckets already searched.
     passed: usize,
@@ -96,14 +96,14 @@ impl Index {
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
-    pub(super) fn search(&self, hash: u64) -> Search {
+    pub(super) fn search(&self, hash: u64) -> ProbeCursor {
         let lanes = self.buckets.get(self.position(hash, 0)).map_or(0, |bucket| bucket.matches(hash));
-        Search { hash, passed: 0, lanes, lane: 0 }
+        ProbeCursor { hash, passed: 0, lanes, lane: 0 }
     }
 
     /// Returns the next slot that may have the searched hash.
     #[cfg_attr(not(debug_assertions), inline(always))]
-    pub(super) fn next(&self, search: &mut Search) -> Option<usize> {
+    pub(super) fn next(&self, search: &mut ProbeCursor) -> Option<usize> {
         let mut bucket = self.buckets.get(self.position(search.hash, search.passed))?;
         while search.lanes == 0 {
             // After many removals, every bucket of a small table can have an overflow.
@@ -138,7 +138,7 @@ impl Index {
 
     /// Removes the slot that the search last yielded, which must have the searched hash.
     #[cfg_attr(not(debug_assertions), inline(always))]
-    pub(super) fn remove(&mut self, search: &Search) {
+    pub(super) fn remove(&mut self, search: &ProbeCursor) {
         let position = self.position(search.hash, search.passed);
         self.buckets[position].control &= !(0xff << (8 * search.lane));
         for passed in 0..search.passed {

@@ -8,12 +8,14 @@ use tidemill_model::execution::Failure;
 use tidemill_model::id::CheckpointId;
 
 use super::TaskContext;
-use crate::checkpoint::{Content, Error, FileText, Message, Notices, Piece, StatePart, TaskCheckpoints};
+use crate::checkpoint::{
+    CheckpointNotifications, Content, Error, FilePrefix, Message, Piece, StatePart, TaskCheckpoints,
+};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::id::OperatorIndex;
-use crate::push::Stopped;
+use crate::push::TaskStopped;
 use crate::record::{Data, Timestamp};
-use crate::state::{Frozen, FrozenState, StateBackend};
+use crate::state::{ClonedValueSnapshot, KeyedStateSnapshot, StateBackend};
 
 /// Name of the state that holds a subtask's counters, in its chain's first operator. A job started from a savepoint
 /// does not restore it.
@@ -59,7 +61,7 @@ impl TaskContext {
         self.inner.environment.checkpoints.as_ref().filter(|_| !self.plan().skips_checkpoints.load(Ordering::SeqCst))
     }
 
-    fn notices(&self) -> &Notices {
+    fn notices(&self) -> &CheckpointNotifications {
         &self.inner.environment.notices
     }
 
@@ -147,26 +149,26 @@ impl TaskContext {
         &self,
         id: StateId,
         StateType { types, shape }: StateType<'_>,
-        frozen: Box<dyn FrozenState>,
+        frozen: Box<dyn KeyedStateSnapshot>,
     ) {
         self.keep(StatePart { id, types: owned(types), shape: shape.cloned(), content: Content::Keyed(frozen) });
     }
 
     /// Adds a non-keyed value to the current barrier's snapshot, or to the final snapshot.
     pub(crate) fn keep_value<T: Data>(&self, id: StateId, value: T) {
-        let content = Content::Value(Box::new(Frozen(value)));
+        let content = Content::Value(Box::new(ClonedValueSnapshot(value)));
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
     /// Adds a value that names a file of the job, and that file's prefix, to the current snapshot.
-    pub(crate) fn keep_file<T: Data>(&self, id: StateId, value: T, text: FileText) {
-        let content = Content::File(Box::new(Frozen(value)), text, None);
+    pub(crate) fn keep_file<T: Data>(&self, id: StateId, value: T, text: FilePrefix) {
+        let content = Content::File(Box::new(ClonedValueSnapshot(value)), text, None);
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
     /// Adds a value and staged pieces to the current snapshot.
     pub(crate) fn keep_pieces<T: Data>(&self, id: StateId, value: T, pieces: Vec<Piece>) {
-        let content = Content::Pieces(Box::new(Frozen(value)), pieces);
+        let content = Content::Pieces(Box::new(ClonedValueSnapshot(value)), pieces);
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
@@ -224,7 +226,7 @@ impl TaskContext {
     }
 
     /// Durably writes the final snapshot, which represents this subtask in every later checkpoint.
-    pub(crate) fn last_snapshot(&self) -> Result<SubtaskState, Stopped> {
+    pub(crate) fn last_snapshot(&self) -> Result<SubtaskState, TaskStopped> {
         let Some(checkpoints) = self.checkpoints() else { return Ok(SubtaskState::default()) };
         self.keep_counters();
         let parts = self.inner.checkpoints.parts.take();

@@ -6,7 +6,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use super::TaskSetup;
 use crate::checkpoint::{Error, RestoredSnapshots, StateName};
-use crate::engine::in_flight::InFlight;
+use crate::engine::in_flight::InFlightElements;
 use crate::engine::snapshot::StateId;
 use crate::network::{ChannelId, WireElement};
 use crate::task::context::IN_FLIGHT;
@@ -36,7 +36,7 @@ impl TaskSetup {
         let id = self.context.in_flight_state(edge);
         let mut channels: BTreeMap<u32, Vec<WireElement>> = BTreeMap::new();
         for value in self.kept_values(&id, record_type)? {
-            let elements = InFlight::decode(&value.bytes).map_err(|error| {
+            let elements = InFlightElements::decode(&value.bytes).map_err(|error| {
                 let state = StateName(id.clone());
                 self.context.restore_failure(&Error::Content { state, reason: error.to_string() })
             })?;

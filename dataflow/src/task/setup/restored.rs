@@ -3,11 +3,11 @@
 use tidemill_model::execution::Failure;
 
 use super::TaskSetup;
-use crate::checkpoint::{EarlierFile, Error, Origin, RestoredSnapshots, StateName};
+use crate::checkpoint::{Error, Origin, RestoredInProgressFile, RestoredSnapshots, StateName};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
 use crate::record::{Data, END_OF_TIME, Timestamp};
-use crate::state::{KeptValue, Section};
+use crate::state::{EncodedKeyGroup, EncodedOperatorState};
 
 impl TaskSetup {
     /// Returns a state's earlier parallelism, or `None` if it is unchanged or the state is absent.
@@ -25,7 +25,7 @@ impl TaskSetup {
         &self,
         id: &StateId,
         wanted: StateType<'_>,
-        mut take: impl FnMut(&Section) -> Result<(), crate::record::Error>,
+        mut take: impl FnMut(&EncodedKeyGroup) -> Result<(), crate::record::Error>,
     ) -> Result<(), Failure> {
         let Some(restored) = &self.restored else { return Ok(()) };
         let place = (&self.context.key_groups(), self.context.max_parallelism());
@@ -46,7 +46,7 @@ impl TaskSetup {
     pub(crate) fn restore_files<T: Data>(
         &self,
         id: &StateId,
-        mut take: impl FnMut(T, &EarlierFile<'_>) -> Result<(), Failure>,
+        mut take: impl FnMut(T, &RestoredInProgressFile<'_>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let Some(restored) = &self.restored else { return Ok(()) };
         let types = [std::any::type_name::<T>()];
@@ -100,13 +100,13 @@ impl TaskSetup {
         self.decode_all(id, &values.map_err(|error| self.context.restore_failure(&error))?)
     }
 
-    fn decode_all<T: Data>(&self, id: &StateId, values: &[KeptValue]) -> Result<Vec<T>, Failure> {
+    fn decode_all<T: Data>(&self, id: &StateId, values: &[EncodedOperatorState]) -> Result<Vec<T>, Failure> {
         let types = [std::any::type_name::<T>()];
         values.iter().map(|value| value.decode().map_err(|source| self.unreadable(id, &types, source))).collect()
     }
 
     /// Returns the inherited non-keyed values, still encoded.
-    pub(super) fn kept_values(&self, id: &StateId, value_type: &str) -> Result<Vec<KeptValue>, Failure> {
+    pub(super) fn kept_values(&self, id: &StateId, value_type: &str) -> Result<Vec<EncodedOperatorState>, Failure> {
         let Some(restored) = &self.restored else { return Ok(Vec::new()) };
         restored.values(id, &[value_type]).map_err(|error| self.context.restore_failure(&error))
     }

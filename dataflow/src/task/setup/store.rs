@@ -15,7 +15,7 @@ use crate::state::{RocksStore, StoreFolder};
 
 /// The location of a subtask's keyed state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum StatePlace {
+pub(crate) enum KeyedStateLocation {
     /// In-memory tables.
     Heap,
     /// RocksDB, with a dedicated folder and a memory budget.
@@ -31,8 +31,8 @@ impl TaskSetup {
 
     /// Opens and restores the store, if the subtask has keyed state on disk.
     #[cfg(feature = "rocksdb")]
-    pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
-        let StatePlace::RocksDb { folder, memory_bytes } = place else { return Ok(()) };
+    pub(super) fn open_store(&mut self, place: &KeyedStateLocation) -> Result<(), Failure> {
+        let KeyedStateLocation::RocksDb { folder, memory_bytes } = place else { return Ok(()) };
         if !self.is_keyed() {
             return Ok(());
         }
@@ -71,10 +71,12 @@ impl TaskSetup {
     /// # Errors
     /// The job requests RocksDB for a keyed subtask.
     #[cfg(not(feature = "rocksdb"))]
-    pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
+    pub(super) fn open_store(&mut self, place: &KeyedStateLocation) -> Result<(), Failure> {
         match place {
-            StatePlace::RocksDb { .. } if self.is_keyed() => Err(self.context.restore_failure(&Error::NoRocksDb)),
-            StatePlace::RocksDb { .. } | StatePlace::Heap => Ok(()),
+            KeyedStateLocation::RocksDb { .. } if self.is_keyed() => {
+                Err(self.context.restore_failure(&Error::NoRocksDb))
+            }
+            KeyedStateLocation::RocksDb { .. } | KeyedStateLocation::Heap => Ok(()),
         }
     }
 

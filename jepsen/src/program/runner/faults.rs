@@ -8,9 +8,9 @@ use tidemill::job_client::SavepointError;
 
 use super::{Run, RunContinuation, Runner, STUCK, has_started};
 use crate::cluster::runs;
-use crate::program::disturbance::Disturbance;
+use crate::program::disturbance::ProgramFault;
 use crate::program::outcome::{FiredFault, Outcome, RunEnd};
-use crate::program::output::Tail;
+use crate::program::output::PartialLinePolicy;
 use crate::record::FaultEvidence;
 use crate::{clock, nemesis};
 
@@ -22,7 +22,7 @@ impl Runner<'_> {
     pub(in crate::program) fn disturbed(
         &mut self,
         first: &Outcome,
-        faults: &mut VecDeque<Disturbance>,
+        faults: &mut VecDeque<ProgramFault>,
         hurry: bool,
     ) -> anyhow::Result<Outcome> {
         let mut run = self.begin("disturbed", None, Some(first))?;
@@ -59,7 +59,7 @@ impl Runner<'_> {
             // The fate of the first lines tells the causes apart.
             going = self.follow(run, |outcome, _| outcome.growth.last().is_some_and(|(_, lines)| *lines > 0))?;
         }
-        self.look(run, Tail::Torn).map(drop)?;
+        self.look(run, PartialLinePolicy::Torn).map(drop)?;
         // A fault right at a checkpoint would find nothing to repeat.
         let interval = first.checkpoints.map(|checkpoints| first.seconds() / checkpoints.max(1) as f64);
         let wait = interval.map_or(first.seconds() * share, |interval| interval * (0.2 + 0.6 * self.chance.unit()));
@@ -80,7 +80,7 @@ impl Runner<'_> {
     }
 
     /// Fires a fault and records it, unless the job ends first.
-    fn fire(&mut self, run: &mut Run, fault: Disturbance) -> anyhow::Result<RunContinuation> {
+    fn fire(&mut self, run: &mut Run, fault: ProgramFault) -> anyhow::Result<RunContinuation> {
         let from = clock::seconds(run.began, clock::now());
         let (fired, going) = match fault.entry() {
             None => self.rescale(run)?,
@@ -99,7 +99,7 @@ impl Runner<'_> {
         if let Some((target, evidence)) = fired {
             println!("  {from:5.1} s  fault {}: {fault} {target}", run.outcome.fired.len() + 1);
             let to = clock::seconds(run.began, clock::now());
-            let parallelism = (fault == Disturbance::Rescale).then_some(run.parallelism);
+            let parallelism = (fault == ProgramFault::Rescale).then_some(run.parallelism);
             run.outcome.fired.push(FiredFault { fault, from, to, target, evidence, parallelism });
         }
         Ok(going)

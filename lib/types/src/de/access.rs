@@ -2,18 +2,18 @@
 
 use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
 
-use super::{Conversion, Reader};
+use super::{Reader, RecordTypeInfo};
 use crate::{Error, Shape, Value};
 
 pub(super) struct Items<'a, I> {
     items: I,
-    conversion: &'a Conversion,
+    conversion: &'a RecordTypeInfo,
 }
 
 impl<'a, I: ExactSizeIterator<Item = Value<'a>>> Items<'a, I> {
     pub(super) fn visit<'de, V: Visitor<'de>>(
         items: I,
-        conversion: &'a Conversion,
+        conversion: &'a RecordTypeInfo,
         visitor: V,
     ) -> Result<V::Value, Error> {
         let mut items = Self { items, conversion };
@@ -41,11 +41,11 @@ pub(super) struct Entries<'a, I> {
     entries: I,
     /// The entry whose key was read.
     current: (Value<'a>, Value<'a>),
-    conversion: &'a Conversion,
+    conversion: &'a RecordTypeInfo,
 }
 
 impl<'a, I> Entries<'a, I> {
-    pub(super) fn new(entries: I, conversion: &'a Conversion) -> Self {
+    pub(super) fn new(entries: I, conversion: &'a RecordTypeInfo) -> Self {
         Self { entries, current: (Value::Null, Value::Null), conversion }
     }
 }

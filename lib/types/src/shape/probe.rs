@@ -9,7 +9,7 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
 use super::{FieldShape, Shape};
 use crate::de::Reader;
-use crate::{Conversion, DecimalText, Error, TimeUnit, Value};
+use crate::{DecimalText, Error, RecordTypeInfo, TimeUnit, Value};
 
 /// One step from a type to a part of it.
 #[derive(Default)]
@@ -21,7 +21,7 @@ pub(super) struct Step {
 }
 
 /// What the type at the end of the path asked for.
-enum Request {
+enum RequestedShape {
     Plain(Shape),
     Optional,
     List,
@@ -34,7 +34,7 @@ enum Request {
 #[derive(Default)]
 struct ProbeFindings {
     /// The request, and the name of the type that made it.
-    request: RefCell<Option<(Request, &'static str)>>,
+    request: RefCell<Option<(RequestedShape, &'static str)>>,
     /// Identifies the field of the path's last struct. Aliases of one field are equal in this.
     field: Cell<Option<u64>>,
 }
@@ -59,25 +59,25 @@ pub(super) fn explore<T: DeserializeOwned>(path: &mut Vec<Step>, enclosing: &mut
         found
     };
     let shape = match request {
-        Request::Plain(shape) => shape,
-        Request::Optional => Shape::Optional(Box::new(part(0, Vec::new()).0)),
-        Request::List => match part(0, Vec::new()).0 {
+        RequestedShape::Plain(shape) => shape,
+        RequestedShape::Optional => Shape::Optional(Box::new(part(0, Vec::new()).0)),
+        RequestedShape::List => match part(0, Vec::new()).0 {
             Shape::Int { bits: 8, is_signed: false } => Shape::Bytes,
             item => Shape::List(Box::new(item)),
         },
-        Request::Tuple(length) => Shape::Tuple((0..length).fold(Vec::new(), |mut parts, index| {
+        RequestedShape::Tuple(length) => Shape::Tuple((0..length).fold(Vec::new(), |mut parts, index| {
             parts.push(part(index, parts.iter().map(Shape::sample).collect()).0);
             parts
         })),
         // A struct with flattened fields asks for a map whose keys have no shape.
-        Request::Map => match part(0, Vec::new()).0 {
+        RequestedShape::Map => match part(0, Vec::new()).0 {
             Shape::Any => Shape::Flattened,
             key => {
                 let value = part(1, vec![key.sample()]).0;
                 Shape::Map(Box::new(key), Box::new(value))
             }
         },
-        Request::Struct(names) => {
+        RequestedShape::Struct(names) => {
             let (mut fields, mut previous) = (Vec::<FieldShape>::new(), None);
             for (index, name) in names.iter().enumerate() {
                 let (shape, id) = part(index, Vec::new());
@@ -89,7 +89,7 @@ pub(super) fn explore<T: DeserializeOwned>(path: &mut Vec<Step>, enclosing: &mut
             }
             Shape::Struct(fields)
         }
-        Request::Enum(name, variants) => Shape::Enum(
+        RequestedShape::Enum(name, variants) => Shape::Enum(
             name,
             variants.iter().enumerate().map(|(index, name)| (*name, part(index, Vec::new()).0)).collect(),
         ),
@@ -106,12 +106,12 @@ struct Probe<'a> {
 
 impl<'a> Probe<'a> {
     /// Returns the way to the next part. At the path's end, notes the request and fails.
-    fn step<T>(self, request: Request) -> Result<Parts<'a>, Error> {
+    fn step<T>(self, request: RequestedShape) -> Result<ProbeAccess<'a>, Error> {
         let Some((step, path)) = self.path.split_first() else {
             *self.notes.request.borrow_mut() = Some((request, type_name::<T>()));
             return Err(Error::new("probed"));
         };
-        Ok(Parts { before: step.before.iter(), index: step.index, name: None, next: Probe { path, ..self } })
+        Ok(ProbeAccess { before: step.before.iter(), index: step.index, name: None, next: Probe { path, ..self } })
     }
 
     /// Notes a type without parts. Its name tells the types that read texts and numbers apart.
@@ -127,7 +127,7 @@ impl<'a> Probe<'a> {
             None if name.contains("DateTime") => Shape::DateTime { is_utc: !name.ends_with("::NaiveDateTime") },
             None => otherwise,
         };
-        self.step::<V>(Request::Plain(shape)).and(Err(Error::new("the type has no parts")))
+        self.step::<V>(RequestedShape::Plain(shape)).and(Err(Error::new("the type has no parts")))
     }
 }
 
@@ -167,15 +167,15 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_some(self.step::<V::Value>(Request::Optional)?.next)
+        visitor.visit_some(self.step::<V::Value>(RequestedShape::Optional)?.next)
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_seq(self.step::<V::Value>(Request::List)?)
+        visitor.visit_seq(self.step::<V::Value>(RequestedShape::List)?)
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_seq(self.step::<V>(Request::Tuple(length))?)
+        visitor.visit_seq(self.step::<V>(RequestedShape::Tuple(length))?)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -188,7 +188,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_map(self.step::<V::Value>(Request::Map)?)
+        visitor.visit_map(self.step::<V::Value>(RequestedShape::Map)?)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -198,8 +198,8 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         // A struct's variant has its enum's type, but a visitor of its own.
-        let parts = self.step::<(V, V::Value)>(Request::Struct(fields))?;
-        visitor.visit_map(Parts { name: fields.get(parts.index).copied(), ..parts })
+        let parts = self.step::<(V, V::Value)>(RequestedShape::Struct(fields))?;
+        visitor.visit_map(ProbeAccess { name: fields.get(parts.index).copied(), ..parts })
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -208,13 +208,13 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let parts = self.step::<V::Value>(Request::Enum(name, variants))?;
-        visitor.visit_enum(Parts { name: variants.get(parts.index).copied(), ..parts })
+        let parts = self.step::<V::Value>(RequestedShape::Enum(name, variants))?;
+        visitor.visit_enum(ProbeAccess { name: variants.get(parts.index).copied(), ..parts })
     }
 }
 
 /// Offers the samples of a step, and then the probe.
-struct Parts<'a> {
+struct ProbeAccess<'a> {
     before: std::slice::Iter<'a, Value<'static>>,
     index: usize,
     /// The name of the field or variant. `None` in a list or map.
@@ -222,19 +222,19 @@ struct Parts<'a> {
     next: Probe<'a>,
 }
 
-impl Parts<'_> {
+impl ProbeAccess<'_> {
     fn next<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         match (self.name.take(), self.before.next()) {
             (Some(name), _) => seed.deserialize(StrDeserializer::new(name)),
             (None, Some(value)) => {
-                seed.deserialize(Reader { value: value.clone(), conversion: &Conversion::with(Shape::Any) })
+                seed.deserialize(Reader { value: value.clone(), conversion: &RecordTypeInfo::with(Shape::Any) })
             }
             (None, None) => seed.deserialize(self.next),
         }
     }
 }
 
-impl<'de> de::SeqAccess<'de> for Parts<'_> {
+impl<'de> de::SeqAccess<'de> for ProbeAccess<'_> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
@@ -242,7 +242,7 @@ impl<'de> de::SeqAccess<'de> for Parts<'_> {
     }
 }
 
-impl<'de> de::MapAccess<'de> for Parts<'_> {
+impl<'de> de::MapAccess<'de> for ProbeAccess<'_> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
@@ -259,7 +259,7 @@ impl<'de> de::MapAccess<'de> for Parts<'_> {
     }
 }
 
-impl<'de, 'a> de::EnumAccess<'de> for Parts<'a> {
+impl<'de, 'a> de::EnumAccess<'de> for ProbeAccess<'a> {
     type Error = Error;
     type Variant = Probe<'a>;
 
@@ -272,7 +272,7 @@ impl<'de> de::VariantAccess<'de> for Probe<'_> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {
-        self.step::<()>(Request::Plain(Shape::Unit)).and(Err(Error::new("the variant has no parts")))
+        self.step::<()>(RequestedShape::Plain(Shape::Unit)).and(Err(Error::new("the variant has no parts")))
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {

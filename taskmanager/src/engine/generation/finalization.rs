@@ -3,11 +3,11 @@
 use tidemill_model::execution::{Failure, Finalization};
 use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManagerMessage};
 
-use super::Generation;
+use super::AttemptGroup;
 use crate::engine::outbox::Outbox;
 
 #[derive(Debug)]
-pub(super) enum HostedFinalization {
+pub(super) enum FinalizationState {
     /// Waits for an executor.
     Wanted(Finalization),
     /// An executor runs the finalization.
@@ -23,31 +23,30 @@ pub(crate) enum FinalizationOutcome {
     NeedsExecutor,
 }
 
-impl Generation {
+impl AttemptGroup {
     /// Handles the leader's request to publish or discard staged output.
     pub(crate) fn finalize(&mut self, wanted: Finalization, outbox: &mut Outbox) -> FinalizationOutcome {
         match &self.finalization {
-            Some(HostedFinalization::Wanted(known) | HostedFinalization::Sent(known)) if *known == wanted => {
+            Some(FinalizationState::Wanted(known) | FinalizationState::Sent(known)) if *known == wanted => {
                 return FinalizationOutcome::Settled;
             }
             // A repeated request retries a recoverable failure.
-            Some(HostedFinalization::Done(known, outcome))
+            Some(FinalizationState::Done(known, outcome))
                 if *known == wanted && outcome.failure.as_ref().is_none_or(|failure| !failure.kind.recoverable()) =>
             {
                 outbox.tell(TaskManagerMessage::Finalized(outcome.clone()));
                 return FinalizationOutcome::Settled;
             }
-            Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_) | HostedFinalization::Done(..)) | None => {
-            }
+            Some(FinalizationState::Wanted(_) | FinalizationState::Sent(_) | FinalizationState::Done(..)) | None => {}
         }
-        self.finalization = Some(HostedFinalization::Wanted(wanted));
+        self.finalization = Some(FinalizationState::Wanted(wanted));
         self.flush(outbox);
         FinalizationOutcome::NeedsExecutor
     }
 
     /// Records the executor's result; `None` means success.
     pub(crate) fn finalized(&mut self, step: FinalizationKind, failure: Option<Failure>, outbox: &mut Outbox) {
-        if let Some(HostedFinalization::Sent(finalization)) = &self.finalization
+        if let Some(FinalizationState::Sent(finalization)) = &self.finalization
             && FinalizationKind::of(finalization) == step
         {
             self.settle(finalization.clone(), failure, outbox);
@@ -57,8 +56,8 @@ impl Generation {
     /// Returns the outcome of a commit; `None`: no commit has ended.
     pub(crate) fn outcome(&self) -> Option<FinalizationReport> {
         match &self.finalization {
-            Some(HostedFinalization::Done(_, outcome)) => Some(outcome.clone()),
-            Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_)) | None => None,
+            Some(FinalizationState::Done(_, outcome)) => Some(outcome.clone()),
+            Some(FinalizationState::Wanted(_) | FinalizationState::Sent(_)) | None => None,
         }
     }
 
@@ -67,6 +66,6 @@ impl Generation {
         outbox.tell(TaskManagerMessage::Finalized(outcome.clone()));
         // Attempts may stage more output after an abort, so a repeated abort runs again.
         let lasts = matches!(finalization, Finalization::Commit { .. });
-        self.finalization = lasts.then_some(HostedFinalization::Done(finalization, outcome));
+        self.finalization = lasts.then_some(FinalizationState::Done(finalization, outcome));
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Parser;
-use tidemill_benchmarks::control::{ControlBench, Part};
+use tidemill_benchmarks::control::{BenchScenario, ControlBench};
 
 /// Measures leader failover, job submission and the takeover of many jobs on simulated task managers. Submissions are
 /// compared with puts to a three-member etcd on the same disk. The last line is a summary.
@@ -23,7 +23,7 @@ struct Arguments {
     repetitions: usize,
     /// Parts to run.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "idle,failover,submissions,takeover")]
-    parts: Vec<Part>,
+    parts: Vec<BenchScenario>,
     /// Number of jobs to take over, with ten tasks each.
     #[arg(long, default_value_t = 1000)]
     jobs: u32,

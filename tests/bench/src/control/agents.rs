@@ -25,7 +25,7 @@ const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 /// Commands received by all agents.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct CommandCounts {
     /// Number of deployed attempts.
     pub(super) deployed: AtomicU64,
     /// Number of cancelled attempts plus released jobs.
@@ -34,14 +34,14 @@ pub(super) struct Counts {
 
 /// Running agents, aborted on drop.
 pub(super) struct Agents {
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<CommandCounts>,
     _tasks: JoinSet<()>,
 }
 
 impl Agents {
     /// Starts agents that look for the leader among the coordinators.
     pub(super) fn start(count: u32, slots: u32, coordinators: &[String]) -> Self {
-        let counts = Arc::new(Counts::default());
+        let counts = Arc::new(CommandCounts::default());
         let mut tasks = JoinSet::new();
         for number in 0..count {
             let agent = Agent {
@@ -67,7 +67,7 @@ impl Agents {
 struct Agent {
     hello: pb::Hello,
     attempts: BTreeMap<JobId, Vec<ExecutionAttemptId>>,
-    counts: Arc<Counts>,
+    counts: Arc<CommandCounts>,
 }
 
 impl Agent {

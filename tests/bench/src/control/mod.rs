@@ -18,7 +18,7 @@ use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 
 /// A part of the benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Part {
+pub enum BenchScenario {
     /// A leader is killed while a job runs.
     Failover,
     /// Submissions are compared with puts to etcd.
@@ -40,7 +40,7 @@ pub struct ControlBench {
     pub bin_dir: PathBuf,
     /// Number of samples per figure.
     pub repetitions: usize,
-    pub parts: Vec<Part>,
+    pub parts: Vec<BenchScenario>,
     /// `key=value` options for all servers.
     pub settings: Vec<String>,
     /// Number of jobs in the takeover part.
@@ -58,11 +58,11 @@ impl ControlBench {
         let mut summary = Vec::new();
         for part in &self.parts {
             summary.push(match part {
-                Part::Failover => failover::measure(self).await.context("kill leaders under a running job")?,
-                Part::Submissions => submissions::measure(self).await.context("submit jobs")?,
-                Part::Idle => idle::measure(self).await.context("watch an idle cluster")?,
-                Part::Soak => soak::measure(self).await.context("count elections under load")?,
-                Part::Takeover => takeover::measure(self).await.context("take over many jobs")?,
+                BenchScenario::Failover => failover::measure(self).await.context("kill leaders under a running job")?,
+                BenchScenario::Submissions => submissions::measure(self).await.context("submit jobs")?,
+                BenchScenario::Idle => idle::measure(self).await.context("watch an idle cluster")?,
+                BenchScenario::Soak => soak::measure(self).await.context("count elections under load")?,
+                BenchScenario::Takeover => takeover::measure(self).await.context("take over many jobs")?,
             });
         }
         Ok(summary.join("; "))

@@ -15,11 +15,11 @@ use tidemill_workloads::orders::{MINUTE, Order};
 use tidemill_workloads::plain::{self, Driver, EPOCH_MS, Operator, Results};
 use tidemill_workloads::report::{Report, exit_code};
 
-struct Loop {
+struct HandWrittenDriver {
     events: u64,
 }
 
-impl Driver for Loop {
+impl Driver for HandWrittenDriver {
     fn drive<O: Operator>(
         self,
         event: impl Fn(u64) -> O::Event + Copy,
@@ -74,7 +74,7 @@ fn run() -> Result<(), Box<dyn Error>> {
     let digest = match options.workload.as_str() {
         "json" | "csv" => sum_orders(&options)?,
         "w5" => stateless_chain(options.n),
-        _ => plain::run(&options, Loop { events: options.n })?,
+        _ => plain::run(&options, HandWrittenDriver { events: options.n })?,
     };
     report.print_peer("loop", 1, options.n, digest);
     Ok(())

@@ -19,9 +19,9 @@ struct Order {
     time: i64,
 }
 
-struct Lean;
+struct LeanOrdersJob;
 
-impl OrdersJob for Lean {
+impl OrdersJob for LeanOrdersJob {
     type Order = Order;
 
     fn build(env: &Environment, orders: DataStream<impl Pipe<Out = Order>>) {
@@ -40,5 +40,5 @@ impl OrdersJob for Lean {
 }
 
 fn main() -> ExitCode {
-    exit_code(orders::run::<Lean>())
+    exit_code(orders::run::<LeanOrdersJob>())
 }

@@ -7,9 +7,9 @@ use tidemill_workloads::digest::{DigestSink, text_field};
 use tidemill_workloads::orders::{self, DISORDER, MINUTE, Order, OrdersJob};
 use tidemill_workloads::report::exit_code;
 
-struct Untuned;
+struct UntunedOrdersJob;
 
-impl OrdersJob for Untuned {
+impl OrdersJob for UntunedOrdersJob {
     type Order = Order;
 
     fn build(env: &Environment, orders: DataStream<impl Pipe<Out = Order>>) {
@@ -28,5 +28,5 @@ impl OrdersJob for Untuned {
 }
 
 fn main() -> ExitCode {
-    exit_code(orders::run::<Untuned>())
+    exit_code(orders::run::<UntunedOrdersJob>())
 }

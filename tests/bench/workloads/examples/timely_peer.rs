@@ -21,7 +21,7 @@ const LEAD_MS: u64 = 4 * EPOCH_MS;
 
 type Batches<T> = CapacityContainerBuilder<Vec<T>>;
 
-struct Timely {
+struct TimelyDriver {
     events: u64,
     workers: usize,
 }
@@ -53,7 +53,7 @@ impl<O: Operator> HostedOperator<O> {
     }
 }
 
-impl Driver for Timely {
+impl Driver for TimelyDriver {
     fn drive<O: Operator>(
         self,
         event: impl Fn(u64) -> O::Event + Copy + Send + Sync + 'static,
@@ -102,7 +102,7 @@ fn run() -> Result<(), String> {
     let options = Options::parse(&std::env::args().skip(1).collect::<Vec<_>>())?;
     let workers = usize::try_from(options.workers).map_err(|error| format!("--workers: {error}"))?;
     let report = Report::start(&options.workload);
-    let digest = plain::run(&options, Timely { events: options.n, workers })?;
+    let digest = plain::run(&options, TimelyDriver { events: options.n, workers })?;
     report.print_peer("timely", options.workers, options.n, digest);
     Ok(())
 }

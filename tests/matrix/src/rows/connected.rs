@@ -73,7 +73,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             let texts = job.events("right").map(text).uid("text").key_by(|text| text.0);
             let both = job.events("left").key_by(|event| event.key).connect(texts);
-            job.write(both.process(Totals::default()).uid("both"))
+            job.write(both.process(TotalsCoProcess::default()).uid("both"))
         },
         expected: |_| {
             lines(by_key().into_iter().map(|(key, events)| {
@@ -145,12 +145,12 @@ impl CoProcessFunction<Event, Text> for Times {
 
 /// Sums event values and text lengths per key, and emits both at the final watermark.
 #[derive(Clone, Default)]
-struct Totals {
+struct TotalsCoProcess {
     values: ValueState<u64>,
     lengths: ValueState<usize>,
 }
 
-impl KeyedCoProcessFunction<u64, Event, Text> for Totals {
+impl KeyedCoProcessFunction<u64, Event, Text> for TotalsCoProcess {
     type Out = (u64, u64, usize);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {

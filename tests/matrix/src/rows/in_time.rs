@@ -17,9 +17,9 @@ const LINES: i64 = 3_000;
 
 /// Emits each key's events that have no successor within 100 ms.
 #[derive(Clone, Default)]
-struct LastBeforePause(ValueState<i64>);
+struct LastEventOfSession(ValueState<i64>);
 
-impl KeyedProcessFunction<u64, Event> for LastBeforePause {
+impl KeyedProcessFunction<u64, Event> for LastEventOfSession {
     type Out = (u64, i64);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -180,7 +180,8 @@ pub(super) const ROWS: &[Row] = &[
                 .stream()
                 .key_by(|event| event.key)
                 .flat_map_with_state(|last, event| last.replace(event.number).zip(Some(event.time)));
-            let pauses = events.stream().key_by(|event| event.key).sort_by_time().process(LastBeforePause::default());
+            let pauses =
+                events.stream().key_by(|event| event.key).sort_by_time().process(LastEventOfSession::default());
             job.write(steps.uid("steps").union(pauses.uid("pauses")))
         },
         expected: |_| {

@@ -12,7 +12,7 @@ use crate::events::Event;
 use crate::reference::{by_key, lines, updates};
 use crate::row::{ROW, Row};
 
-/// Length of the intervals that `Intervals` sums.
+/// Length of the intervals that `IntervalSumFunction` sums.
 const INTERVAL_MS: i64 = 500;
 
 /// Copies of each value, so that large collections are paged by the time the job is interrupted.
@@ -112,7 +112,11 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "keyed process, all states",
         tries: &["KeyedStream::process"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).process(States::default()).uid("states")),
+        run: |job| {
+            job.write(
+                job.events("events").key_by(|event| event.key).process(AllStateKindsFunction::default()).uid("states"),
+            )
+        },
         expected: |_| {
             lines(by_key().values().flat_map(|events| (1..=events.len()).map(|count| known(&events[..count]))))
         },
@@ -136,7 +140,9 @@ pub(super) const ROWS: &[Row] = &[
         name: "keyed process, timers",
         tries: &["KeyedStream::process"],
         run: |job| {
-            job.write(job.events("events").key_by(|event| event.key).process(Intervals::default()).uid("timers"))
+            job.write(
+                job.events("events").key_by(|event| event.key).process(IntervalSumFunction::default()).uid("timers"),
+            )
         },
         expected: |_| {
             lines(by_key().into_iter().flat_map(|(key, events)| {
@@ -195,7 +201,7 @@ fn known(events: &[Event]) -> KeyStates {
 
 /// Emits the contents of every kind of state after each event.
 #[derive(Clone, Default)]
-struct States {
+struct AllStateKindsFunction {
     latest: ValueState<u64>,
     all: ListState<u64>,
     counts: MapState<u64, u64>,
@@ -203,7 +209,7 @@ struct States {
     mean: AggregatingState<Event, Mean>,
 }
 
-impl KeyedProcessFunction<u64, Event> for States {
+impl KeyedProcessFunction<u64, Event> for AllStateKindsFunction {
     type Out = KeyStates;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -243,12 +249,12 @@ impl KeyedProcessFunction<u64, Event> for States {
 
 /// Emits a sum at the end of each event-time interval. A processing-time timer emits the total at the end of input.
 #[derive(Clone, Default)]
-struct Intervals {
+struct IntervalSumFunction {
     sums: MapState<i64, u64>,
     all: ValueState<u64>,
 }
 
-impl KeyedProcessFunction<u64, Event> for Intervals {
+impl KeyedProcessFunction<u64, Event> for IntervalSumFunction {
     type Out = (u64, Option<i64>, u64);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {

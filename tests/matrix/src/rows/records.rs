@@ -52,7 +52,7 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["DataStream::process", "DataStream::side_output"],
         run: |job| {
             let odd = OutputTag::new("odd");
-            let even = job.events("events").process(OddAside(odd.clone())).uid("process");
+            let even = job.events("events").process(OddToSideOutput(odd.clone())).uid("process");
             let odd = even.side_output(&odd);
             job.write(even.union(odd.map(|text| text.len() as u64).uid("length")))
         },
@@ -112,9 +112,9 @@ pub(super) const ROWS: &[Row] = &[
 
 /// Emits even values, and sends events with odd values to a side output as text.
 #[derive(Clone)]
-struct OddAside(OutputTag<String>);
+struct OddToSideOutput(OutputTag<String>);
 
-impl ProcessFunction<Event> for OddAside {
+impl ProcessFunction<Event> for OddToSideOutput {
     type Out = u64;
 
     fn process(

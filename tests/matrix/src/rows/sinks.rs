@@ -120,7 +120,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             fs::create_dir_all(job.output())?;
             let options = BatchOptions::default().max_items(37);
-            job.events("events").sink_in_batches(Append(job.output()), options).uid("output");
+            job.events("events").sink_in_batches(AppendFileSink(job.output()), options).uid("output");
             job.run().map(drop)
         },
         expected: |_| events().iter().map(csv).collect(),
@@ -132,7 +132,7 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["DataStream::sink_to", "DataSink::set_parallelism", "DataSink::name", "DataSink::uid"],
         run: |job| {
             fs::create_dir_all(job.output())?;
-            job.events("events").sink_to(Append(job.output())).uid("output").name("Appends").set_parallelism(2);
+            job.events("events").sink_to(AppendFileSink(job.output())).uid("output").name("Appends").set_parallelism(2);
             job.run().map(drop)
         },
         expected: |_| events().iter().map(csv).collect(),
@@ -210,15 +210,15 @@ fn append(folder: &Path, event: &Event) -> Result<(), UserError> {
 
 /// Appends each event to a file.
 #[derive(Clone)]
-struct Append(PathBuf);
+struct AppendFileSink(PathBuf);
 
-impl SinkFunction<Event> for Append {
+impl SinkFunction<Event> for AppendFileSink {
     fn write(&mut self, event: Event, _time: i64) -> Result<(), UserError> {
         append(&self.0, &event)
     }
 }
 
-impl BatchSink<Event> for Append {
+impl BatchSink<Event> for AppendFileSink {
     type Item = Event;
 
     fn item(&mut self, event: Event, _time: i64) -> Result<Event, UserError> {

@@ -6,7 +6,7 @@ use tidemill::{
     TriggerContext, TriggerResult, UserError, WatermarkStrategy, WindowContext, Windows,
 };
 
-use super::windows::{AGES, Contents};
+use super::windows::{AGES, WindowContentsFunction};
 use crate::events::{Event, LaggingWatermarks, events};
 use crate::reference::{Window, by_key, counted, lines, ms, regular};
 use crate::row::{ROW, Row};
@@ -29,7 +29,7 @@ fn pieces(mut ends: impl FnMut(&[Event]) -> bool) -> Vec<Window> {
     pieces
 }
 
-/// Returns the expected output of `Contents`.
+/// Returns the expected output of `WindowContentsFunction`.
 fn contents(windows: impl IntoIterator<Item = Window>) -> Vec<String> {
     let numbers = |window: &Window| window.events.iter().map(|event| event.number).collect::<Vec<_>>();
     lines(windows.into_iter().map(|window| (window.key, window.start, window.end, numbers(&window))))
@@ -51,7 +51,7 @@ pub(super) const ROWS: &[Row] = &[
             let events = job.events("events").share();
             let fired = |uid: &str, trigger: Trigger<Event>| {
                 let keyed = events.stream().key_by(|event| event.key).window(Windows::global());
-                keyed.trigger(trigger.purging()).process(Contents).uid(uid)
+                keyed.trigger(trigger.purging()).process(WindowContentsFunction).uid(uid)
             };
             let counted = fired("count", Trigger::count(4));
             let far = fired("delta", Trigger::delta(THRESHOLD as f64, |event: &Event| event.value as f64));
@@ -115,14 +115,14 @@ pub(super) const ROWS: &[Row] = &[
             let events = job.events("events").share();
             let kept = |uid: &str, evictor: Evictor<Event>| {
                 let keyed = events.stream().key_by(|event| event.key).window(Windows::tumbling(ms(500)));
-                keyed.evictor(evictor).process(Contents).uid(uid)
+                keyed.evictor(evictor).process(WindowContentsFunction).uid(uid)
             };
             let distance = |one: &Event, other: &Event| one.value.abs_diff(other.value) as f64;
             let count = kept("count", Evictor::count(3));
             let count = count.union(kept("after", Evictor::count(3).after()));
             let time = kept("time", Evictor::time(ms(150)));
             let delta = kept("delta", Evictor::delta(THRESHOLD as f64, distance));
-            job.write(count.union(time).union(delta).union(kept("custom", Evictor::custom(WithoutOdd))))
+            job.write(count.union(time).union(delta).union(kept("custom", Evictor::custom(OddValueEvictor))))
         },
         expected: |_| {
             let kept = |keep: &dyn Fn(usize, &Event, &[Event]) -> bool| {
@@ -198,9 +198,9 @@ impl CustomTrigger<Event> for OddValueTrigger {
 }
 
 /// Evicts odd values.
-struct WithoutOdd;
+struct OddValueEvictor;
 
-impl CustomEvictor<Event> for WithoutOdd {
+impl CustomEvictor<Event> for OddValueEvictor {
     fn evict_before(&self, events: &mut Vec<Stamped<Event>>, _: TimeWindow, _: i64) {
         events.retain(|event| event.value.value % 2 == 0);
     }

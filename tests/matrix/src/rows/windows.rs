@@ -35,7 +35,7 @@ macro_rules! each_way {
             .union(way!("aggregate_with", windowed().aggregate_with(Mean, by_window)))
             .union(way!("fold_merging", windowed().fold_merging(0, add, |sum, other| *sum += other)))
             .union(way!("count", windowed().count()))
-            .union(way!("process", windowed().process(Contents)));
+            .union(way!("process", windowed().process(WindowContentsFunction)));
         $job.write(lines)
     }};
 }
@@ -174,9 +174,9 @@ pub(super) const ROWS: &[Row] = &[
 
 /// Emits the window with the numbers of its events.
 #[derive(Clone)]
-pub(super) struct Contents;
+pub(super) struct WindowContentsFunction;
 
-impl ProcessWindowFunction<u64, Event> for Contents {
+impl ProcessWindowFunction<u64, Event> for WindowContentsFunction {
     type Out = (u64, i64, i64, Vec<u64>);
 
     fn process(

@@ -135,7 +135,7 @@ async fn a_restore_keeps_the_ca_and_secrets_only_with_the_cluster_key() -> Resul
         super::site::succeeded(site.command("own", &words).arg(&phrase).output()?)
     };
     let wrong = restore(&mut site, Some(&format!("{}=", "A".repeat(43))));
-    assert!(wrong.is_err_and(|error| error.to_string().contains("cluster.key does not fit")));
+    assert!(wrong.is_err_and(|error| error.to_string().contains("cluster.key is the wrong key")));
 
     restore(&mut site, Some(&key))?;
     site.start("c1", &[REMOTE]).await?;

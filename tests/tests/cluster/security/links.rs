@@ -124,7 +124,8 @@ async fn a_clock_that_is_days_off_raises_an_alarm() -> Result<()> {
     for (days, side) in [(2_i64, "ahead of"), (-2, "behind")] {
         site.kill("c3");
         let mut control = vec![0; chaos::BYTES];
-        control[chaos::Slot::ClockShift.offset()..][..8].copy_from_slice(&(days * 86_400_000_000_000).to_ne_bytes());
+        control[chaos::ControlFileField::ClockShift.offset()..][..8]
+            .copy_from_slice(&(days * 86_400_000_000_000).to_ne_bytes());
         site.write("clock", control)?;
         site.start("c3", &[REMOTE]).await?;
         site.until_logged("c3", &format!("the clock of c3 is over a day {side}")).await?;

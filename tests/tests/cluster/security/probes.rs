@@ -5,7 +5,7 @@ use prost::Message;
 use tidemill_model::id::JobId;
 use tidemill_proto::pb::join_client::JoinClient;
 use tidemill_proto::{convert, pb};
-use tidemill_security::{Channels, ExpectedMember, Guard, PrivateKey, Tls, Token};
+use tidemill_security::{Channels, ExpectedMember, PrivateKey, SecurityContext, Tls, Token};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::client::Grpc;
 use tonic::{Code, Request};
@@ -16,7 +16,7 @@ use super::site::Site;
 /// An identity. The default is a plain connection without a token.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Probe {
-    pub(crate) guard: Guard,
+    pub(crate) guard: SecurityContext,
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
@@ -27,7 +27,7 @@ impl Probe {
     }
 
     pub(crate) fn with(tls: Tls) -> Self {
-        Self { guard: Guard::client(tls), headers: Vec::new() }
+        Self { guard: SecurityContext::client(tls), headers: Vec::new() }
     }
 
     pub(crate) fn header(mut self, name: &'static str, value: &str) -> Self {

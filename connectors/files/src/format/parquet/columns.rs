@@ -1,10 +1,10 @@
 //! Derives the columns of written files from the record's type.
 
-use tidemill_types::{Conversion, Error, Field, FieldNames, Schema, Shape, TimeUnit, Type, Value};
+use tidemill_types::{Error, Field, FieldNames, RecordTypeInfo, Schema, Shape, TimeUnit, Type, Value};
 
 /// The user's wish for a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FieldSelection {
+pub(super) enum FieldTypeOverride {
     Timestamp,
     Nanoseconds,
     Decimal { precision: u8, scale: u8 },
@@ -13,15 +13,15 @@ pub(super) enum FieldSelection {
 struct Columns<'a> {
     schema: Schema,
     /// The choices that have not met their field yet.
-    choices: Vec<(String, FieldSelection)>,
-    conversion: &'a Conversion,
+    choices: Vec<(String, FieldTypeOverride)>,
+    conversion: &'a RecordTypeInfo,
 }
 
 /// Returns the schema. A record tells which of a field's names is no alias.
 pub(super) fn schema(
-    conversion: &Conversion,
+    conversion: &RecordTypeInfo,
     first: &Value<'_>,
-    choices: &[(String, FieldSelection)],
+    choices: &[(String, FieldTypeOverride)],
 ) -> Result<Schema, Error> {
     let mut columns = Columns { schema: Schema::default(), choices: choices.to_vec(), conversion };
     columns.schema.root = columns.add(&conversion.shape, Some(first), "")?;
@@ -123,20 +123,22 @@ impl Columns<'_> {
             is_utc,
         };
         Ok(match (choice, shape) {
-            (FieldSelection::Timestamp, Shape::Int { bits: 64, .. }) => {
+            (FieldTypeOverride::Timestamp, Shape::Int { bits: 64, .. }) => {
                 timestamp(self.conversion.integer_times.unwrap_or(TimeUnit::Milliseconds), true)
             }
-            (FieldSelection::Timestamp, Shape::Epoch(unit)) => timestamp(*unit, true),
-            (FieldSelection::Timestamp, Shape::DateTime { .. }) => otherwise,
-            (FieldSelection::Nanoseconds, Shape::DateTime { is_utc }) => timestamp(TimeUnit::Nanoseconds, *is_utc),
-            (FieldSelection::Nanoseconds, Shape::Time) => Type::Time(TimeUnit::Nanoseconds),
+            (FieldTypeOverride::Timestamp, Shape::Epoch(unit)) => timestamp(*unit, true),
+            (FieldTypeOverride::Timestamp, Shape::DateTime { .. }) => otherwise,
+            (FieldTypeOverride::Nanoseconds, Shape::DateTime { is_utc }) => timestamp(TimeUnit::Nanoseconds, *is_utc),
+            (FieldTypeOverride::Nanoseconds, Shape::Time) => Type::Time(TimeUnit::Nanoseconds),
             (
-                FieldSelection::Decimal { precision: precision @ 1..=38, scale },
+                FieldTypeOverride::Decimal { precision: precision @ 1..=38, scale },
                 Shape::Decimal | Shape::Text | Shape::Int { .. } | Shape::Float | Shape::Double,
             ) if scale <= precision => Type::Decimal { precision: precision.into(), scale: scale.into(), size: None },
-            (FieldSelection::Timestamp, _) => return Err(Error::new("Parquet::timestamp needs an i64")),
-            (FieldSelection::Nanoseconds, _) => return Err(Error::new("Parquet::nanoseconds needs a time of chrono")),
-            (FieldSelection::Decimal { .. }, _) => {
+            (FieldTypeOverride::Timestamp, _) => return Err(Error::new("Parquet::timestamp needs an i64")),
+            (FieldTypeOverride::Nanoseconds, _) => {
+                return Err(Error::new("Parquet::nanoseconds needs a time of chrono"));
+            }
+            (FieldTypeOverride::Decimal { .. }, _) => {
                 return Err(Error::new("Parquet::decimal needs a number, and a scale within 1 to 38 digits"));
             }
         })

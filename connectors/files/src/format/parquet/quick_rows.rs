@@ -9,9 +9,9 @@ use arrow_array::{Array, ArrayRef, StringArray};
 use arrow_buffer::NullBuffer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
 use tidemill::SmolStr;
-use tidemill_types::{Conversion, Error};
+use tidemill_types::{Error, RecordTypeInfo};
 
-use super::values::Column;
+use super::values::ColumnMetadata;
 
 /// A column's values, if they are of a kind that needs no conversion.
 enum PlainValues<'a> {
@@ -41,22 +41,22 @@ struct Field<'a> {
     name: &'static str,
     plain: PlainValues<'a>,
     nulls: Option<&'a NullBuffer>,
-    column: &'a Column,
+    column: &'a ColumnMetadata,
     array: &'a dyn Array,
 }
 
 /// The columns of a batch, each of which is a field of the struct.
-pub(super) struct QuickRows<'a> {
+pub(super) struct FastRowDecoder<'a> {
     fields: Vec<Field<'a>>,
-    conversion: &'a Conversion,
+    conversion: &'a RecordTypeInfo,
 }
 
-impl<'a> QuickRows<'a> {
+impl<'a> FastRowDecoder<'a> {
     pub(super) fn new(
         names: &[&'static str],
-        columns: &'a Column,
+        columns: &'a ColumnMetadata,
         arrays: &'a [ArrayRef],
-        conversion: &'a Conversion,
+        conversion: &'a RecordTypeInfo,
     ) -> Self {
         let fields = names.iter().zip(&columns.parts).zip(arrays).map(|((name, column), array)| Field {
             name,
@@ -77,17 +77,17 @@ impl<'a> QuickRows<'a> {
 
 /// The sign that the general way must take over. It needs no message.
 #[derive(Debug)]
-struct NeedsGeneralPath;
+struct FastPathUnsupported;
 
-impl std::fmt::Display for NeedsGeneralPath {
+impl std::fmt::Display for FastPathUnsupported {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("the row needs the general way")
     }
 }
 
-impl std::error::Error for NeedsGeneralPath {}
+impl std::error::Error for FastPathUnsupported {}
 
-impl serde::de::Error for NeedsGeneralPath {
+impl serde::de::Error for FastPathUnsupported {
     fn custom<T: std::fmt::Display>(_: T) -> Self {
         Self
     }
@@ -95,15 +95,15 @@ impl serde::de::Error for NeedsGeneralPath {
 
 struct Row<'a> {
     rest: &'a [Field<'a>],
-    conversion: &'a Conversion,
+    conversion: &'a RecordTypeInfo,
     row: usize,
 }
 
 impl<'de> Deserializer<'de> for Row<'_> {
-    type Error = NeedsGeneralPath;
+    type Error = FastPathUnsupported;
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, NeedsGeneralPath> {
-        Err(NeedsGeneralPath)
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, FastPathUnsupported> {
+        Err(FastPathUnsupported)
     }
 
     #[inline]
@@ -112,7 +112,7 @@ impl<'de> Deserializer<'de> for Row<'_> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, NeedsGeneralPath> {
+    ) -> Result<V::Value, FastPathUnsupported> {
         visitor.visit_map(self)
     }
 
@@ -129,16 +129,16 @@ fn asks_for<S, T>() -> bool {
 }
 
 impl<'de> MapAccess<'de> for Row<'_> {
-    type Error = NeedsGeneralPath;
+    type Error = FastPathUnsupported;
 
     #[inline(always)]
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, NeedsGeneralPath> {
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, FastPathUnsupported> {
         self.rest.first().map(|field| seed.deserialize(field.name.into_deserializer())).transpose()
     }
 
     #[inline(always)]
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, NeedsGeneralPath> {
-        let (field, row) = (self.rest.split_off_first().ok_or(NeedsGeneralPath)?, self.row);
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, FastPathUnsupported> {
+        let (field, row) = (self.rest.split_off_first().ok_or(FastPathUnsupported)?, self.row);
         let is_integer = asks_for::<S, i32>() || asks_for::<S, i64>() || asks_for::<S, u32>() || asks_for::<S, u64>();
         if field.nulls.is_none_or(|nulls| nulls.is_valid(row)) {
             match field.plain {
@@ -159,6 +159,6 @@ impl<'de> MapAccess<'de> for Row<'_> {
                 | PlainValues::Other => {}
             }
         }
-        self.conversion.read(seed, field.column.value(field.array, row)).map_err(|_: Error| NeedsGeneralPath)
+        self.conversion.read(seed, field.column.value(field.array, row)).map_err(|_: Error| FastPathUnsupported)
     }
 }

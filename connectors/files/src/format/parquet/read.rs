@@ -11,14 +11,14 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::ColumnChunkMetaData;
 use parquet::file::reader::{ChunkReader, Length};
 use tidemill::{Data, UserError};
-use tidemill_types::{Conversion, Value, from_value};
+use tidemill_types::{RecordTypeInfo, Value, from_value};
 
 use super::leaves;
-use super::quick_rows::QuickRows;
-use super::values::Column;
+use super::quick_rows::FastRowDecoder;
+use super::values::ColumnMetadata;
 use crate::format::{Records, bad_row, flatten, refuse_julian};
 use crate::location::InputFile;
-use crate::partition::FolderField;
+use crate::partition::PartitionField;
 
 /// Columns with a smaller gap between them share a request.
 const GAP_BYTES: u64 = 256 * 1024;
@@ -83,18 +83,18 @@ pub(super) fn footer(file: &InputFile) -> Result<ArrowReaderMetadata, UserError>
 }
 
 /// Returns the names and aliases of the record's fields; `None` if it is no plain struct.
-fn field_names(conversion: &Conversion) -> Option<Vec<&'static str>> {
+fn field_names(conversion: &RecordTypeInfo) -> Option<Vec<&'static str>> {
     Some(conversion.shape.fields()?.iter().flat_map(|field| field.names.clone()).collect())
 }
 
 fn projection(
     file: &InputFile,
     footer: &ArrowReaderMetadata,
-    conversion: &Conversion,
+    conversion: &RecordTypeInfo,
 ) -> Result<ProjectionMask, UserError> {
     let Some(wanted) = field_names(conversion) else { return Ok(ProjectionMask::all()) };
-    let own = Column::of_fields(footer.schema().fields()).names;
-    let matches = FolderField::extend(&own, file, &conversion.shape)?
+    let own = ColumnMetadata::of_fields(footer.schema().fields()).names;
+    let matches = PartitionField::extend(&own, file, &conversion.shape)?
         .map_or_else(|| own.clone(), |(all, _)| all)
         .matches(&wanted)?;
     Ok(ProjectionMask::roots(footer.parquet_schema(), (0..own.fields.len()).filter(|at| matches[*at].is_some())))
@@ -103,7 +103,7 @@ fn projection(
 pub(super) fn row_group<T: Data>(
     file: &InputFile,
     part: usize,
-    conversion: Conversion,
+    conversion: RecordTypeInfo,
 ) -> Result<Records<T>, UserError> {
     let footer = footer(file)?;
     let (mask, groups) = (projection(file, &footer, &conversion)?, footer.metadata().row_groups());
@@ -135,8 +135,8 @@ pub(super) fn row_group<T: Data>(
     let footer = leaves::with_time_units(&footer, group, &mask, fetched.clone())?;
     let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(fetched, footer).with_projection(mask);
     let mut batches = builder.with_row_groups(vec![part]).with_batch_size(batch_rows).build()?;
-    let columns = Column::of_fields(batches.schema().fields());
-    let (names, folders) = FolderField::extend(&columns.names, file, &conversion.shape)?
+    let columns = ColumnMetadata::of_fields(batches.schema().fields());
+    let (names, folders) = PartitionField::extend(&columns.names, file, &conversion.shape)?
         .unwrap_or_else(|| (columns.names.clone(), Vec::new()));
     let quick_names: Option<Vec<_>> = field_names(&conversion)
         .filter(|_| folders.is_empty() && !is_julian)
@@ -150,14 +150,15 @@ pub(super) fn row_group<T: Data>(
                 Err(format!("a row group announces {count} rows, but yields {read}").into())
             };
         };
-        let quick = quick_names.as_ref().map(|names| QuickRows::new(names, &columns, batch.columns(), &conversion));
+        let quick =
+            quick_names.as_ref().map(|names| FastRowDecoder::new(names, &columns, batch.columns(), &conversion));
         let record = |row| {
             read += 1;
             if let Some(record) = quick.as_ref().and_then(|quick| quick.read(row)) {
                 return Ok(record);
             }
             let mut values = columns.fields(batch.columns(), row);
-            values.extend(folders.iter().map(FolderField::value));
+            values.extend(folders.iter().map(PartitionField::value));
             values.iter_mut().filter(|_| is_julian).for_each(refuse_julian);
             from_value(Value::Row(&names, values), &conversion).map_err(|error| bad_row(&file, before + read, error))
         };

@@ -9,14 +9,14 @@ use tidemill_types::{FieldNames, TimeUnit, Value};
 
 /// What an array's type leaves out, or what would be costly to derive for each value.
 #[derive(Default)]
-pub(super) struct Column {
+pub(super) struct ColumnMetadata {
     /// A struct's names.
     pub(super) names: FieldNames,
-    pub(super) parts: Vec<Column>,
+    pub(super) parts: Vec<ColumnMetadata>,
     is_uuid: bool,
 }
 
-impl Column {
+impl ColumnMetadata {
     pub(super) fn of_fields(fields: &Fields) -> Self {
         let names = FieldNames::new(String::new(), fields.iter().map(|field| vec![field.name().clone()]).collect());
         Self { names, parts: fields.iter().map(|field| Self::of(field)).collect(), is_uuid: false }

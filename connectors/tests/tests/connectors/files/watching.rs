@@ -19,12 +19,12 @@ fn watch(path: String) -> Numbers {
 }
 
 /// A source that is restored before each listing.
-struct Watcher {
+struct RestoringSourceDriver {
     source: Numbers,
     state: Option<<<Numbers as Source>::Enumerator as SplitEnumerator>::State>,
 }
 
-impl Watcher {
+impl RestoringSourceDriver {
     fn new(path: String) -> Self {
         Self { source: watch(path), state: None }
     }
@@ -45,7 +45,7 @@ impl Watcher {
 #[test]
 fn a_new_file_is_read_although_its_inode_size_and_time_recur() {
     let folder = Folder::default();
-    let mut watcher = Watcher::new(folder.path(""));
+    let mut watcher = RestoringSourceDriver::new(folder.path(""));
     for number in 1..5 {
         let path = put(&folder, &number.to_string(), number.to_string());
         File::open(&path).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
@@ -59,8 +59,9 @@ fn a_new_file_is_read_although_its_inode_size_and_time_recur() {
 #[test]
 fn renamed_and_restored_files_are_not_read_again() {
     let folder = Folder::default();
-    let (mut watcher, rename) =
-        (Watcher::new(folder.path("in")), |from, to| fs::rename(folder.path(from), folder.path(to)).unwrap());
+    let (mut watcher, rename) = (RestoringSourceDriver::new(folder.path("in")), |from, to| {
+        fs::rename(folder.path(from), folder.path(to)).unwrap()
+    });
     put(&folder, "in/a._COPYING_", "1");
     assert_eq!(watcher.look().unwrap(), [0; 0]);
     rename("in/a._COPYING_", "in/a");
@@ -83,7 +84,7 @@ fn file_rotated_before_being_read_is_found() {
     let folder = Folder::default();
     let old = |name, text| File::open(put(&folder, name, text)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     old("a", "1");
-    let mut watcher = Watcher::new(folder.path(""));
+    let mut watcher = RestoringSourceDriver::new(folder.path(""));
     let split = first_splits(&watcher.source).remove(0);
     watcher.look().unwrap();
     fs::rename(folder.path("a"), folder.path("b")).unwrap();
@@ -96,7 +97,7 @@ fn file_rotated_before_being_read_is_found() {
 #[test]
 fn a_damaged_file_can_be_left_out() {
     let folder = Folder::default();
-    let (mut watcher, damaged) = (Watcher::new(folder.path("")), put(&folder, "a", b"\x1f\x8b damaged"));
+    let (mut watcher, damaged) = (RestoringSourceDriver::new(folder.path("")), put(&folder, "a", b"\x1f\x8b damaged"));
     put(&folder, "b", "1");
     assert_fails(watcher.look(), &[&damaged, "skip_file"]);
     watcher.source = watcher.source.skip_file(damaged);
@@ -106,10 +107,10 @@ fn a_damaged_file_can_be_left_out() {
 #[test]
 fn watching_a_glob_or_the_jobs_own_output_is_refused() {
     let folder = Folder::default();
-    assert_fails(Watcher::new(folder.path("*.csv")).look(), &["is a pattern"]);
+    assert_fails(RestoringSourceDriver::new(folder.path("*.csv")).look(), &["is a pattern"]);
     write(FolderSink::new(folder.path("out"), Lines::new(Text)), vec![1]).unwrap();
     let writer = fs::read_dir(folder.path("out/_tidemill")).unwrap().next().unwrap().unwrap().file_name();
-    let mut watcher = Watcher::new(folder.path(""));
+    let mut watcher = RestoringSourceDriver::new(folder.path(""));
     watcher.source.set_job(writer.to_str().unwrap().rsplitn(4, '-').last().unwrap());
     assert_fails(watcher.look(), &["the job's own output"]);
 }

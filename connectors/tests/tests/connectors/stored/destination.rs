@@ -12,19 +12,19 @@ use tidemill_test_servers::{Folder, Postgres, Service};
 
 use super::input::SCHEMA;
 use super::{Number, copy, unique};
-use crate::kafka::{BROKER, Tail};
+use crate::kafka::{BROKER, CommittedConsumer};
 use crate::read;
 use crate::requests::{bodies, stream};
 
 pub(super) struct Topic {
     name: String,
-    tail: Tail,
+    tail: CommittedConsumer,
 }
 
 impl Topic {
     fn new() -> Box<Self> {
         let name = unique("stored");
-        Box::new(Self { tail: Tail::of_new_topic(&BROKER, &name, 1), name })
+        Box::new(Self { tail: CommittedConsumer::of_new_topic(&BROKER, &name, 1), name })
     }
 
     /// Writes a line for each message: key, tab, value.

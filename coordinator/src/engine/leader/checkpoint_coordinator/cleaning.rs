@@ -7,7 +7,7 @@ use tidemill_model::id::CheckpointId;
 use tidemill_model::savepoint::description;
 use tidemill_model::time::Instant;
 
-use super::sweep::{Sweep, leftovers};
+use super::sweep::{FolderSweepState, leftovers};
 use super::{CheckpointCoordinator, CheckpointRequest};
 use crate::engine::replicated::{Checkpoints, CommandBody, Garbage};
 
@@ -35,7 +35,7 @@ pub(super) struct CleanupState {
     retained: BTreeSet<CheckpointId>,
     /// The ended job's folder was deleted once. Only a second deletion, which catches late writes, is recorded.
     emptied: bool,
-    pub(super) sweep: Sweep,
+    pub(super) sweep: FolderSweepState,
 }
 
 #[derive(Debug, Default)]
@@ -113,7 +113,7 @@ impl CleanupState {
     /// Tells whether a listing is due. In an active job, all aborted checkpoints must be older than all retained ones.
     /// Only then can their files be distinguished from files that may still be needed.
     fn can_look(&self, now: Instant, replicated: &Checkpoints) -> bool {
-        if self.sweep != Sweep::JobActive {
+        if self.sweep != FolderSweepState::JobActive {
             return self.sweep.is_due(now) && self.describing.is_empty();
         }
         let oldest = replicated.completed.first_key_value().map(|(&id, _)| id);
@@ -171,7 +171,7 @@ impl CheckpointCoordinator {
         paths: Vec<String>,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
-        if self.cleaning.sweep != Sweep::JobActive {
+        if self.cleaning.sweep != FolderSweepState::JobActive {
             let leftovers = leftovers(replicated, paths).into_iter();
             self.cleaning.unlisted.extend(leftovers.map(|path| (path, CheckpointId::default())));
             self.cleaning.sweep.listed(now, self.late_writes);

@@ -13,7 +13,7 @@ use crate::engine::replicated::Checkpoints;
 
 /// The next listing of an ended job's folder.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sweep {
+pub(super) enum FolderSweepState {
     #[default]
     JobActive,
     First,
@@ -21,7 +21,7 @@ pub(super) enum Sweep {
     Done,
 }
 
-impl Sweep {
+impl FolderSweepState {
     /// Notes that the job has ended. A job that retains nothing needs no sweep: its whole folder is deleted.
     pub(super) fn begin(&mut self, replicated: &Checkpoints) {
         if *self == Self::JobActive {

@@ -9,7 +9,7 @@ use tidemill_model::job::{JobStatus, StopMode};
 use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;
 
-use super::{CheckpointNote, JobMaster, JobMasterAction, StorageAnswer};
+use super::{CheckpointTransition, JobMaster, JobMasterAction, StorageAnswer};
 use crate::engine::leader::checkpoint_coordinator::{
     CheckpointActivity, CheckpointRequest, Participants, SavepointLease,
 };
@@ -45,7 +45,7 @@ impl JobMaster {
             body
             && *response == Response::Done
         {
-            actions.push(JobMasterAction::Note(CheckpointNote::Completed(*id)));
+            actions.push(JobMasterAction::Note(CheckpointTransition::Completed(*id)));
         }
         self.fulfil(wishes, actions);
     }
@@ -215,7 +215,7 @@ impl JobMaster {
             match wish {
                 CheckpointRequest::Propose(body) => actions.push(JobMasterAction::Propose(body)),
                 CheckpointRequest::Trigger(id, kind) => {
-                    actions.push(JobMasterAction::Note(CheckpointNote::Triggered(id)));
+                    actions.push(JobMasterAction::Note(CheckpointTransition::Triggered(id)));
                     self.tell_attempts(CheckpointAction::Trigger(kind), id, |_| true, actions);
                 }
                 CheckpointRequest::Notify(id, whom) => {
@@ -225,7 +225,7 @@ impl JobMaster {
                 }
                 CheckpointRequest::Abort(id, reason) => {
                     tracing::info!(job_id = %job, checkpoint_id = %id, %reason, "checkpoint aborted");
-                    actions.push(JobMasterAction::Note(CheckpointNote::Aborted(id, reason)));
+                    actions.push(JobMasterAction::Note(CheckpointTransition::Aborted(id, reason)));
                     self.tell_attempts(CheckpointAction::Abort, id, |_| true, actions);
                 }
                 CheckpointRequest::Describe(checkpoint, states) => {

@@ -100,7 +100,7 @@ pub enum JobMasterEvent {
 
 /// A transition in a checkpoint's life cycle.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CheckpointNote {
+pub enum CheckpointTransition {
     /// The trigger is about to be sent to the attempts.
     Triggered(CheckpointId),
     /// The completion is committed and applied.
@@ -137,7 +137,7 @@ pub enum JobMasterAction {
         marks: MarkerFiles,
     },
     /// Record a checkpoint transition before any task manager is notified.
-    Note(CheckpointNote),
+    Note(CheckpointTransition),
     /// List the job's folder in the checkpoint storage, including incomplete files.
     ListFiles,
     Send {

@@ -21,13 +21,13 @@ pub struct MarkerFiles {
 
 /// Executors whose files this leader has seen.
 #[derive(Debug, Default)]
-pub(super) struct Folders {
+pub(super) struct SharedFolderCheck {
     seen: BTreeSet<Process>,
     /// Executors being verified with each checkpoint's metadata write.
     looked_for: BTreeMap<CheckpointId, BTreeSet<Process>>,
 }
 
-impl Folders {
+impl SharedFolderCheck {
     /// Returns the files that must be visible before a checkpoint may complete.
     pub(super) fn look_for(
         &mut self,

@@ -12,7 +12,7 @@ use tidemill_model::time::Instant;
 use crate::engine::replicated::JobState;
 
 #[derive(Debug, Default)]
-pub(super) struct Hosts {
+pub(super) struct JobTaskManagers {
     registered: BTreeMap<TaskManagerId, TaskManagerLocation>,
     /// Draining task managers, connected or not.
     draining: BTreeSet<TaskManagerId>,
@@ -24,7 +24,7 @@ pub(super) struct Hosts {
     figures: BTreeMap<(TaskManagerId, AttemptNumber), (Instant, Arc<ExecutorFigures>)>,
 }
 
-impl Hosts {
+impl JobTaskManagers {
     pub(super) fn inherit(job: &JobState) -> Self {
         let used = job.schedule.iter().flat_map(|schedule| schedule.task_managers.keys().copied()).collect();
         Self { used, ..Self::default() }

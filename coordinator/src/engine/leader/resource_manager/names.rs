@@ -13,14 +13,14 @@ const FORMER_MAX: usize = 16;
 
 /// Holders of names, in addition to the connected task managers.
 #[derive(Debug, Default)]
-pub(super) struct NameHolders {
+pub(super) struct TaskManagerNameOwners {
     /// Task managers that lost their name to a newer task manager.
     former: BTreeMap<TaskManagerName, VecDeque<TaskManagerId>>,
     /// Task managers with scheduled attempts at the start of this epoch. They may still be reconnecting.
     scheduled: BTreeMap<TaskManagerId, TaskManagerLocation>,
 }
 
-impl NameHolders {
+impl TaskManagerNameOwners {
     /// Records that another task manager took the name of `from`.
     pub(super) fn taken(&mut self, name: &TaskManagerName, from: TaskManagerId) {
         let former = self.former.entry(name.clone()).or_default();

@@ -7,7 +7,7 @@ use tidemill_model::job_graph::{SlotRequirements, SlotSharingGroup};
 use tidemill_model::slot::SlotId;
 use uuid::Uuid;
 
-use super::{Grant, SlotPlacement, SlotPool, SlotRequestId};
+use super::{SlotGrant, SlotPlacement, SlotPool, SlotRequestId};
 use crate::engine::fixture::{attempt, failure, report, spec};
 
 const FIRST: SlotRequestId = SlotRequestId(1);
@@ -39,7 +39,7 @@ fn slots_are_granted_after_the_awaited_reports() {
     pool.offer(tm(1), 2);
     pool.request(job(1), FIRST, slots(1), vec![]);
     pool.request(job(2), FIRST, slots(1), vec![]);
-    let first = |granted: Vec<Grant>| granted.iter().map(|grant| grant.job).collect::<Vec<_>>();
+    let first = |granted: Vec<SlotGrant>| granted.iter().map(|grant| grant.job).collect::<Vec<_>>();
     assert_eq!(first(pool.grant(|waiting| waiting == job(1))), [job(2)]);
     assert_eq!(first(pool.grant(|waiting| waiting == job(1))), []);
     assert_eq!(first(pool.grant(|_| false)), [job(1)]);
@@ -53,7 +53,7 @@ fn slots_are_spread_over_task_managers() {
     pool.request(job(1), FIRST, slots(3), vec![]);
     assert_eq!(
         pool.grant(|_| false),
-        vec![Grant { job: job(1), request: FIRST, slots: vec![slot(1, 0), slot(2, 0), slot(1, 1)] }]
+        vec![SlotGrant { job: job(1), request: FIRST, slots: vec![slot(1, 0), slot(2, 0), slot(1, 1)] }]
     );
     assert_eq!((pool.free_of(tm(1)), pool.free_of(tm(2))), (0, 1));
 }
@@ -89,7 +89,10 @@ fn duplicate_pending_request_counts_once() {
     pool.request(job(1), SlotRequestId(2), slots(2), vec![]);
     pool.offer(tm(1), 2);
     pool.request(job(1), SlotRequestId(3), slots(1), vec![]);
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(1), request: SlotRequestId(3), slots: vec![slot(1, 0)] }]);
+    assert_eq!(
+        pool.grant(|_| false),
+        vec![SlotGrant { job: job(1), request: SlotRequestId(3), slots: vec![slot(1, 0)] }]
+    );
 }
 
 #[test]
@@ -111,7 +114,7 @@ fn released_slot_goes_to_a_waiting_job() {
     pool.give_back(job(2), &[(slot(1, 1), FIRST)].into());
     assert_eq!(pool.grant(|_| false), vec![], "a job cannot return the slot of another job");
     pool.give_back(job(1), &[(slot(1, 1), FIRST)].into());
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(2), request: FIRST, slots: vec![slot(1, 1)] }]);
+    assert_eq!(pool.grant(|_| false), vec![SlotGrant { job: job(2), request: FIRST, slots: vec![slot(1, 1)] }]);
 }
 
 #[test]
@@ -141,7 +144,7 @@ fn a_draining_task_manager_gives_no_slots_and_its_jobs_keep_theirs() {
     assert!(missing[0].1.starts_with("needs 1 slots; 0 of 0 are free on 0 task managers"), "{}", missing[0].1);
     assert_eq!((pool.free_of(tm(1)), pool.jobs_on(tm(1))), (1, [job(1)].into()));
     pool.set_draining(tm(1), false);
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(2), request: FIRST, slots: vec![slot(1, 1)] }]);
+    assert_eq!(pool.grant(|_| false), vec![SlotGrant { job: job(2), request: FIRST, slots: vec![slot(1, 1)] }]);
 }
 
 #[test]
@@ -153,7 +156,7 @@ fn packed_slots_fill_the_fullest_task_manager_first() {
     pool.request(job(1), FIRST, slots(3), vec![]);
     assert_eq!(
         pool.grant(|_| false),
-        vec![Grant { job: job(1), request: FIRST, slots: vec![slot(2, 0), slot(2, 1), slot(1, 0)] }]
+        vec![SlotGrant { job: job(1), request: FIRST, slots: vec![slot(2, 0), slot(2, 1), slot(1, 0)] }]
     );
 }
 
@@ -166,7 +169,7 @@ fn additional_slots_prefer_the_jobs_task_managers() {
         pool.adopt(slot(3, 0), job(2));
         (1..=3).for_each(|n| pool.offer(tm(n), 3));
         pool.request(job(1), FIRST, slots(2), vec![]);
-        let granted = Grant { job: job(1), request: FIRST, slots: vec![slot(2, 1), slot(2, 2)] };
+        let granted = SlotGrant { job: job(1), request: FIRST, slots: vec![slot(2, 1), slot(2, 2)] };
         assert_eq!(pool.grant(|_| false), vec![granted], "{placement:?}");
     }
 }
@@ -177,12 +180,15 @@ fn waiting_job_reports_its_missing_slots() {
     pool.offer(tm(1), 1);
     pool.request(job(1), FIRST, slots(2), vec![]);
     pool.request(job(2), FIRST, slots(1), vec![]);
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(2), request: FIRST, slots: vec![slot(1, 0)] }]);
+    assert_eq!(pool.grant(|_| false), vec![SlotGrant { job: job(2), request: FIRST, slots: vec![slot(1, 0)] }]);
     let missing = pool.missing();
     assert_eq!(missing.len(), 1);
     assert!(missing[0].1.starts_with("needs 2 slots; 0 of 1 are free on 1 task managers"), "{}", missing[0].1);
     pool.offer(tm(2), 2);
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(1), request: FIRST, slots: vec![slot(2, 0), slot(2, 1)] }]);
+    assert_eq!(
+        pool.grant(|_| false),
+        vec![SlotGrant { job: job(1), request: FIRST, slots: vec![slot(2, 0), slot(2, 1)] }]
+    );
 }
 
 #[test]
@@ -193,12 +199,15 @@ fn small_slot_request_overtakes_larger_waiting_ones() {
     pool.request(job(2), FIRST, slots(3), vec![]);
     assert_eq!(pool.grant(|_| false), vec![]);
     pool.request(job(3), FIRST, slots(1), vec![]);
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(3), request: FIRST, slots: vec![slot(1, 0)] }]);
+    assert_eq!(pool.grant(|_| false), vec![SlotGrant { job: job(3), request: FIRST, slots: vec![slot(1, 0)] }]);
     assert_eq!(pool.grant(|_| false), vec![]);
     pool.offer(tm(2), 1);
     assert_eq!(pool.grant(|_| false), vec![]);
     pool.release(job(3));
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(1), request: FIRST, slots: vec![slot(1, 0), slot(2, 0)] }]);
+    assert_eq!(
+        pool.grant(|_| false),
+        vec![SlotGrant { job: job(1), request: FIRST, slots: vec![slot(1, 0), slot(2, 0)] }]
+    );
     let waiting: Vec<JobId> = pool.missing().into_iter().map(|(waiting, _)| waiting).collect();
     assert_eq!(waiting, [job(2)]);
 }
@@ -211,7 +220,7 @@ fn slots_of_the_replicated_schedule_stay_taken_until_released() {
     pool.request(job(2), FIRST, slots(1), vec![]);
     assert_eq!(pool.grant(|_| false), vec![]);
     pool.release(job(1));
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(2), request: FIRST, slots: vec![slot(1, 0)] }]);
+    assert_eq!(pool.grant(|_| false), vec![SlotGrant { job: job(2), request: FIRST, slots: vec![slot(1, 0)] }]);
 }
 
 #[test]
@@ -239,7 +248,7 @@ fn groups_get_all_their_slots_or_none() {
     .assert_eq(&(pool.missing()[0].1.clone() + "\n"));
     pool.offer(tm(3), 1);
     let granted = vec![slot(1, 0), slot(2, 0), slot(1, 1), slot(2, 1), slot(3, 0)];
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(1), request: FIRST, slots: granted }]);
+    assert_eq!(pool.grant(|_| false), vec![SlotGrant { job: job(1), request: FIRST, slots: granted }]);
     assert_eq!(pool.missing(), vec![]);
 }
 
@@ -252,7 +261,7 @@ fn slots_with_local_state_are_preferred() {
     // The third slot's former task manager is full, and the fourth slot has no former task manager.
     pool.request(job(1), FIRST, slots(4), vec![Some(tm(3)), Some(tm(1)), Some(tm(2)), None]);
     let chosen = vec![slot(3, 0), slot(1, 0), slot(1, 1), slot(3, 1)];
-    assert_eq!(pool.grant(|_| false), vec![Grant { job: job(1), request: FIRST, slots: chosen }]);
+    assert_eq!(pool.grant(|_| false), vec![SlotGrant { job: job(1), request: FIRST, slots: chosen }]);
 }
 
 #[test]

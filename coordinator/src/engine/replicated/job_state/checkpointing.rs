@@ -14,7 +14,7 @@ use tidemill_model::savepoint::Savepoint;
 use tidemill_model::time::Timestamp;
 
 use super::JobState;
-use crate::engine::replicated::checkpoints::{Completion, Garbage};
+use crate::engine::replicated::checkpoints::{CheckpointCompletion, Garbage};
 use crate::engine::replicated::command::Response;
 
 /// Exceeds the number of restarts that a job can have between a backup and the loss of its cluster.
@@ -50,7 +50,7 @@ impl JobState {
             return Response::Superseded;
         }
         let retained = settings.retained;
-        self.checkpoints.complete(Completion { id, kind, states: states.clone(), duration, retained }, now);
+        self.checkpoints.complete(CheckpointCompletion { id, kind, states: states.clone(), duration, retained }, now);
         // One entry completes the savepoint and starts cancelling, so no failover can restore the savepoint in between.
         if kind == CheckpointKind::Savepoint && self.stop == Some(StopMode::Suspend) {
             self.suspended_at = Some(id);
@@ -79,7 +79,7 @@ impl JobState {
         let duration = Duration::ZERO;
         let retained = settings.retained;
         let states = self.last_states();
-        self.checkpoints.complete(Completion { id, kind, states, duration, retained }, now);
+        self.checkpoints.complete(CheckpointCompletion { id, kind, states, duration, retained }, now);
         self.checkpoints.final_checkpoint = Some(id);
         true
     }

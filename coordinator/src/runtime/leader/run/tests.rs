@@ -23,13 +23,13 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// A log that can apply a command but lose its response, as when a lease expires briefly.
 #[derive(Default)]
-struct ForgetfulLog {
+struct ResponseDroppingLog {
     log: MemoryLog,
     forget: AtomicBool,
 }
 
-impl ReplicatedLog for ForgetfulLog {
-    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Applied, replicated_log::Error>> {
+impl ReplicatedLog for ResponseDroppingLog {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<ApplyResult, replicated_log::Error>> {
         let applied = self.log.propose(command);
         if self.forget.swap(false, Ordering::SeqCst) {
             return Box::pin(std::future::ready(Err(replicated_log::Error::NotLeader { leader: None })));
@@ -62,7 +62,7 @@ async fn next(leader: &mut watch::Receiver<Option<LeaderHandle>>, after: Option<
 
 #[tokio::test]
 async fn unanswered_proposal_ends_the_leadership() {
-    let log = Arc::new(ForgetfulLog::default());
+    let log = Arc::new(ResponseDroppingLog::default());
     let mut leader = run_leaderships(log.clone(), LeaderSettings::default(), Clock::default(), EventLog::off());
     let first = next(&mut leader, None).await;
     log.forget.store(true, Ordering::SeqCst);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidemill_metrics::{Labels, Page, job_labels};
+use tidemill_metrics::{Labels, MetricsPage, job_labels};
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
@@ -74,7 +74,7 @@ impl Job {
     }
 }
 
-pub(super) fn register(page: &mut Page, flink: &mut Page, replica: &Replica, leader: &LeaderHandle) {
+pub(super) fn register(page: &mut MetricsPage, flink: &mut MetricsPage, replica: &Replica, leader: &LeaderHandle) {
     let state = replica.log.state();
     let job = |job: &JobState| Job::of(job, leader, state.failed_checkpoints());
     let jobs: Vec<Job> = state.read(|state| state.jobs.values().filter_map(job).collect());
@@ -95,7 +95,7 @@ pub(super) fn register(page: &mut Page, flink: &mut Page, replica: &Replica, lea
     register_flink(flink, &jobs);
 }
 
-fn register_flink(page: &mut Page, jobs: &[Job]) {
+fn register_flink(page: &mut MetricsPage, jobs: &[Job]) {
     type Value = fn(&Job) -> Option<u64>;
     let metrics: [(&str, &str, Value); 6] = [
         ("uptime", "Milliseconds since the last start", |job| Some(job.uptime.map_or(0, millis))),
@@ -114,7 +114,7 @@ fn register_flink(page: &mut Page, jobs: &[Job]) {
     }
 }
 
-fn register_checkpoints(page: &mut Page, jobs: &[Job]) {
+fn register_checkpoints(page: &mut MetricsPage, jobs: &[Job]) {
     let taking = || jobs.iter().filter_map(|job| Some((job.labels(), job.checkpoints.as_ref()?)));
     let newest = || taking().filter_map(|(labels, checkpoints)| Some((labels, checkpoints.newest.as_ref()?)));
     let completed = taking().map(|(labels, checkpoints)| (labels, checkpoints.completed));
@@ -133,7 +133,7 @@ fn register_checkpoints(page: &mut Page, jobs: &[Job]) {
 }
 
 /// Adds the deprecated metrics, which lack the job name, use milliseconds, and export totals as gauges.
-fn register_deprecated(page: &mut Page, jobs: &[Job]) {
+fn register_deprecated(page: &mut MetricsPage, jobs: &[Job]) {
     type Value = fn(&Checkpoints) -> Option<u64>;
     let metrics: [(&str, &str, Value); 5] = [
         ("completed", "job_checkpoints_completed_total", |checkpoints| Some(checkpoints.completed)),

@@ -128,7 +128,7 @@ fn check(context: &Context<'_>, job: JobId, kind: &OperationKind) -> Result<(), 
         .read(job, |it| (it.status.clone(), it.spec.settings.checkpointing.is_some(), it.suspended_at.is_some()))?;
     let repeats_stop = is_suspended && matches!(kind, OperationKind::Suspend(..));
     if !repeats_stop && !matches!(status, JobStatus::Running | JobStatus::Restarting) {
-        return Err(user(format!("cannot save or stop job {job}: its status is {status}")));
+        return Err(user(format!("cannot take savepoint of job {job}: its status is {status}")));
     }
     if !has_checkpoints && *kind != OperationKind::Drain(job) {
         return Err(user(format!(

@@ -16,14 +16,14 @@ use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::node::{Node, Replica};
 use crate::runtime::server::refusal;
-use crate::runtime::server::security::Call;
+use crate::runtime::server::security::CallerContext;
 use crate::runtime::server::status::Figures;
 
 pub(super) type Answer = Result<pb::RestResponse, Status>;
 
 pub(super) struct Context<'a> {
     pub(super) node: &'a Node,
-    pub(super) call: &'a Call,
+    pub(super) call: &'a CallerContext,
     pub(super) replica: Replica,
     pub(super) handle: LeaderHandle,
     pub(super) request: &'a pb::RestRequest,
@@ -46,7 +46,7 @@ pub(super) fn segments(target: &str) -> Vec<String> {
 impl<'a> Context<'a> {
     pub(super) fn new(
         node: &'a Node,
-        call: &'a Call,
+        call: &'a CallerContext,
         replica: Replica,
         handle: LeaderHandle,
         request: &'a pb::RestRequest,

@@ -25,7 +25,7 @@ use uuid::Uuid;
 use self::context::{Answer, Context};
 use super::node::Node;
 use super::refusal;
-use super::security::Call;
+use super::security::CallerContext;
 use crate::runtime::raft::ReadIndexPolicy;
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
@@ -43,7 +43,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 
 pub(super) async fn answer(
     State(node): State<Arc<Node>>,
-    Extension(call): Extension<Call>,
+    Extension(call): Extension<CallerContext>,
     request: Request<Body>,
 ) -> Response<Body> {
     let target = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
@@ -51,7 +51,12 @@ pub(super) async fn answer(
 }
 
 /// Answers a request as if its path and query were `target`.
-pub(super) async fn answer_at(node: &Node, call: &Call, target: String, request: Request<Body>) -> Response<Body> {
+pub(super) async fn answer_at(
+    node: &Node,
+    call: &CallerContext,
+    target: String,
+    request: Request<Body>,
+) -> Response<Body> {
     let (head, body) = request.into_parts();
     let answer = async {
         let method = if head.method == Method::HEAD { Method::GET } else { head.method };
@@ -103,7 +108,11 @@ fn is_foreign(headers: &HeaderMap) -> bool {
 }
 
 /// Repeats the call while there is no leader. Each call is idempotent.
-async fn ask_until_led(node: &Node, call: &Call, request: &pb::RestRequest) -> Result<pb::RestResponse, Status> {
+async fn ask_until_led(
+    node: &Node,
+    call: &CallerContext,
+    request: &pb::RestRequest,
+) -> Result<pb::RestResponse, Status> {
     let mut first_failure = None;
     loop {
         let status = match timeout(ANSWER_TIMEOUT, ask_leader(node, call, request)).await {
@@ -124,7 +133,7 @@ async fn ask_until_led(node: &Node, call: &Call, request: &pb::RestRequest) -> R
     }
 }
 
-async fn ask_leader(node: &Node, call: &Call, request: &pb::RestRequest) -> Result<pb::RestResponse, Status> {
+async fn ask_leader(node: &Node, call: &CallerContext, request: &pb::RestRequest) -> Result<pb::RestResponse, Status> {
     let log = node.initialized()?.log;
     let mut leadership = log.leadership();
     let known = *leadership.borrow();
@@ -142,7 +151,7 @@ async fn ask_leader(node: &Node, call: &Call, request: &pb::RestRequest) -> Resu
 /// Fails only if the call may succeed with another leader.
 pub(super) async fn answer_as_leader(
     node: &Node,
-    call: &Call,
+    call: &CallerContext,
     request: &pb::RestRequest,
 ) -> Result<pb::RestResponse, Status> {
     let (replica, handle) = node.leading()?;

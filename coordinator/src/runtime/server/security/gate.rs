@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderValue, Request, Response};
 use tidemill_model::security::{ANONYMOUS, Digest, LOCAL, Role};
 use tidemill_proto::calls::FORWARD_HEADER;
 use tidemill_security::access::{Access, Caller};
-use tidemill_security::{Accounts, Channels, FORWARDING_AGENT, Member, MemberRole, Peer, PublicKey, Refusal};
+use tidemill_security::{AccessDenied, Accounts, Channels, FORWARDING_AGENT, Member, MemberRole, Peer, PublicKey};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};
@@ -37,7 +37,7 @@ const CLUSTER_STATUS: &str = "/tidemill.v1.Client/ClusterStatus";
 
 /// An admitted request's caller. The gate attaches it to the request.
 #[derive(Debug, Clone)]
-pub(crate) struct Call {
+pub(crate) struct CallerContext {
     pub(crate) caller: Caller,
     pub(crate) peer: Arc<Peer>,
     /// The key that the original caller has proved to hold, if any.
@@ -49,7 +49,7 @@ pub(crate) struct Call {
     authorization: Option<HeaderValue>,
 }
 
-impl Call {
+impl CallerContext {
     pub(crate) fn of<T>(request: &tonic::Request<T>) -> Result<Self, Status> {
         request
             .extensions()
@@ -119,7 +119,8 @@ pub(crate) async fn answer_grpc(
     mut request: Request<Body>,
 ) -> Response<Body> {
     let (mut call, mut refusal) = node.admit(&peer, &request);
-    if refusal == Some(Refusal::UnknownToken) && (node.replica().is_some() || request.uri().path() != INIT_CLUSTER) {
+    if refusal == Some(AccessDenied::UnknownToken) && (node.replica().is_some() || request.uri().path() != INIT_CLUSTER)
+    {
         // A coordinator that has not joined yet knows no user, and must not end a caller's search for the leader.
         let replica = match node.initialized() {
             Ok(replica) => replica,
@@ -152,7 +153,7 @@ pub(crate) async fn answer_http(
 ) -> Response<Body> {
     let (mut call, mut refusal) = node.admit(&peer, &request);
     // The user may be newer than this replica's state.
-    if refusal == Some(Refusal::UnknownToken)
+    if refusal == Some(AccessDenied::UnknownToken)
         && let Some(replica) = node.replica()
         && replica.log.linearize_read(ReadIndexPolicy::Lease).await.is_ok()
     {
@@ -173,7 +174,7 @@ pub(crate) async fn answer_http(
 }
 
 impl Node {
-    fn admit(&self, peer: &Arc<Peer>, request: &Request<Body>) -> (Call, Option<Refusal>) {
+    fn admit(&self, peer: &Arc<Peer>, request: &Request<Body>) -> (CallerContext, Option<AccessDenied>) {
         let from_coordinator = matches!(peer.member, Some(Ok(Member { role: MemberRole::Coordinator, .. })));
         let forwarded_for = request.headers().get(FORWARDED_FOR).filter(|_| from_coordinator);
         let forwarded_for = forwarded_for.and_then(|address| address.to_str().ok()).map(str::to_owned);
@@ -195,7 +196,14 @@ impl Node {
         let mut authorization = request.headers().get(AUTHORIZATION).cloned();
         authorization.iter_mut().for_each(|token| token.set_sensitive(true));
         (
-            Call { caller, peer: Arc::clone(peer), key, forwarded_for, uri: request.uri().clone(), authorization },
+            CallerContext {
+                caller,
+                peer: Arc::clone(peer),
+                key,
+                forwarded_for,
+                uri: request.uri().clone(),
+                authorization,
+            },
             refusal,
         )
     }
@@ -206,7 +214,7 @@ impl Node {
         request: &Request<Body>,
         member: Option<String>,
         key: Option<&PublicKey>,
-    ) -> (Caller, Option<Refusal>) {
+    ) -> (Caller, Option<AccessDenied>) {
         let member = member.filter(|_| key.is_some_and(|key| !self.is_revoked(&key.digest())));
         let caller = match (member, request.headers().get(FORWARDED_CALLER)) {
             (Some(name), _) => Caller::Member(Member { role: MemberRole::TaskManager, name }),
@@ -215,11 +223,11 @@ impl Node {
             (None, _) => Caller::Stranger,
         };
         let is_admitted = Access::of(request.uri().path()).admits(&caller);
-        (caller, (!is_admitted).then_some(Refusal::NoProof))
+        (caller, (!is_admitted).then_some(AccessDenied::NoProof))
     }
 
     /// Checks a stream's user again, whose token may have been removed, replaced or outlived.
-    pub(crate) fn admit_again(&self, call: &Call) -> Result<(), Status> {
+    pub(crate) fn admit_again(&self, call: &CallerContext) -> Result<(), Status> {
         let (Caller::User { .. }, Some(token)) = (&call.caller, &call.authorization) else { return Ok(()) };
         let headers = HeaderMap::from_iter([(AUTHORIZATION, token.clone())]);
         self.keys().guard.admit(&call.peer, call.uri.path(), &headers, self).map(drop).map_err(Status::from)
@@ -227,7 +235,7 @@ impl Node {
 
     /// Returns the leader's address if the caller could not follow a redirect: it says so, or it is the own
     /// user and the leader is on another machine.
-    fn forwarding_address(&self, call: &Call, headers: &HeaderMap) -> Option<String> {
+    fn forwarding_address(&self, call: &CallerContext, headers: &HeaderMap) -> Option<String> {
         let is_coordinator = matches!(call.caller, Caller::Member(Member { role: MemberRole::Coordinator, .. }));
         let by_agent =
             headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(FORWARDING_AGENT.as_bytes()));
@@ -251,13 +259,13 @@ impl Node {
     }
 
     /// Refuses an admitted call for a reason that only its handler knows.
-    pub(crate) fn forbid(&self, call: &Call, reason: impl Into<String>) -> Status {
-        let refusal = Refusal::Forbidden { caller: call.caller.clone(), reason: reason.into() };
+    pub(crate) fn forbid(&self, call: &CallerContext, reason: impl Into<String>) -> Status {
+        let refusal = AccessDenied::Forbidden { caller: call.caller.clone(), reason: reason.into() };
         self.record(call, &refusal);
         refusal.into()
     }
 
-    fn record(&self, call: &Call, refusal: &Refusal) {
+    fn record(&self, call: &CallerContext, refusal: &AccessDenied) {
         if self.keys().guard.count_refusal() {
             let text = refusal.to_string();
             let without_advice = text.rsplit_once("; ").map_or(text.as_str(), |(reason, _)| reason);

@@ -9,7 +9,7 @@ use tidemill_security::access::Caller;
 use tidemill_security::{Keyring, Member, MemberRole, PublicKey, clock, files};
 use tonic::{Request, Response, Status};
 
-use super::Call;
+use super::CallerContext;
 use super::survey::Report;
 use crate::engine::replicated::SecurityCommand;
 use crate::runtime::leader::LeaderHandle;
@@ -31,7 +31,7 @@ pub(crate) struct JoinService {
 impl JoinService {
     /// Tells whether the caller is a coordinator of this cluster. One that has no certificate yet is recognized by the
     /// key that the process at its address names.
-    async fn is_member(&self, call: &Call) -> bool {
+    async fn is_member(&self, call: &CallerContext) -> bool {
         if matches!(call.caller, Caller::Member(Member { role: MemberRole::Coordinator, .. })) {
             return true;
         }
@@ -43,7 +43,7 @@ impl JoinService {
     /// Checks that the key may have a certificate under the requested name, and records it.
     async fn admit(
         &self,
-        (call, handle): (&Call, &LeaderHandle),
+        (call, handle): (&CallerContext, &LeaderHandle),
         keyring: &Keyring,
         request: &pb::EnrollRequest,
     ) -> Result<PublicKey, Status> {
@@ -95,7 +95,7 @@ impl pb::join_server::Join for JoinService {
     }
 
     async fn get_keys(&self, request: Request<pb::GetKeysRequest>) -> Result<Response<pb::GetKeysResponse>, Status> {
-        let call = Call::of(&request)?;
+        let call = CallerContext::of(&request)?;
         let secret = &request.get_ref().join_secret;
         if secret.is_empty() {
             // Any coordinator answers a member: the leader may be the one that lacks the keys.
@@ -116,7 +116,7 @@ impl pb::join_server::Join for JoinService {
 
     async fn enroll(&self, request: Request<pb::EnrollRequest>) -> Result<Response<pb::EnrollResponse>, Status> {
         let node = &self.node;
-        let call = Call::of(&request)?;
+        let call = CallerContext::of(&request)?;
         let (_, handle) = node.leading_for(&request)?;
         let mut request = request.into_inner();
         let keyring = node.current_keyring()?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidemill_proto::pb;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::join_client::JoinClient;
-use tidemill_security::{Channels, Guard, Tls, Token, files};
+use tidemill_security::{Channels, SecurityContext, Tls, Token, files};
 use tonic::Status;
 
 use super::key_store::{FailureWarning, TICK, shares_authority};
@@ -67,7 +67,7 @@ impl Node {
         let call = |channel| async move {
             JoinClient::new(channel).get_keys(pb::GetKeysRequest { join_secret: token.secret.clone().into() }).await
         };
-        let answer = Channels::new(Guard::client(tls)).ask(&token.coordinators, call).await?;
+        let answer = Channels::new(SecurityContext::client(tls)).ask(&token.coordinators, call).await?;
         let unknown = || internal("the keys are of a newer release; upgrade this coordinator");
         store.adopt(files::decode(&answer.keyring).ok_or_else(unknown)?).map_err(failed)
     }

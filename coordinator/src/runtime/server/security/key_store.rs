@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tidemill_model::security::Keys;
-use tidemill_security::prepare::{CoordinatorJoin, join_file};
+use tidemill_security::prepare::{JoinFileContent, join_file};
 use tidemill_security::{
-    ClusterKey, Error, Guard, KEYS_FILE, Keyring, Member, MemberRole, PrivateKey, Tls, Token, clock, files,
+    ClusterKey, Error, KEYS_FILE, Keyring, Member, MemberRole, PrivateKey, SecurityContext, Tls, Token, clock, files,
 };
 
 use crate::engine::replicated::SecurityState;
@@ -22,7 +22,7 @@ use crate::runtime::server::{CoordinatorSettings, Node};
 pub(super) const TICK: Duration = Duration::from_millis(200);
 
 pub(crate) struct KeyStore {
-    pub(crate) guard: Guard,
+    pub(crate) guard: SecurityContext,
     pub(crate) own: Member,
     /// This run's key. It is never stored.
     pub(crate) key: PrivateKey,
@@ -50,7 +50,7 @@ impl KeyStore {
     /// Loads the directory's keys, or else the join file.
     pub(crate) fn open(settings: &CoordinatorSettings, name: &str) -> Result<Self, Error> {
         let mut store = Self {
-            guard: Guard::new(settings.security.clone()),
+            guard: SecurityContext::new(settings.security.clone()),
             own: Member { role: MemberRole::Coordinator, name: name.to_owned() },
             key: PrivateKey::generate()?,
             token: None,
@@ -69,9 +69,9 @@ impl KeyStore {
             store.token = fresh.and_then(|path| Token::read(&path).ok()).filter(is_later);
             store.activate(Arc::new(keyring))?;
         } else if let Some(path) = &settings.security.join_file {
-            match CoordinatorJoin::read(path)? {
-                CoordinatorJoin::Token(token) => store.token = Some(token),
-                CoordinatorJoin::Prepared(keyring) => store.adopt(keyring)?,
+            match JoinFileContent::read(path)? {
+                JoinFileContent::Token(token) => store.token = Some(token),
+                JoinFileContent::Prepared(keyring) => store.adopt(keyring)?,
             }
         }
         Ok(store)

@@ -12,11 +12,11 @@ mod service;
 mod survey;
 
 pub(super) use audit::RecentRequests;
-pub(super) use gate::{Call, answer_grpc, answer_http};
+pub(super) use gate::{CallerContext, answer_grpc, answer_http};
 pub(super) use join_service::{JOIN_MESSAGE_BYTES_MAX, JoinService};
 pub(super) use joining::join;
 pub(super) use key_changes::advance_keys;
 pub(super) use key_store::{KeyStore, follow_keys};
 pub(super) use restore::RestoredKeys;
 pub(super) use service::SecurityService;
-pub(super) use survey::Reports;
+pub(super) use survey::TaskManagerSecurityReports;

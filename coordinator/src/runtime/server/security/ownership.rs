@@ -8,14 +8,14 @@ use tidemill_security::access::{Access, Caller};
 use tidemill_security::{Accounts, Member, MemberRole, REVOKED};
 use tonic::{Request, Status};
 
-use super::Call;
+use super::CallerContext;
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::raft::ReadIndexPolicy;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::status::Figures;
 use crate::runtime::server::{Node, Replica};
 
-impl Call {
+impl CallerContext {
     /// Returns the user whose jobs limit this call, or `None` for administrators and members.
     pub(super) fn limited_to(&self) -> Option<&String> {
         if let Caller::User { name, role: Role::Viewer | Role::Submitter } = &self.caller { Some(name) } else { None }
@@ -35,26 +35,26 @@ impl Node {
     /// Like [`leading`](Self::leading), with a handle whose commands name the request's caller.
     pub(crate) fn leading_for<T>(&self, request: &Request<T>) -> Result<(Replica, LeaderHandle), Status> {
         let (replica, handle) = self.leading()?;
-        Ok((replica, handle.on_behalf_of(Call::of(request)?.origin())))
+        Ok((replica, handle.on_behalf_of(CallerContext::of(request)?.origin())))
     }
 
     /// Decodes a job id, and checks that the caller may control that job.
     pub(crate) fn own_job<T>(&self, request: &Request<T>, id: &Bytes) -> Result<JobId, Status> {
         let job = convert::job_id(id, "job_id")?;
-        self.check_owner(&Call::of(request)?, job).map(|()| job)
+        self.check_owner(&CallerContext::of(request)?, job).map(|()| job)
     }
 
     /// Tells whether the caller may control the job and see its records.
-    pub(crate) fn may_control(&self, call: &Call, job: JobId) -> bool {
+    pub(crate) fn may_control(&self, call: &CallerContext, job: JobId) -> bool {
         let owns = |user| self.secured(|state| state.owners.get(&job) == Some(user)) == Some(true);
         Access::JobOwner.admits(&call.caller) && call.limited_to().is_none_or(owns)
     }
 
-    pub(in crate::runtime::server) fn figures_for(&self, call: &Call, job: JobId) -> Figures {
+    pub(in crate::runtime::server) fn figures_for(&self, call: &CallerContext, job: JobId) -> Figures {
         if self.may_control(call, job) { Figures::All } else { Figures::Public }
     }
 
-    pub(crate) fn check_owner(&self, call: &Call, job: JobId) -> Result<(), Status> {
+    pub(crate) fn check_owner(&self, call: &CallerContext, job: JobId) -> Result<(), Status> {
         if self.may_control(call, job) {
             return Ok(());
         }
@@ -65,7 +65,7 @@ impl Node {
     }
 
     /// Limits a submitter to the results of own jobs. Viewers see the ids of all results.
-    pub(crate) async fn check_blob(&self, call: &Call, blob: BlobId) -> Result<(), Status> {
+    pub(crate) async fn check_blob(&self, call: &CallerContext, blob: BlobId) -> Result<(), Status> {
         let Some(user) = call.limited_to() else { return Ok(()) };
         let log = self.initialized()?.log;
         log.linearize_read(ReadIndexPolicy::Lease).await.map_err(|error| self.refused_by_log(&error))?;
@@ -82,7 +82,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn check_task_manager(&self, call: &Call, name: &str) -> Result<(), Status> {
+    pub(crate) fn check_task_manager(&self, call: &CallerContext, name: &str) -> Result<(), Status> {
         if call.key.as_ref().is_some_and(|key| self.is_revoked(&key.digest())) {
             return Err(self.forbid(call, REVOKED));
         }

@@ -10,7 +10,7 @@ use tidemill_security::access::Caller;
 use tidemill_security::{MemberRole, Tls, Token, clock};
 use tonic::{Request, Response, Status};
 
-use super::Call;
+use super::CallerContext;
 use crate::engine::replicated::{JobState, KeyChange, SecurityCommand, User};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::Node;
@@ -49,8 +49,8 @@ impl SecurityService {
     }
 
     /// Refuses a caller that only `--insecure` admits. Its connection would expose secrets, and closing would lock it out.
-    fn identified<T>(&self, request: &Request<T>) -> Result<Call, Status> {
-        let call = Call::of(request)?;
+    fn identified<T>(&self, request: &Request<T>) -> Result<CallerContext, Status> {
+        let call = CallerContext::of(request)?;
         if call.caller == Caller::Anonymous {
             let reason = "this is not possible over a plain connection; run `tidemill user add` and `tidemill login`";
             return Err(self.node.forbid(&call, reason));
@@ -95,7 +95,7 @@ impl pb::security_server::Security for SecurityService {
     async fn get_security(&self, request: Request<pb::Nothing>) -> Answer<pb::SecurityStatus> {
         let node = &self.node;
         node.leading()?;
-        let caller = Call::of(&request)?.caller;
+        let caller = CallerContext::of(&request)?.caller;
         let role = if let Caller::User { role, .. } = caller { role } else { Role::Admin };
         let unsecured = pb::SecurityStatus {
             coordinators: node.client_addresses(),
@@ -238,7 +238,7 @@ impl pb::security_server::Security for SecurityService {
         let job = self.node.own_job(&request, &request.get_ref().job_id)?;
         let name = request.get_ref().user.clone();
         check_name(&name).map_err(|rule| user(format!("cannot give job to {name:?}: {rule}")))?;
-        let with_secrets = Call::of(&request)?.limited_to().is_none();
+        let with_secrets = CallerContext::of(&request)?.limited_to().is_none();
         let lost = self.node.secured(|state| {
             let held = state.secrets.get(state.secret_holders.get(&job).filter(|_| with_secrets)?)?.keys();
             let lost: Vec<&str> = held
@@ -271,7 +271,7 @@ impl pb::security_server::Security for SecurityService {
     async fn remove_secret(&self, request: Request<pb::Named>) -> Answer<pb::Warnings> {
         let name = request.get_ref().name.clone();
         check_name(&name).map_err(|rule| user(format!("cannot remove secret {name:?}: {rule}")))?;
-        let holder = Call::of(&request)?.caller.to_string();
+        let holder = CallerContext::of(&request)?.caller.to_string();
         let jobs = self.jobs_with_secrets_of(&holder);
         self.change(&request, "remove secret", SecurityCommand::RemoveSecret { user: holder, name }).await?;
         Ok(warnings(jobs.map(|jobs| format!("if these jobs use the secret, they fail at their next restart: {jobs}"))))
@@ -279,14 +279,14 @@ impl pb::security_server::Security for SecurityService {
 
     async fn list_secrets(&self, request: Request<pb::Nothing>) -> Answer<pb::Names> {
         self.node.leading()?;
-        let holder = Call::of(&request)?.caller.to_string();
+        let holder = CallerContext::of(&request)?.caller.to_string();
         let names = self.node.secured(|state| Some(state.secrets.get(&holder)?.keys().cloned().collect()));
         Ok(Response::new(pb::Names { names: names.flatten().unwrap_or_default() }))
     }
 
     async fn open_secrets(&self, request: Request<pb::OpenSecretsRequest>) -> Answer<pb::OpenedSecrets> {
         let (replica, _) = self.node.leading()?;
-        let call = Call::of(&request)?;
+        let call = CallerContext::of(&request)?;
         let job = convert::job_id(&request.get_ref().job_id, "OpenSecretsRequest.job_id")?;
         let sealed = self.node.secured(|state| {
             let holder = state.secret_holders.get(&job)?;

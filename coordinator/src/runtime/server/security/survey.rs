@@ -26,9 +26,9 @@ pub(super) struct Report {
 
 /// Reports by task manager name. They are not replicated; a new leader has them within a second.
 #[derive(Debug, Default)]
-pub(crate) struct Reports(Mutex<BTreeMap<String, Report>>);
+pub(crate) struct TaskManagerSecurityReports(Mutex<BTreeMap<String, Report>>);
 
-impl Reports {
+impl TaskManagerSecurityReports {
     pub(super) fn insert(&self, name: String, report: Report) {
         self.lock().insert(name, report);
     }
@@ -44,13 +44,13 @@ impl Reports {
 
 /// Members by name. `None` stands for a member that did not answer or report.
 #[derive(Debug)]
-pub(super) struct MemberSurvey {
+pub(super) struct MemberSecurityReports {
     pub(super) coordinators: Vec<(String, Option<pb::IdentifyResponse>)>,
     /// Registered or scheduled task managers. An absent task manager renews its certificate when it returns.
     pub(super) task_managers: Vec<(String, Option<Report>)>,
 }
 
-impl MemberSurvey {
+impl MemberSecurityReports {
     /// Names the coordinators that are silent or do not satisfy `ready`.
     pub(super) fn coordinators_without(&self, ready: impl Fn(&pb::IdentifyResponse) -> bool) -> Vec<String> {
         let lacking = self.coordinators.iter().filter(|(_, answer)| !answer.as_ref().is_some_and(&ready));
@@ -86,7 +86,7 @@ impl MemberSurvey {
 }
 
 impl Node {
-    pub(super) async fn survey(&self) -> Result<MemberSurvey, Status> {
+    pub(super) async fn survey(&self) -> Result<MemberSecurityReports, Status> {
         let (replica, handle) = self.leading()?;
         let mut names: BTreeSet<String> =
             handle.task_managers().await.into_iter().map(|known| known.location.name.0).collect();
@@ -94,7 +94,7 @@ impl Node {
         let coordinators = self.identify_members().await;
         let reports = self.reports().lock();
         let task_managers = names.iter().map(|name| (name.clone(), reports.get(name).cloned())).collect();
-        Ok(MemberSurvey { coordinators, task_managers })
+        Ok(MemberSecurityReports { coordinators, task_managers })
     }
 
     pub(super) async fn identify_members(&self) -> Vec<(String, Option<pb::IdentifyResponse>)> {

@@ -34,7 +34,7 @@ fn panes_and_single_windows_agree_on_random_streams() {
             let expected = (sorted(fired), refused);
             let assigner = Assigner::sliding(size, slide, offset).unwrap();
             for sharing in [PaneSharing::Panes, PaneSharing::Windows] {
-                let mut driver = Driver::new(Windowing::new(assigner, None, lateness, sharing).unwrap());
+                let mut driver = Driver::new(WindowDefinition::new(assigner, None, lateness, sharing).unwrap());
                 let found = driver.play(&steps);
                 assert_eq!(found, expected, "{seed} {size} {slide} {offset} {lateness} {sharing:?}\n{steps:?}");
                 let kept_forever = lateness == i64::MAX || base == BASES[4] && lateness > 0;
@@ -126,11 +126,11 @@ fn windows_at_the_edges_of_time_fire_and_expire() {
 fn state_of_another_kind_of_windows_is_not_touched() {
     let mut tumbling = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     tumbling.add(1, 1);
-    let session = Windowing::new(Assigner::session(10).unwrap(), None, 0, PaneSharing::Panes).unwrap();
+    let session = WindowDefinition::new(Assigner::session(10).unwrap(), None, 0, PaneSharing::Panes).unwrap();
     let keys = tumbling.keys.clone();
     assert!(!session.fits(&tumbling.keys));
     let now = tumbling.now;
-    let mut effects = Effects::default();
+    let mut effects = RecordedCallbacks::default();
     assert_eq!(session.add(&mut tumbling.keys, 2, 2, now, &mut effects), AddOutcome::Foreign(2));
     session.on_timer(&mut tumbling.keys, TimeDomain::Event, 100, now, &mut effects);
     assert_eq!(tumbling.keys, keys);
@@ -140,7 +140,8 @@ fn state_of_another_kind_of_windows_is_not_touched() {
 #[test]
 fn fast_path_serves_windows_without_merging() {
     let fast = |size, slide, sharing| {
-        let windowing = Windowing::<i64>::new(Assigner::sliding(size, slide, 0).unwrap(), None, 0, sharing).unwrap();
+        let windowing =
+            WindowDefinition::<i64>::new(Assigner::sliding(size, slide, 0).unwrap(), None, 0, sharing).unwrap();
         let mut panes = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
         panes.add(1, 1);
         windowing.fits(&panes.keys)
@@ -151,15 +152,15 @@ fn fast_path_serves_windows_without_merging() {
 
 #[test]
 fn window_callbacks_can_be_closures() {
-    let windowing = Windowing::new(Assigner::sliding(10, 5, 0).unwrap(), None, 0, PaneSharing::Panes).unwrap();
-    let mut timers = Effects::default();
+    let windowing = WindowDefinition::new(Assigner::sliding(10, 5, 0).unwrap(), None, 0, PaneSharing::Panes).unwrap();
+    let mut timers = RecordedCallbacks::default();
     let mut sums = Vec::new();
     let mut keys = KeyWindows::<i64>::default();
-    let mut host = ClosureHost {
+    let mut host = ClosureWindowCallbacks {
         timers: &mut timers,
         fold: |sum: &mut Option<i64>, value: i64| *sum.get_or_insert_default() += value,
         merge: |sum: &mut i64, other: i64| *sum += other,
-        emit: |window: TimeWindow, sum: Contents<'_, i64>| sums.push((window.max_timestamp(), *sum.get())),
+        emit: |window: TimeWindow, sum: FiredWindowContents<'_, i64>| sums.push((window.max_timestamp(), *sum.get())),
     };
     let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
     for (value, time) in [(1, 2), (10, 7), (100, 12)] {

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use super::*;
 
-fn tumbling_or_sliding(size: i64, slide: i64, offset: i64) -> Windowing<i64> {
-    Windowing::new(Assigner::sliding(size, slide, offset).unwrap(), None, 0, PaneSharing::Panes).unwrap()
+fn tumbling_or_sliding(size: i64, slide: i64, offset: i64) -> WindowDefinition<i64> {
+    WindowDefinition::new(Assigner::sliding(size, slide, offset).unwrap(), None, 0, PaneSharing::Panes).unwrap()
 }
 
 impl Driver {
     /// Switches the window definition, as on restore.
-    fn change(&mut self, windowing: Windowing<i64>) {
+    fn change(&mut self, windowing: WindowDefinition<i64>) {
         let before = std::mem::replace(&mut self.windowing, windowing).layout();
         assert!(before.becomes(&self.windowing.layout()));
         self.windowing.take_over(&mut self.keys, &before, self.now, &mut |into: &mut Vec<i64>, from| into.extend(from));
@@ -18,13 +18,13 @@ impl Driver {
     }
 }
 
-fn windows(windowing: &Windowing<i64>, time: i64) -> Vec<TimeWindow> {
+fn windows(windowing: &WindowDefinition<i64>, time: i64) -> Vec<TimeWindow> {
     let Kind::Aligned(aligned) = windowing.kind() else { panic!("not aligned") };
     aligned.windows(time).collect()
 }
 
 /// Returns whether the windows of `others` are disjoint, and `windowing` covers each without splitting it.
-fn consist_of(windowing: &Windowing<i64>, others: &Windowing<i64>) -> bool {
+fn consist_of(windowing: &WindowDefinition<i64>, others: &WindowDefinition<i64>) -> bool {
     (0..120).all(|time| {
         let others = windows(others, time);
         let is_whole = |other: &TimeWindow| {
@@ -81,7 +81,8 @@ fn resizing_merges_open_windows_into_new_ones_or_keeps_them() {
 
 #[test]
 fn unmergeable_contents_keep_their_old_windows() {
-    let windowing = |size| Windowing::new(Assigner::tumbling(size, 0).unwrap(), None, 0, PaneSharing::Windows).unwrap();
+    let windowing =
+        |size| WindowDefinition::new(Assigner::tumbling(size, 0).unwrap(), None, 0, PaneSharing::Windows).unwrap();
     let mut driver = Driver::new(windowing(10));
     driver.add(1, 5);
     driver.add(2, 15);
@@ -94,8 +95,9 @@ fn unmergeable_contents_keep_their_old_windows() {
 
 #[test]
 fn windows_with_added_lateness_expire() {
-    let windowing =
-        |lateness| Windowing::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, PaneSharing::Panes).unwrap();
+    let windowing = |lateness| {
+        WindowDefinition::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, PaneSharing::Panes).unwrap()
+    };
     let mut driver = Driver::new(windowing(0));
     driver.add(1, 5);
     driver.change(windowing(100));

@@ -135,8 +135,9 @@ fn a_trigger_that_cannot_merge_is_refused_for_sessions() {
             TriggerResult::Fire
         }
     }
-    let windowing =
-        |assigner| Windowing::new(assigner, Some(AnyTrigger::Custom(Arc::new(Plain)).purging()), 0, PaneSharing::Panes);
+    let windowing = |assigner| {
+        WindowDefinition::new(assigner, Some(AnyTrigger::Custom(Arc::new(Plain)).purging()), 0, PaneSharing::Panes)
+    };
     assert_eq!(
         windowing(Assigner::dynamic_session()).unwrap_err(),
         Error::TriggerCannotMerge { trigger: "user-defined" }

@@ -142,7 +142,7 @@ fn a_late_update_after_a_restart_is_emitted_at_once() {
 
 #[test]
 fn a_negative_lateness_is_refused() {
-    let windowing = Windowing::<i64>::new(Assigner::global(), None, -1, PaneSharing::Panes);
+    let windowing = WindowDefinition::<i64>::new(Assigner::global(), None, -1, PaneSharing::Panes);
     let message = "invalid allowed lateness: -1; use zero or more";
     assert_eq!(windowing.unwrap_err().to_string(), message);
 }

@@ -29,7 +29,7 @@ type FiredWindow = (TimeWindow, Vec<i64>);
 
 /// Recorded engine callbacks.
 #[derive(Debug, Default)]
-struct Effects {
+struct RecordedCallbacks {
     timers: BTreeSet<(TimeDomain, i64)>,
     fired: Vec<FiredWindow>,
     given: usize,
@@ -38,7 +38,7 @@ struct Effects {
     registrations: usize,
 }
 
-impl TimerSink for Effects {
+impl TimerSink for RecordedCallbacks {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         self.registrations += 1;
         self.timers.insert((domain, time));
@@ -49,7 +49,7 @@ impl TimerSink for Effects {
     }
 }
 
-impl Host<i64, Vec<i64>> for Effects {
+impl WindowCallbacks<i64, Vec<i64>> for RecordedCallbacks {
     fn fold(&mut self, contents: &mut Option<Vec<i64>>, value: i64) {
         self.folds += 1;
         contents.get_or_insert_default().push(value);
@@ -60,8 +60,8 @@ impl Host<i64, Vec<i64>> for Effects {
         into.extend(from);
     }
 
-    fn emit(&mut self, window: TimeWindow, contents: Contents<'_, Vec<i64>>) {
-        self.given += usize::from(matches!(contents, Contents::Given(_)));
+    fn emit(&mut self, window: TimeWindow, contents: FiredWindowContents<'_, Vec<i64>>) {
+        self.given += usize::from(matches!(contents, FiredWindowContents::Given(_)));
         let mut values = contents.into_owned();
         values.sort_unstable();
         self.fired.push((window, values));
@@ -71,20 +71,20 @@ impl Host<i64, Vec<i64>> for Effects {
 /// An operator with one key.
 #[derive(Debug)]
 struct Driver {
-    windowing: Windowing<i64>,
+    windowing: WindowDefinition<i64>,
     keys: KeyWindows<Vec<i64>>,
     now: CurrentTimes,
-    effects: Effects,
+    effects: RecordedCallbacks,
 }
 
 impl Driver {
-    fn new(windowing: Windowing<i64>) -> Self {
+    fn new(windowing: WindowDefinition<i64>) -> Self {
         let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
-        Self { windowing, keys: KeyWindows::default(), now, effects: Effects::default() }
+        Self { windowing, keys: KeyWindows::default(), now, effects: RecordedCallbacks::default() }
     }
 
     fn of(assigner: Assigner, trigger: Option<AnyTrigger<i64>>, lateness: i64) -> Self {
-        Self::new(Windowing::new(assigner, trigger, lateness, PaneSharing::Panes).unwrap())
+        Self::new(WindowDefinition::new(assigner, trigger, lateness, PaneSharing::Panes).unwrap())
     }
 
     fn add(&mut self, value: i64, time: i64) -> AddOutcome<i64> {

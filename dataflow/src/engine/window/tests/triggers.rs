@@ -26,7 +26,7 @@ fn count_windows_are_chunks_of_the_stream() {
         let mut numbers = Numbers(seed);
         let count = numbers.between(1, 9);
         let length = numbers.between(0, 60);
-        let mut driver = Driver::new(Windowing::count(u64::try_from(count).unwrap()).unwrap());
+        let mut driver = Driver::new(WindowDefinition::count(u64::try_from(count).unwrap()).unwrap());
         (0..length).for_each(|value| assert_eq!(driver.add(value, i64::MIN), AddOutcome::Kept));
         driver.watermark(i64::MAX);
         let all: Vec<_> = (0..length).collect();
@@ -39,22 +39,22 @@ fn count_windows_are_chunks_of_the_stream() {
 
 #[test]
 fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
-    struct EvictingHost {
+    struct EvictingWindowCallbacks {
         evictor: AnyEvictor<i64>,
         fired: Vec<Vec<i64>>,
     }
-    impl TimerSink for EvictingHost {
+    impl TimerSink for EvictingWindowCallbacks {
         fn register(&mut self, _: TimeDomain, _: i64) {}
         fn delete(&mut self, _: TimeDomain, _: i64) {}
     }
-    impl Host<i64, Vec<Stamped<i64>>> for EvictingHost {
+    impl WindowCallbacks<i64, Vec<Stamped<i64>>> for EvictingWindowCallbacks {
         fn fold(&mut self, contents: &mut Option<Vec<Stamped<i64>>>, value: i64) {
             contents.get_or_insert_default().push(Stamped { timestamp: value, value });
         }
         fn merge(&mut self, into: &mut Vec<Stamped<i64>>, from: Vec<Stamped<i64>>) {
             into.extend(from);
         }
-        fn emit(&mut self, window: TimeWindow, contents: Contents<'_, Vec<Stamped<i64>>>) {
+        fn emit(&mut self, window: TimeWindow, contents: FiredWindowContents<'_, Vec<Stamped<i64>>>) {
             let fired = &mut self.fired;
             self.evictor.around(window, contents, 0, |_, elements| {
                 fired.push(elements.iter().map(|element| element.value).collect());
@@ -62,9 +62,9 @@ fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
         }
     }
     for (size, slide) in [(5i64, 2i64), (2, 5), (3, 3), (4, 1)] {
-        let windowing = Windowing::count_sliding(slide.unsigned_abs()).unwrap();
+        let windowing = WindowDefinition::count_sliding(slide.unsigned_abs()).unwrap();
         let evictor = AnyEvictor::count(usize::try_from(size).unwrap(), Order::Before).unwrap();
-        let mut keeper = EvictingHost { evictor, fired: Vec::new() };
+        let mut keeper = EvictingWindowCallbacks { evictor, fired: Vec::new() };
         let mut keys = KeyWindows::default();
         let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
         (0..30).for_each(|value| assert_eq!(windowing.add(&mut keys, value, 0, now, &mut keeper), AddOutcome::Kept));
@@ -229,8 +229,9 @@ fn the_global_window_can_fire_at_the_end_of_time() {
 
 #[test]
 fn invalid_triggers_are_refused() {
-    let refusal =
-        |assigner, trigger| Windowing::new(assigner, Some(trigger), 0, PaneSharing::Panes).unwrap_err().to_string();
+    let refusal = |assigner, trigger| {
+        WindowDefinition::new(assigner, Some(trigger), 0, PaneSharing::Panes).unwrap_err().to_string()
+    };
     let global = Assigner::global();
     let table = [
         (refusal(global, AnyTrigger::Count(0)), "invalid trigger count of a window: 0; use a positive value"),
@@ -238,7 +239,7 @@ fn invalid_triggers_are_refused() {
             refusal(global, AnyTrigger::ContinuousEventTime(-5).purging()),
             "invalid trigger interval of a window: -5; use a positive value",
         ),
-        (refusal(global, delta(f64::NAN)), "invalid threshold of a delta: NaN; use a number"),
+        (refusal(global, delta(f64::NAN)), "invalid delta trigger or evictor threshold: NaN; use a number"),
         (
             refusal(Assigner::session(1).unwrap(), delta(1.0).purging()),
             "cannot use a delta trigger on session windows: that trigger cannot merge; choose another",

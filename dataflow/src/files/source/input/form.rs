@@ -6,7 +6,7 @@ use super::packed::Compression;
 
 /// The form of a text on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TextFileForm {
+pub(super) enum TextFileEncoding {
     /// No known signature; treated as UTF-8 by default.
     Plain,
     /// UTF-16 with a byte order mark.
@@ -15,15 +15,15 @@ pub(super) enum TextFileForm {
 }
 
 /// Signatures of the supported forms.
-const FORMS: [(&[u8], TextFileForm); 7] = [
-    (b"\xff\xfe", TextFileForm::Utf16),
-    (b"\xfe\xff", TextFileForm::Utf16),
-    (b"\x1f\x8b", TextFileForm::Packed(Compression::Gzip)),
-    (b"\x28\xb5\x2f\xfd", TextFileForm::Packed(Compression::Zstd)),
-    (b"\xfd7zXZ\0", TextFileForm::Packed(Compression::Xz)),
+const FORMS: [(&[u8], TextFileEncoding); 7] = [
+    (b"\xff\xfe", TextFileEncoding::Utf16),
+    (b"\xfe\xff", TextFileEncoding::Utf16),
+    (b"\x1f\x8b", TextFileEncoding::Packed(Compression::Gzip)),
+    (b"\x28\xb5\x2f\xfd", TextFileEncoding::Packed(Compression::Zstd)),
+    (b"\xfd7zXZ\0", TextFileEncoding::Packed(Compression::Xz)),
     // Plain text may start with "BZh", so `is_bzip2` also checks the block or end marker after the block size.
-    (b"BZh", TextFileForm::Packed(Compression::Bzip2)),
-    (b"\x50\x2a\x4d\x18", TextFileForm::Packed(Compression::Zstd)),
+    (b"BZh", TextFileEncoding::Packed(Compression::Bzip2)),
+    (b"\x50\x2a\x4d\x18", TextFileEncoding::Packed(Compression::Zstd)),
 ];
 
 /// Signatures of unsupported binary formats, with advice for the user.
@@ -41,7 +41,7 @@ const REFUSED: [(&[u8], &str); 8] = [
 /// Offset and signature of a tar archive.
 const TAR: (usize, &[u8]) = (257, b"ustar");
 
-impl TextFileForm {
+impl TextFileEncoding {
     /// Detects the form from a file's first bytes.
     pub(super) fn of(head: &[u8]) -> io::Result<Self> {
         let refusal = REFUSED.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, what)| *what);
@@ -51,7 +51,7 @@ impl TextFileForm {
         }
         let found = FORMS.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, form)| *form);
         Ok(match found {
-            Some(TextFileForm::Packed(Compression::Bzip2)) if !is_bzip2(head) => Self::Plain,
+            Some(TextFileEncoding::Packed(Compression::Bzip2)) if !is_bzip2(head) => Self::Plain,
             Some(form) => form,
             None => Self::Plain,
         })
@@ -77,17 +77,17 @@ mod tests {
     #[test]
     fn plain_text_is_not_mistaken_for_a_binary_format() {
         for text in ["", "B", "BZh", "BZh9 is no mark", "PK", "a\tb", "SQLite is a database", "PAR1", "\u{feff}text"] {
-            assert_eq!(TextFileForm::of(text.as_bytes()).unwrap(), TextFileForm::Plain, "{text}");
+            assert_eq!(TextFileEncoding::of(text.as_bytes()).unwrap(), TextFileEncoding::Plain, "{text}");
         }
-        assert_eq!(TextFileForm::of(b"BZh91AY&SY").unwrap(), TextFileForm::Packed(Compression::Bzip2));
+        assert_eq!(TextFileEncoding::of(b"BZh91AY&SY").unwrap(), TextFileEncoding::Packed(Compression::Bzip2));
     }
 
     #[test]
     fn binary_formats_are_identified_in_the_error() {
         let mut tar = vec![0; 600];
         tar[257..262].copy_from_slice(b"ustar");
-        assert!(TextFileForm::of(&tar).unwrap_err().to_string().contains("tar archive"));
-        assert!(TextFileForm::of(b"PK\x03\x04\0\0").unwrap_err().to_string().contains("save it as CSV"));
+        assert!(TextFileEncoding::of(&tar).unwrap_err().to_string().contains("tar archive"));
+        assert!(TextFileEncoding::of(b"PK\x03\x04\0\0").unwrap_err().to_string().contains("save it as CSV"));
     }
 
     #[test]

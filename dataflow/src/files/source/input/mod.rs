@@ -12,7 +12,7 @@ use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8};
 
-use self::form::{TextFileForm, begins_form};
+use self::form::{TextFileEncoding, begins_form};
 use self::packed::unpack;
 use self::transcoder::Transcoder;
 
@@ -48,7 +48,7 @@ pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>, from: u64) 
     }
     let mut file = File::open(path)?;
     let head = head(&file)?;
-    if TextFileForm::of(&head)? == TextFileForm::Plain && encoding.is_none() {
+    if TextFileEncoding::of(&head)? == TextFileEncoding::Plain && encoding.is_none() {
         file.seek(SeekFrom::Start(from))?;
         let has_old_line_ends = Some(has_old_line_ends(&head));
         return Ok(Input { text: Box::new(file), position: from, is_stream: false, has_old_line_ends });
@@ -59,7 +59,7 @@ pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>, from: u64) 
 /// Returns whether a file needs no decoding, and so can be read from any offset.
 pub(super) fn is_plain(path: &Path, encoding: Option<&'static Encoding>) -> io::Result<bool> {
     Ok(encoding.is_none_or(|encoding| encoding == UTF_8)
-        && TextFileForm::of(&head(&File::open(path)?)?)? == TextFileForm::Plain)
+        && TextFileEncoding::of(&head(&File::open(path)?)?)? == TextFileEncoding::Plain)
 }
 
 /// Returns whether a file with a reported length of 0 has content, as files in `/proc` do.
@@ -97,26 +97,26 @@ pub(super) fn decode(
 ) -> io::Result<Box<dyn Read + Send>> {
     let (form, bytes) = look(bytes)?;
     let (form, bytes): (_, Box<dyn Read + Send>) = match form {
-        TextFileForm::Packed(packing) => {
+        TextFileEncoding::Packed(packing) => {
             let (form, text) = look(unpack(bytes, packing))?;
             (form, Box::new(text))
         }
-        TextFileForm::Plain | TextFileForm::Utf16 => (form, Box::new(bytes)),
+        TextFileEncoding::Plain | TextFileEncoding::Utf16 => (form, Box::new(bytes)),
     };
     Ok(match (form, encoding) {
-        (TextFileForm::Plain, None) => bytes,
-        (TextFileForm::Packed(_), _) => {
+        (TextFileEncoding::Plain, None) => bytes,
+        (TextFileEncoding::Packed(_), _) => {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is compressed twice; unpack it once"));
         }
         // A byte order mark overrides the configured encoding.
-        (TextFileForm::Plain | TextFileForm::Utf16, encoding) => {
+        (TextFileEncoding::Plain | TextFileEncoding::Utf16, encoding) => {
             Box::new(Transcoder::new(bytes, encoding.unwrap_or(UTF_8)))
         }
     })
 }
 
 /// Detects the form. The returned reader still yields all bytes.
-fn look<R: Read>(mut bytes: R) -> io::Result<(TextFileForm, impl Read + use<R>)> {
+fn look<R: Read>(mut bytes: R) -> io::Result<(TextFileEncoding, impl Read + use<R>)> {
     let mut head = vec![0; HEAD_BYTES];
     let mut length = 0;
     // A pipe may deliver a few bytes and then stall, so wait only for the bytes that detection needs.
@@ -129,7 +129,7 @@ fn look<R: Read>(mut bytes: R) -> io::Result<(TextFileForm, impl Read + use<R>)>
         }
     }
     head.truncate(length);
-    Ok((TextFileForm::of(&head)?, io::Cursor::new(head).chain(bytes)))
+    Ok((TextFileEncoding::of(&head)?, io::Cursor::new(head).chain(bytes)))
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub(super) fn unpack(bytes: impl Read + Send + 'static, packing: Compression) ->
     let bytes = BufReader::with_capacity(READ_BYTES, bytes);
     let content: Box<dyn Read + Send> = match packing {
         Compression::Gzip => Box::new(MultiGzDecoder::new(bytes)),
-        Compression::Zstd => Box::new(Frames { bytes, frame: FrameDecoder::new(), is_open: false }),
+        Compression::Zstd => Box::new(ZstdFrameReader { bytes, frame: FrameDecoder::new(), is_open: false }),
         Compression::Bzip2 => Box::new(MultiBzDecoder::new(bytes)),
         Compression::Xz => Box::new(XzReader::new(bytes, true)),
     };
@@ -62,14 +62,14 @@ impl Read for DecompressingReader {
 }
 
 /// Decodes a zstd file's frames in sequence.
-struct Frames<R> {
+struct ZstdFrameReader<R> {
     bytes: R,
     frame: FrameDecoder,
     /// Whether a frame is being read.
     is_open: bool,
 }
 
-impl<R: BufRead> Frames<R> {
+impl<R: BufRead> ZstdFrameReader<R> {
     /// Starts the next frame. Returns false at the end of the file.
     fn begin(&mut self) -> io::Result<bool> {
         while !self.bytes.fill_buf()?.is_empty() {
@@ -85,7 +85,7 @@ impl<R: BufRead> Frames<R> {
     }
 }
 
-impl<R: BufRead> Read for Frames<R> {
+impl<R: BufRead> Read for ZstdFrameReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         loop {
             if !self.is_open {

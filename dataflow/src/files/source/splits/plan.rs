@@ -11,7 +11,7 @@ use super::FileSplit;
 use crate::engine::split;
 use crate::files::source::input;
 use crate::files::source::lines::{Line, LineOptions, Lines};
-use crate::files::source::named_files::{FoundFile, Place};
+use crate::files::source::named_files::{FilePosition, FoundFile};
 
 /// The splits not yet emitted.
 pub(super) struct Plan {
@@ -27,7 +27,7 @@ impl Plan {
         files: Vec<FoundFile>,
         readers: u32,
         manner: LineOptions,
-        from: Option<Place>,
+        from: Option<FilePosition>,
     ) -> io::Result<Self> {
         let lengths: Vec<u64> = files.iter().map(|file| file.mark.length).collect();
         let mut ranges = split::ranges(&lengths, readers).into_iter().peekable();
@@ -49,7 +49,7 @@ impl Plan {
                 splits.extend(own.into_iter().map(|(_, range)| FileSplit { path: file.path.clone(), range }));
             }
         }
-        if let Some(Place { path, byte }) = from {
+        if let Some(FilePosition { path, byte }) = from {
             while splits.front().is_some_and(|split| split.path != path || split.range.end <= byte) {
                 splits.pop_front();
             }
@@ -101,8 +101,8 @@ impl Plan {
     }
 
     /// Returns the next split's start, or `None` if no splits remain.
-    pub(super) fn place(&self) -> Option<Place> {
-        self.splits.front().map(|split| Place { path: split.path.clone(), byte: split.range.start })
+    pub(super) fn place(&self) -> Option<FilePosition> {
+        self.splits.front().map(|split| FilePosition { path: split.path.clone(), byte: split.range.start })
     }
 }
 
@@ -118,7 +118,7 @@ mod tests {
     const QUOTED: LineOptions =
         LineOptions { encoding: None, bytes_max: 1 << 20, quoting: Some(Quoting { delimiter: ',' }) };
 
-    fn plan(path: &Path, from: Option<Place>) -> Plan {
+    fn plan(path: &Path, from: Option<FilePosition>) -> Plan {
         Plan::new(list(&[path.to_owned()], false, &mut Default::default()).unwrap(), 4, QUOTED, from).unwrap()
     }
 

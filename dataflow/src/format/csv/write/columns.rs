@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
-use crate::format::flatten::{Error, Fields, Row};
+use crate::format::flatten::{Error, FlatteningSerializer, Row};
 
 /// A field's dotted path within its record. Unnamed elements are numbered from 1, and a scalar record is named `value`.
 #[derive(Debug, Clone, Default)]
@@ -50,7 +50,7 @@ pub(super) struct Columns {
 
 impl Columns {
     pub(super) fn of(record: &impl Serialize) -> Result<Self, Error> {
-        let mut fields = Fields(ColumnNamer(Self::default()));
+        let mut fields = FlatteningSerializer(ColumnNamer(Self::default()));
         record.serialize(&mut fields)?;
         Ok(fields.0.0)
     }

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use super::columns::Columns;
 use crate::codec;
 use crate::format::Format;
-use crate::format::flatten::{Error, Fields, Row};
+use crate::format::flatten::{Error, FlatteningSerializer, Row};
 
 /// Quoted because some readers strip it from the start of a line.
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -76,7 +76,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for CsvRows {
     fn write(&mut self, record: &T, text: &mut Vec<u8>) -> Result<(), String> {
         let start = text.len();
         let columns = self.columns.as_mut();
-        let mut fields = Fields(QuotedFields { text, style: self.style, columns, is_first: true });
+        let mut fields = FlatteningSerializer(QuotedFields { text, style: self.style, columns, is_first: true });
         fields.0.begin();
         record.serialize(&mut fields).and_then(|()| fields.0.check_end()).map_err(|Error(message)| message)?;
         end(text, start);

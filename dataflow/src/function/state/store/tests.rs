@@ -10,7 +10,7 @@ use tidemill_model::key_group::KeyGroup;
 
 use super::*;
 use crate::engine::snapshot::ValueEncoding;
-use crate::state::{FrozenState, TimeToLive, decode_entries, sections};
+use crate::state::{KeyedStateSnapshot, TimeToLive, decode_entries, sections};
 
 const GROUPS: u32 = 16;
 
@@ -62,14 +62,14 @@ fn list_table(store: &mut StateStore<u64>, time_to_live: Option<TimeToLive>) -> 
     store.state(index)
 }
 
-fn maps(store: &mut StateStore<u64>, time_to_live: Option<TimeToLive>) -> &mut Maps<u64, u8, char> {
+fn maps(store: &mut StateStore<u64>, time_to_live: Option<TimeToLive>) -> &mut MapStateEntries<u64, u8, char> {
     let shape = (StateKind::Map, vec!["u8", "char"]);
-    let index = store.register(descriptor(time_to_live), shape, Maps::<u64, u8, char>::new).unwrap();
+    let index = store.register(descriptor(time_to_live), shape, MapStateEntries::<u64, u8, char>::new).unwrap();
     store.state(index)
 }
 
 /// Freezes the store's first state, as at a barrier.
-fn freeze(store: &mut StateStore<u64>) -> Box<dyn FrozenState> {
+fn freeze(store: &mut StateStore<u64>) -> Box<dyn KeyedStateSnapshot> {
     let frozen = store.states[0].state.freeze();
     #[cfg(feature = "rocksdb")]
     if let Owner::TestOnDisk(test) = &store.owner {
@@ -204,7 +204,7 @@ fn read_refreshes_a_whole_lists_ttl_if_configured() {
 #[test]
 fn map_entries_expire_individually() {
     for (mut store, clock) in stores() {
-        let Maps(table) = maps(&mut store, Some(ten()));
+        let MapStateEntries(table) = maps(&mut store, Some(ten()));
         let hash = 7u64.key_hash();
         table.put(hash, &7, 1, 'a');
         clock.store(1_005, Ordering::Relaxed);
@@ -226,7 +226,7 @@ fn map_entries_expire_individually() {
 #[test]
 fn maps_agree_with_an_oracle_and_empty_ones_take_no_room() {
     for (mut store, _) in stores() {
-        let Maps(table) = maps(&mut store, None);
+        let MapStateEntries(table) = maps(&mut store, None);
         let mut oracle = BTreeMap::new();
         for step in 0..20_000u64 {
             let random = step.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;

@@ -19,6 +19,7 @@ use tidemill_tests::counting;
 
 use self::bounds::Peaks;
 
+/// More than one task manager's slots, so that the job cannot settle on the spared one.
 const PARALLELISM: u64 = 4;
 
 /// Lifetimes and limits that a cluster would otherwise reach only after weeks.
@@ -45,7 +46,7 @@ async fn main() -> Result<()> {
     let settings = RELAXED_TIMERS.into_iter().chain(SETTINGS).map(str::to_owned).collect();
     let spec = LocalClusterSpec::new(dir.join("cluster"))?;
     let program = spec.programs.coordinator.with_file_name("tidemill-test-job");
-    let spec = LocalClusterSpec { task_managers: Some(3), slots: Some(4), settings, kill_on_drop: true, ..spec };
+    let spec = LocalClusterSpec { task_managers: Some(3), slots: Some(3), settings, kill_on_drop: true, ..spec };
     let mut cluster = LocalCluster::start(spec.with_tls()?).await?;
     let submitter = Submitter { coordinators: cluster.addresses().join(","), dir };
     let words = format!("counting 500 counts --detached -p {PARALLELISM}");

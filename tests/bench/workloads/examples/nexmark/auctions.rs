@@ -35,12 +35,12 @@ pub(crate) struct Sale {
 
 /// Pairs a seller's name with each of the seller's auctions, whichever arrives first.
 #[derive(Clone, Default)]
-pub(crate) struct SellersOfAuctions {
+pub(crate) struct SellerAuctionJoin {
     name: ValueState<String>,
     waiting: ListState<u64>,
 }
 
-impl KeyedProcessFunction<u64, (u64, Either<String, u64>)> for SellersOfAuctions {
+impl KeyedProcessFunction<u64, (u64, Either<String, u64>)> for SellerAuctionJoin {
     type Out = (String, u64);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {

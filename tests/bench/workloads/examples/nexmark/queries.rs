@@ -8,7 +8,7 @@ use tidemill::{DataStream, Either, Environment, Error, Pipe, RuntimeMode, Waterm
 use tidemill_workloads::digest::{DigestSink, text_field};
 use tidemill_workloads::events::{SLIDE_MS, WINDOW_MS};
 
-use crate::auctions::{MeanPrice, Offer, Sale, SellersOfAuctions, WinningBids};
+use crate::auctions::{MeanPrice, Offer, Sale, SellerAuctionJoin, WinningBids};
 use crate::{CATEGORY, LAST_AUCTIONS, STATES, generator, unknown};
 
 const WINDOW: Duration = Duration::from_millis(WINDOW_MS);
@@ -77,7 +77,7 @@ fn local_items(env: &Environment, events: DataStream<impl Pipe<Out = Event>>) {
         }
         Event::Person(_) | Event::Auction(_) | Event::Bid(_) => None,
     });
-    let items = selected.key_by(|selected| selected.0).process(SellersOfAuctions::default());
+    let items = selected.key_by(|selected| selected.0).process(SellerAuctionJoin::default());
     digest(env, items.map(|(name, auction)| [text_field(&name), auction]));
 }
 

@@ -64,16 +64,16 @@ pub(crate) fn distinct(env: &Environment, options: &Options) {
     env.generate_sequence(0..options.n, None)
         .map(move |number| events::keyed(number, keys))
         .key_by(|event| event.0)
-        .process(FirstOfKey::default())
+        .process(DeduplicateByKey::default())
         .sink_to(DigestSink::new(env, |key: u64| [key]));
 }
 
 #[derive(Clone, Default)]
-struct FirstOfKey {
+struct DeduplicateByKey {
     seen: ValueState<()>,
 }
 
-impl KeyedProcessFunction<u64, (u64, u64)> for FirstOfKey {
+impl KeyedProcessFunction<u64, (u64, u64)> for DeduplicateByKey {
     type Out = u64;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {

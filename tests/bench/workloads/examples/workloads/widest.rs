@@ -22,7 +22,7 @@ fn now_ms() -> u64 {
 pub(crate) fn build(env: &Environment, options: &Options) {
     BUILT_MS.store(now_ms(), Relaxed);
     let numbers = env.generate_sequence(0..RATE * options.seconds, Some(RATE));
-    count_twice(numbers).sink_in_transactions(Commits { is_first: false }).uid("commits");
+    count_twice(numbers).sink_in_transactions(CommitCountingSink { is_first: false }).uid("commits");
 }
 
 pub(crate) fn add_figures(report: &mut Report) {
@@ -32,11 +32,11 @@ pub(crate) fn add_figures(report: &mut Report) {
 
 /// Notes the last opening of a subtask, and counts the first subtask's commits.
 #[derive(Clone)]
-struct Commits {
+struct CommitCountingSink {
     is_first: bool,
 }
 
-impl TransactionalSink<(u64, u64)> for Commits {
+impl TransactionalSink<(u64, u64)> for CommitCountingSink {
     type Transaction = ();
 
     fn open(&mut self, attempt: SinkAttempt) -> Result<(), UserError> {

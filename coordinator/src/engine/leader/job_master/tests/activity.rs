@@ -7,7 +7,7 @@ use tidemill_model::time::Instant;
 use super::checkpoints::{ALL, SECOND, checkpointed};
 use super::{Harness, JobMasterAction, JobMasterEvent};
 use crate::engine::fixture::attempt;
-use crate::engine::leader::job_master::CheckpointNote;
+use crate::engine::leader::job_master::CheckpointTransition;
 
 impl Harness {
     fn activity(&self) -> crate::engine::leader::CheckpointActivity {
@@ -48,7 +48,7 @@ fn checkpoint_status_is_recorded_before_task_managers_are_notified() {
     ALL.iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));
     harness.now += SECOND;
     let actions = harness.master.step(Instant::from_origin(harness.now), JobMasterEvent::Tick);
-    assert_eq!(actions[0], JobMasterAction::Note(CheckpointNote::Triggered(CheckpointId(2))));
+    assert_eq!(actions[0], JobMasterAction::Note(CheckpointTransition::Triggered(CheckpointId(2))));
     assert!(matches!(actions[1], JobMasterAction::Send { .. }), "{actions:?}");
     let outcome = CheckpointOutcome::Declined("the disk is full".to_owned());
     let attempt = attempt(&harness.spec, 1, 1, 0);
@@ -56,6 +56,6 @@ fn checkpoint_status_is_recorded_before_task_managers_are_notified() {
     let now = Instant::from_origin(harness.now);
     let actions = harness.master.step(now, JobMasterEvent::CheckpointReported { report });
     let reason = AbortReason::Declined { vertex: attempt.vertex, reason: "the disk is full".to_owned() };
-    assert_eq!(actions[0], JobMasterAction::Note(CheckpointNote::Aborted(CheckpointId(2), reason)));
+    assert_eq!(actions[0], JobMasterAction::Note(CheckpointTransition::Aborted(CheckpointId(2), reason)));
     assert!(matches!(actions[1], JobMasterAction::Send { .. }), "{actions:?}");
 }
