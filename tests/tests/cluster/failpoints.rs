@@ -209,3 +209,18 @@ async fn coordinator_with_a_deleted_raft_folder_acknowledges_no_write() -> Resul
     };
     poll("the coordinator says why", said).await
 }
+
+#[tokio::test]
+async fn a_slow_takeover_does_not_hold_cluster_time_back() -> Result<()> {
+    let cluster = TestCluster::start(3, 0, 1, &[]).await?;
+    let leader = cluster.leader().await?;
+    let next = ProcessName::Coordinator(if leader == ProcessName::Coordinator(1) { 2 } else { 1 });
+    cluster.set_fail_point(next, "leader.start.pre_recover", "1*sleep(5000)")?;
+    let client = cluster.client();
+    poll("the transfer", async || client.transfer_leader(Some(&next.to_string())).await.ok()).await?;
+    client.submit_job(&tidemill_tests::load::waiting_job()).await?;
+    let job = tidemill_tests::load::waiting_job();
+    client.submit_job(&job).await?;
+    assert!(Some(client.get_job(job.id).await?.submitted.0 + 2_000) >= job.id.unix_ms());
+    Ok(())
+}

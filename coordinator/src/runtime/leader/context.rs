@@ -90,15 +90,17 @@ pub(super) struct LeaderContext {
 }
 
 impl LeaderContext {
+    /// `proposed` is the time since boot at which `LeaderStarted` was stamped.
     pub(super) fn new(
         log: Arc<dyn ReplicatedLog>,
         epoch: LeaderEpoch,
         term: u64,
+        proposed: Instant,
         clock: Clock,
         settings: LeaderSettings,
         events: EventLog,
     ) -> Self {
-        let stamps = Mutex::new(LeaderClock::new(clock.since_boot(), log.state().read(|state| state.now)));
+        let stamps = Mutex::new(LeaderClock::new(proposed, log.state().read(|state| state.now)));
         Self { log, epoch, term, clock, settings, events, stamps, began: clock.now(), over: Notify::new() }
     }
 

@@ -75,6 +75,7 @@ async fn begin(
     let body = CommandBody::LeaderStarted { node: log.node(), term };
     // Correct for known clock skew, so that an election does not shift cluster time.
     let stamp = log.state().ahead().time(clock.wall());
+    let proposed = clock.since_boot();
     let command = Command { epoch: LeaderEpoch::default(), stamp, body };
     let applied = log.propose(command).await;
     let Ok(ApplyResult { response: Response::Started(epoch), .. }) = applied else {
@@ -84,7 +85,7 @@ async fn begin(
     tracing::info!(leader_epoch = %epoch, node_id = %log.node(), term, "leadership began");
     events.write(|| Event::LeaderStart { term: epoch, raft_term: term, node: log.node() });
     FailPoint::LeaderStartPreRecover.hit();
-    let context = Arc::new(LeaderContext::new(log.clone(), epoch, term, clock, settings, events));
+    let context = Arc::new(LeaderContext::new(log.clone(), epoch, term, proposed, clock, settings, events));
     let resource_manager =
         ResourceManagerActor::spawn_with_mailbox(context.clone(), mailbox::bounded(MAILBOX_CAPACITY));
     let arguments = (context.clone(), resource_manager.clone());
