@@ -70,6 +70,15 @@ async fn everything_works_through_one_followers_port() -> Result<()> {
                 .context(words)
         };
         run("login keys/admin.token")?;
+        let members = site.run("far", "cluster members")?;
+        assert_eq!(
+            members
+                .lines()
+                .filter(|line| line.contains(':') && line.ends_with(tidemill_proto::version::RELEASE))
+                .count(),
+            3,
+            "{members}"
+        );
         assert_eq!(run("run JOB -- collect 3")?, "[0, 1, 4]\n");
         assert!(site.text("w1.log").contains("is_forwarded=true"), "{}", site.text("w1.log"));
         assert!(run("user list")?.contains("admin") && run("cluster status")?.contains("led by"));
