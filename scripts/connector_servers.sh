@@ -53,10 +53,10 @@ install_pgbouncer() {
 
 # Other readers and writers of Parquet and Avro.
 install_peers() {
-  [ -x "$servers/peers/ruff" ] && return
+  [ -x "$servers/peers/mypy" ] && return
   python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
   python3 -m venv "$servers/peers.env"
-  "$servers/peers.env/bin/pip" install -q --no-compile pyarrow duckdb fastavro 'ruff>=0.14,<0.15'
+  "$servers/peers.env/bin/pip" install -q --no-compile pyarrow duckdb fastavro 'ruff>=0.14,<0.15' 'mypy>=1.18,<2'
   ln -sfn peers.env/bin "$servers/peers"
 }
 

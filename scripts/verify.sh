@@ -35,8 +35,9 @@ step build make build &
 step servers make servers
 step "browser and Flink" scripts/operations.sh install
 step formatting cargo fmt --all --check
-step "shell lints" shellcheck --severity=warning --shell=bash --external-sources .ci/run scripts/*.sh
-step "Python lints" scripts/check_python.sh
+step "shell lints" shellcheck --severity=warning --shell=bash --external-sources .ci/run scripts/*.sh tests/install/*.sh
+step "lints of shipped scripts" shellcheck --severity=warning packaging/{archive/*.sh,debian/p*,helm/tidemill/{.,files}/*.sh}
+step "Python lints and types" scripts/check_python.sh
 step "JavaScript lints and types" scripts/operations.sh lint
 step "licences and sources" cargo deny --workspace --locked check licenses bans sources
 wait
@@ -45,6 +46,8 @@ wait
 {
   step metrics scripts/check_metrics.sh
   step operations env TIDEMILL_BIN_DIR="$programs" scripts/operations.sh test
+  step package env TIDEMILL_BIN_DIR="$programs" scripts/test_install.sh quick
+  step chart scripts/test_chart.sh quick
   try_releases
   step "RocksDB's build" build_some_of_rocksdb
 } &

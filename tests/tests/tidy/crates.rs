@@ -144,9 +144,10 @@ const CRATES: &[Crate] = &[
 ];
 
 /// The top level. A new crate belongs into one of these folders.
-const FOLDERS: [&str; 13] = [
+const FOLDERS: [&str; 14] = [
     "model",
     "monitoring",
+    "packaging",
     "proto",
     "lib",
     "dataflow",

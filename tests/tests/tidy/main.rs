@@ -208,7 +208,7 @@ fn read_all(mut files: Vec<PathBuf>) -> Vec<(String, String)> {
 fn entries(folder: &Path) -> Vec<PathBuf> {
     let is_written = |entry: &fs::DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
-        !["generated", "target"].contains(&name.as_str()) && !name.starts_with('.')
+        !["dist", "generated", "target"].contains(&name.as_str()) && !name.starts_with('.')
     };
     let entries = fs::read_dir(folder).expect("a readable folder").map(|entry| entry.expect("a readable entry"));
     entries.filter(is_written).map(|entry| entry.path()).collect()
