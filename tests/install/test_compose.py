@@ -45,8 +45,8 @@ class Compose(Walkthrough):
 
         socket = self.folder / "socket"
         # Compose prints the errors that matter. The others concern the missing systemd.
-        service = ["podman", "--log-level=fatal", "system", "service", "--time=0", f"unix://{socket}"]
-        engine = self.enterContext(subprocess.Popen(service))
+        service = ["podman", "system", "service", "--time=0", f"unix://{socket}"]
+        engine = self.enterContext(subprocess.Popen(service, stderr=subprocess.DEVNULL))
         self.addCleanup(engine.kill)
         until("Podman listens", socket.exists)
         ended = threading.Event()
