@@ -4,7 +4,7 @@ import base64
 import json
 import subprocess
 
-from support import ROOT, WAIT_LIMIT, run
+from support import ROOT, WAIT_LIMIT
 
 from .api import SCRATCH, Object
 
@@ -15,12 +15,17 @@ PAGE = "kubernetes.md"
 CHART = ROOT / "packaging/helm/tidemill"
 
 
-def shell(script: str) -> str:
-    return run("bash", "-euo", "pipefail", "-c", script, cwd=SCRATCH)
-
-
 def attempt(script: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(["bash", "-c", script], cwd=SCRATCH, capture_output=True, text=True, timeout=WAIT_LIMIT)
+    """Runs commands until one fails. Each line may take the time limit."""
+    command, limit = ["bash", "-euo", "pipefail", "-c", script], WAIT_LIMIT * len(script.splitlines())
+    return subprocess.run(command, input="", cwd=SCRATCH, capture_output=True, text=True, timeout=limit)
+
+
+def shell(script: str) -> str:
+    """Runs commands that must succeed, and returns their output."""
+    done = attempt(script)
+    assert done.returncode == 0, f"{script} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+    return done.stdout
 
 
 def refusal(script: str) -> str:

@@ -41,7 +41,8 @@ def await_servers(count: int) -> None:
 
 
 def ask(command: str) -> Object:
-    return dict(json.loads(shell(f"tidemill {command} --json")))
+    """Reads from the cluster. Exit code 3 means "try again", as during an election."""
+    return dict(json.loads(shell(f"until tidemill {command} --json >answer; do [ $? = 3 ]; sleep 1; done; cat answer")))
 
 
 def log_in(token: str) -> None:
