@@ -178,9 +178,13 @@ class Machines(Walkthrough):
         self.await_checkpoint()
 
     def kill_servers(self) -> None:
-        self.tidemill("cluster may-stop m2 --wait")
-        on("m2", f"systemctl kill --kill-whom=main --signal=KILL {UNITS}")
-        until("systemd restarts both servers", lambda: unit_values("m2", "NRestarts") == ["1", "1"])
+        """Kills the servers of the machine that the reboot has drained.
+
+        In a container on cgroup v1, systemd can miss the end of an orphaned executor, and wait for TimeoutStopSec.
+        """
+        self.tidemill("cluster may-stop m1 --wait")
+        on("m1", f"systemctl kill --kill-whom=main --signal=KILL {UNITS}")
+        until("systemd restarts both servers", lambda: unit_values("m1", "NRestarts") == ["1", "1"])
         self.await_checkpoint()
         self.await_task_managers(3)
 
