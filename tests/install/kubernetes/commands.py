@@ -9,7 +9,7 @@ from support import ROOT, WAIT_LIMIT
 from .api import SCRATCH, Object
 
 # The page with the section "Kubernetes", and the page with all other sections.
-INSTALL_PAGE = "kubernetes.md"
+INSTALL_PAGE = "install.md"
 PAGE = "kubernetes.md"
 
 CHART = ROOT / "packaging/helm/tidemill"
