@@ -286,11 +286,11 @@ mod each_rule_finds_a_violation {
 
     #[test]
     fn sleep_rule_finds_violations() {
-        let sleep = concat!("std::thread::sl", "eep(t);");
-        assert_eq!(sleeping_tests("a/tests/x.rs", sleep).len(), 1);
+        let call = concat!("std::thread::sl", "eep(t);");
+        assert_eq!(sleeping_tests("a/tests/x.rs", call).len(), 1);
         assert_eq!(sleeping_tests("a/tests/x.rs", "tokio::time::sleep(t).await;").len(), 1);
-        assert_eq!(sleeping_tests("a/src/x.rs", sleep), [] as [&str; 0]);
-        let module = format!("fn f() {{}}\n#[cfg(test)]\nmod tests {{\n{sleep}\n}}\n");
+        assert_eq!(sleeping_tests("a/src/x.rs", call), [] as [&str; 0]);
+        let module = format!("fn f() {{}}\n#[cfg(test)]\nmod tests {{\n{call}\n}}\n");
         assert_eq!(sleeping_tests("a/src/x.rs", &module), ["a/src/x.rs:4: a test that sleeps"]);
     }
 }
