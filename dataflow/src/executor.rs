@@ -71,7 +71,6 @@ struct RunningTask {
     reporter: Arc<AttemptStateReporter>,
 }
 
-/// A subtask before it is started.
 struct PreparedTask {
     attempt: ExecutionAttemptId,
     mailbox: Arc<Sender<Mail>>,
@@ -103,7 +102,6 @@ pub struct Executor {
     savepoint: Option<SavepointRestore>,
     savepoint_source: Option<SavepointSource>,
     state: StateBackend,
-    /// Folder for on-disk state.
     state_folder: PathBuf,
     state_memory_bytes: u64,
     /// Held by each task thread and snapshot writer thread until it exits.

@@ -23,7 +23,6 @@ pub(crate) struct Plan {
     pub(crate) edges: Vec<EdgePlan>,
     /// `Batch` or `Streaming`.
     pub(crate) mode: RuntimeMode,
-    /// Whether any source is unbounded.
     pub(crate) is_endless: bool,
     pub(crate) operator_names: Vec<String>,
     pub(crate) operator_uids: Vec<String>,
@@ -36,7 +35,6 @@ pub(crate) struct Plan {
     pub(crate) skips_checkpoints: Arc<AtomicBool>,
 }
 
-/// Runtime properties of an edge that the graph omits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EdgePlan {
     pub(crate) port: OutputPort,
@@ -170,7 +168,6 @@ impl Plan {
         self.graph.vertices.iter().map(|vertex| vertex.parallelism).max().unwrap_or(1)
     }
 
-    /// Returns a vertex's number of key groups.
     pub(crate) fn max_parallelism(&self, vertex: JobVertexId) -> u32 {
         self.graph.vertex(vertex).map_or(1, |vertex| vertex.max_parallelism)
     }

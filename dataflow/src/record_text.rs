@@ -21,10 +21,8 @@ pub fn record_text<T: Serialize>(record: &T) -> String {
     }
 }
 
-/// Why rendering ended early.
 #[derive(Debug)]
 enum StopReason {
-    /// The size limit was reached.
     Full,
     /// The record's `Serialize` implementation failed.
     Failed,
@@ -313,7 +311,6 @@ mod tests {
         }
     }
 
-    /// Shows a record while the thread unwinds.
     struct RenderOnDrop<'a>(&'a mut String, FailingRecord);
 
     impl Drop for RenderOnDrop<'_> {

@@ -29,7 +29,6 @@ pub(crate) fn failure_kind(error: &(dyn std::error::Error + 'static)) -> Failure
     }
 }
 
-/// Reads the message out of a panic's payload.
 pub(crate) fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());

@@ -62,7 +62,6 @@ pub fn all() -> anyhow::Result<Vec<String>> {
     Ok(done)
 }
 
-/// Describes the remaining resources of a run.
 pub fn left_of(run: &str) -> Vec<String> {
     let processes = processes().into_iter().filter(|(of, _)| of == run).map(|(_, id)| format!("process {id}"));
     let namespaces = names("/run/netns").into_iter().filter(|name| name.starts_with(&format!("tmj-{run}-")));

@@ -16,7 +16,6 @@ use crate::host::Host;
 /// Longer than an election, so that few outcomes are unknown.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Shared collector of the history.
 #[derive(Debug, Clone, Default)]
 pub struct HistoryRecorder {
     ops: Arc<Mutex<Vec<Op>>>,
@@ -28,7 +27,6 @@ impl HistoryRecorder {
         self.ops.lock().unwrap_or_else(PoisonError::into_inner).push(op);
     }
 
-    /// Allocates a logical process id.
     pub fn fresh_client(&self) -> u64 {
         self.clients.fetch_add(1, Ordering::Relaxed)
     }
@@ -41,7 +39,6 @@ impl HistoryRecorder {
     }
 }
 
-/// A worker's choice of coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CoordinatorChoice {
     /// Uses one coordinator until a call fails, then moves to the next.
@@ -70,7 +67,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client of a cluster's coordinators.
     #[must_use]
     pub fn new(recorder: HistoryRecorder, cluster: &Cluster, preference: CoordinatorChoice) -> Self {
         let once = |address| cluster.token.iter().fold(OnceClient::new(address, CALL_TIMEOUT), OnceClient::with_token);

@@ -22,7 +22,6 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Starts the runtime.
     pub fn start(entrance: &NetworkAccess) -> anyhow::Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         builder.worker_threads(THREADS).thread_name("jepsen-client").enable_all();

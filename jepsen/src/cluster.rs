@@ -47,7 +47,6 @@ pub struct Folders {
 }
 
 impl Folders {
-    /// Creates the folders in a run's folder.
     pub fn make(run: &Path) -> anyhow::Result<Self> {
         let make = |name: &str| {
             let path = run.join(name);
@@ -59,7 +58,6 @@ impl Folders {
 
 /// What a cluster is made of.
 pub struct ClusterSpec {
-    /// The run's name.
     pub run: String,
     pub net: Box<dyn Net>,
     pub hosts: Vec<Host>,
@@ -103,12 +101,9 @@ pub struct Cluster {
     incarnations: BTreeMap<Host, u32>,
 }
 
-/// Mechanism that tracks a host's processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProcessTracking {
-    /// A cgroup for each host.
     Cgroups,
-    /// Process ids only.
     ProcessIds,
 }
 
@@ -167,7 +162,6 @@ impl Cluster {
         self.servers().filter(|host| host.role == Role::Coordinator).map(|host| (host, address(host))).collect()
     }
 
-    /// Returns the checkpoint folder.
     pub fn checkpoints(&self) -> PathBuf {
         self.stored("checkpoints")
     }
@@ -177,7 +171,6 @@ impl Cluster {
         self.folders.data.join(disks::STORE).join(name)
     }
 
-    /// Returns the data directory of a host.
     pub fn data(&self, host: Host) -> PathBuf {
         self.folders.data.join(host.to_string())
     }
@@ -186,12 +179,10 @@ impl Cluster {
         format!("{}:{RAFT_PORT}", self.net.address(host))
     }
 
-    /// Creates a client of all coordinators.
     pub fn client(&self, timeout: Duration) -> JobClient {
         self.client_of(self.addresses().into_values().collect()).with_timeout(timeout)
     }
 
-    /// Creates a client of some coordinators.
     pub fn client_of(&self, addresses: Vec<String>) -> JobClient {
         self.token.iter().fold(JobClient::new(addresses), JobClient::with_token)
     }

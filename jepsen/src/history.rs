@@ -29,13 +29,10 @@ pub struct Op {
     pub node: String,
 }
 
-/// An operation with its arguments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "op", content = "input")]
 pub enum CallKind {
-    /// Reads a register.
     Read,
-    /// Sets a register.
     Write {
         value: i64,
     },
@@ -45,7 +42,6 @@ pub enum CallKind {
         expect: Option<i64>,
         value: i64,
     },
-    /// Adds to a list.
     Append {
         value: i64,
     },
@@ -56,7 +52,6 @@ pub enum CallKind {
     Cancel,
     /// Reads the status of the job named by the key.
     Get,
-    /// Lists all jobs.
     List,
 }
 
@@ -128,13 +123,10 @@ pub enum Answer {
     Mismatch(Option<i64>),
     /// A register's value; `None`: unset.
     Value(Option<i64>),
-    /// A list's elements.
     Elements(Vec<i64>),
     /// `true` if this submission created the job, `false` if the job already existed.
     Created(bool),
-    /// A job's status.
     Status(String),
-    /// There is no such job.
     NotFound,
     /// The statuses of all jobs.
     Jobs(BTreeMap<String, String>),

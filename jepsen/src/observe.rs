@@ -15,14 +15,10 @@ use crate::process::procfs;
 use crate::record::{ExecutorsSample, JobSample, LoadSample, Run, StatusSample};
 use crate::workload::WorkloadControl;
 
-/// Sampling interval for each coordinator.
 const STATUS_PACE: Duration = Duration::from_millis(150);
-/// Sampling interval for the job.
 const JOB_PACE: Duration = Duration::from_millis(300);
-/// Sampling interval for processes.
 const PROCESS_PACE: Duration = Duration::from_millis(50);
 
-/// Shared collector of samples.
 #[derive(Debug, Clone, Default)]
 pub struct SampleCollector {
     looks: Arc<Mutex<ObservedSamples>>,

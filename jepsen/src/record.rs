@@ -10,7 +10,6 @@ use crate::process::procfs::ProcessKey;
 use crate::schedule::{Fault, MinimumCounts, PhaseJob};
 use crate::sequence::record::SequenceRecord;
 
-/// An executed phase.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PhaseTimes {
     pub name: String,
@@ -20,7 +19,6 @@ pub struct PhaseTimes {
     pub work: PhaseJob,
 }
 
-/// An executed fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultRecord {
     pub phase: String,
@@ -33,7 +31,6 @@ pub struct FaultRecord {
     pub proof: FaultEvidence,
 }
 
-/// Whether a fault fired.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultEvidence {
@@ -45,7 +42,6 @@ pub enum FaultEvidence {
     Skipped(String),
 }
 
-/// A sample of a coordinator's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusSample {
     /// Time of the response.
@@ -63,7 +59,6 @@ pub struct StatusSample {
     pub takeovers: Vec<(u64, u32, u32)>,
 }
 
-/// A sample of the streaming job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSample {
     /// Time of the response.
@@ -84,7 +79,6 @@ pub struct ExecutorsSample {
     pub executors: Vec<ProcessKey>,
 }
 
-/// A sample of the machine's load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadSample {
     pub at: u64,

@@ -41,7 +41,6 @@ pub struct Setup {
     pub plan: ClusterSpec,
     /// Bug that the preloaded library injects; `None`: no bug.
     pub bug: Option<DiskBug>,
-    /// The run's folder.
     pub folder: PathBuf,
 }
 
@@ -80,7 +79,6 @@ pub fn carry_out(setup: Setup, schedule: &Schedule, run: &mut Run) -> anyhow::Re
 /// State shared by the phases of a run.
 struct PhaseRunner {
     bug: Option<DiskBug>,
-    /// The run's folder.
     folder: PathBuf,
     /// The streaming job; `None` after its cancellation.
     stream: Option<JobId>,

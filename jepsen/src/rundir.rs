@@ -47,7 +47,6 @@ pub struct RunDir {
 }
 
 impl RunDir {
-    /// Wraps a path, which need not exist.
     #[must_use]
     pub fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
@@ -57,14 +56,12 @@ impl RunDir {
         self.path.join(name)
     }
 
-    /// Creates the folder and stores the schedule and environment.
     pub fn begin(&self, schedule: &Schedule, environment: &Environment) -> anyhow::Result<()> {
         fs::create_dir_all(&self.path).with_context(|| format!("make {}", self.path.display()))?;
         self.write("schedule.json", schedule)?;
         self.write("env.json", environment)
     }
 
-    /// Stores the recorded run.
     pub fn store(&self, run: &Run) -> anyhow::Result<()> {
         self.lines("history.jsonl", &run.history)?;
         self.lines("statuses.jsonl", &run.statuses)?;
@@ -80,13 +77,11 @@ impl RunDir {
         self.export_edn(run)
     }
 
-    /// Stores the history in Jepsen's format.
     pub fn export_edn(&self, run: &Run) -> anyhow::Result<()> {
         let path = self.file("history.edn");
         fs::write(&path, edn::write(&run.history)).with_context(|| format!("write {}", path.display()))
     }
 
-    /// Loads the recorded run.
     pub fn load(&self) -> anyhow::Result<Run> {
         Ok(Run {
             history: self.read_lines("history.jsonl")?,
@@ -125,14 +120,12 @@ impl RunDir {
         Ok(events)
     }
 
-    /// Stores a value as JSON.
     pub fn write<T: Serialize>(&self, name: &str, value: &T) -> anyhow::Result<()> {
         let path = self.file(name);
         let text = serde_json::to_string_pretty(value).with_context(|| format!("write {name} as JSON"))?;
         fs::write(&path, text).with_context(|| format!("write {}", path.display()))
     }
 
-    /// Reads a JSON file.
     pub fn read<T: DeserializeOwned>(&self, name: &str) -> anyhow::Result<T> {
         let path = self.file(name);
         let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;

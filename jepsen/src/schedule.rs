@@ -21,7 +21,6 @@ pub enum Target {
     Leader,
     /// A random follower.
     Follower,
-    /// Every coordinator.
     AllCoordinators,
     /// A random task manager.
     TaskManager,
@@ -31,14 +30,12 @@ pub enum Target {
     TwoWorkers,
     /// Every task manager that runs a part of the job.
     AllWorkers,
-    /// Every task manager.
     AllTaskManagers,
     /// The leader and a random task manager.
     LeaderAndTaskManager,
     Host(Host),
 }
 
-/// One fault of a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     /// Milliseconds after the phase began.
@@ -56,7 +53,6 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Creates an entry without a strength or a change.
     #[must_use]
     pub fn new(at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> Self {
         Self { at_ms, fault, target, for_ms, amount: 0, during: None }
@@ -83,7 +79,6 @@ pub enum PhaseJob {
     Sequence(ExpectedEnd),
 }
 
-/// The expected end of a sequence job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ExpectedEnd {
@@ -101,7 +96,6 @@ pub enum ExpectedEnd {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MinimumCounts {
     pub leader_changes: u32,
-    /// Number of completed checkpoints.
     pub checkpoints: u32,
     /// Number of starts from a checkpoint.
     pub restores: u32,
@@ -121,12 +115,10 @@ pub struct Phase {
     pub work: PhaseJob,
 }
 
-/// A whole run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Schedule {
     /// The suite or scenario.
     pub suite: String,
-    /// Seed from which the schedule was generated.
     pub seed: u64,
     pub coordinators: u8,
     /// Number of task managers, with two slots each.
@@ -152,7 +144,6 @@ impl Schedule {
         changes.then(|| Host::coordinator(self.coordinators + 1))
     }
 
-    /// Returns the total duration of the phases.
     pub fn time(&self) -> Duration {
         Duration::from_millis(self.phases.iter().map(|phase| phase.time_ms).sum())
     }
@@ -217,7 +208,6 @@ fn old_folder(chance: &mut Stream) -> Phase {
     phase("old-folder", 9_000, 0, vec![old])
 }
 
-/// Kills the leader once.
 pub fn kill_once(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let kill = fault(&mut chance, 1_000, Fault::Kill, Target::Leader, 2_000);

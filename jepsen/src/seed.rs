@@ -37,7 +37,6 @@ impl Stream {
         if count == 0 { None } else { items.get(usize::try_from(self.below(count)).unwrap_or(0)) }
     }
 
-    /// Returns the items in random order.
     pub fn shuffled<T: Clone>(&mut self, items: &[T]) -> Vec<T> {
         let mut items = items.to_vec();
         items.sort_by_cached_key(|_| self.number());

@@ -16,7 +16,6 @@ use layout::{BYTES, PART, PREFIX, VARIABLE};
 /// File name of the library, located next to the binaries.
 pub const LIBRARY: &str = "libtidemill_chaos.so";
 
-/// One host's control file.
 #[derive(Debug)]
 pub struct ShimControlFile {
     path: PathBuf,
@@ -53,7 +52,6 @@ impl ShimControlFile {
         written.with_context(|| format!("write to {}", self.path.display()))
     }
 
-    /// Reads a slot.
     pub fn get(&self, slot: ControlFileField) -> anyhow::Result<u64> {
         let mut bytes = [0; 8];
         let read = self.file.read_exact_at(&mut bytes, slot.offset() as u64);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-/// A delay that doubles up to a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backoff {
     initial: Duration,

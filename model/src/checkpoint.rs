@@ -156,7 +156,6 @@ impl CheckpointCommand {
     }
 }
 
-/// An attempt's report on a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointReport {
     pub attempt: ExecutionAttemptId,
@@ -164,7 +163,6 @@ pub struct CheckpointReport {
     pub outcome: CheckpointOutcome,
 }
 
-/// A checkpoint's outcome at one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CheckpointOutcome {
     /// The snapshot is durable.
@@ -208,7 +206,6 @@ pub enum ExternalizedRetention {
     RetainOnFailure,
 }
 
-/// A job's checkpoint settings (`execution.checkpointing.*`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointSettings {
     /// Checkpoint storage, as a URL or an absolute path.
@@ -219,11 +216,9 @@ pub struct CheckpointSettings {
     pub pause_min: Duration,
     /// A checkpoint that takes longer is aborted.
     pub timeout: Duration,
-    /// Maximum number of pending checkpoints.
     pub concurrent_max: u32,
     /// Number of consecutive checkpoint failures tolerated before the job fails.
     pub failures_tolerable: u32,
-    /// Number of completed checkpoints to retain.
     pub retained: u32,
     pub mode: CheckpointingMode,
     pub externalized: ExternalizedRetention,

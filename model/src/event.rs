@@ -11,7 +11,6 @@ use crate::id::{
 
 mod text;
 
-/// A line that is not a valid record.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot parse event {line:?}: {source}")]
 pub struct ParseEventError {
@@ -49,7 +48,6 @@ impl EventRecord {
     }
 }
 
-/// The process that wrote a record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventProcess {
     pub host: String,
@@ -80,7 +78,6 @@ impl EventRole {
     }
 }
 
-/// An execution attempt, as four fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EventAttempt {
     #[serde(with = "text")]
@@ -133,7 +130,6 @@ pub struct EventDecision {
     pub attempt: Option<AttemptNumber>,
 }
 
-/// A file of a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EventFile {
     /// Path relative to the job's folder in the checkpoint storage.
@@ -196,7 +192,6 @@ pub enum Event {
         #[serde(with = "text")]
         task_manager: TaskManagerId,
     },
-    /// A subtask has ended.
     TaskStop {
         #[serde(flatten)]
         attempt: EventAttempt,
@@ -205,7 +200,6 @@ pub enum Event {
         /// The terminal state and its cause.
         reason: String,
     },
-    /// A leader triggered a checkpoint.
     CkptTrigger {
         #[serde(with = "text")]
         job: JobId,

@@ -15,7 +15,6 @@ use crate::slot::SlotId;
 /// without a field for the peer.
 pub const CANNOT_REACH: &str = "cannot reach task manager";
 
-/// The cause of an attempt's or job's failure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub kind: FailureKind,
@@ -237,7 +236,6 @@ pub struct TaskManagerLocation {
     pub data_address: String,
 }
 
-/// A subtask's current attempt and its slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduledAttempt {
     pub attempt: AttemptNumber,
@@ -261,7 +259,6 @@ impl Schedule {
         })
     }
 
-    /// Returns the current attempt number of each subtask.
     #[must_use]
     pub fn attempt_numbers(&self) -> BTreeMap<ExecutionVertexId, AttemptNumber> {
         self.attempts.iter().map(|(&vertex, scheduled)| (vertex, scheduled.attempt)).collect()

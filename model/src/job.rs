@@ -35,10 +35,8 @@ pub enum StopMode {
     Drain,
 }
 
-/// The storage for keyed state (`state.backend.type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum StateBackend {
-    /// In memory.
     #[default]
     Heap,
     /// In RocksDB on the local disk, with active keys cached in memory.
@@ -48,7 +46,6 @@ pub enum StateBackend {
     },
 }
 
-/// Settings that are submitted with a job.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct JobSettings {
     /// Resolved by the client, so never `Automatic` in an executor's graph.
@@ -63,7 +60,6 @@ pub struct JobSettings {
     pub state_backend: StateBackend,
 }
 
-/// The location of a job's code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Program {
     /// In this process, for the embedded cluster.
@@ -184,7 +180,6 @@ impl fmt::Display for JobStatus {
     }
 }
 
-/// One line of a job's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryEntry {
     /// Timestamp set by the leader.

@@ -76,9 +76,7 @@ impl JobVertex {
 /// A link from one vertex to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobEdge {
-    /// The producer.
     pub source: JobVertexId,
-    /// The consumer.
     pub target: JobVertexId,
     pub partitioning: Partitioning,
 }

@@ -6,7 +6,6 @@ use std::ops::Range;
 use crate::id::SubtaskIndex;
 use crate::key::KeyHash;
 
-/// Default number of key groups.
 pub const DEFAULT_MAX_PARALLELISM: u32 = 128;
 
 /// The largest number of key groups, and so of subtasks of one vertex (as in Flink).

@@ -4,7 +4,6 @@ use std::fmt;
 
 use crate::id::AttemptNumber;
 
-/// A process's output stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogStream {
     Stdout,
@@ -35,7 +34,6 @@ pub struct JobLog {
     pub end: u64,
 }
 
-/// A position in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogPlace {
     pub attempt: AttemptNumber,

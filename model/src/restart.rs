@@ -18,11 +18,8 @@ pub enum RestartStrategy {
     FixedDelay { attempts: u32, delay: Duration },
     /// Restart after `delay`, unless more than `failures_max` failures occur within `interval`.
     FailureRate { failures_max: u32, interval: Duration, delay: Duration },
-    /// Restart with exponential backoff.
     ExponentialDelay {
-        /// Initial delay.
         initial: Duration,
-        /// Maximum delay.
         max: Duration,
         /// Growth factor of the delay, in thousandths.
         multiplier_permille: u32,
@@ -62,14 +59,12 @@ pub struct FailureHistory {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RestartDecision {
-    /// Restart after this delay.
     After(Duration),
     /// Fail the job, for the given reason.
     GiveUp(String),
 }
 
 impl FailureHistory {
-    /// Counts a failure.
     pub fn record(&mut self, strategy: &RestartStrategy, now: Timestamp) {
         self.streak = self.streak_at(strategy, now).saturating_add(1);
         if self.times.len() == FAILURES_REMEMBERED {

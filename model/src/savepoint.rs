@@ -54,7 +54,6 @@ pub struct Savepoint {
     pub vertices: Vec<SavepointVertex>,
 }
 
-/// The state of one chain of operators.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavepointVertex {
     /// A restore matches state by operator uid, regardless of the new program's chaining.

@@ -89,7 +89,6 @@ impl TestCluster {
         Ok(Self { processes, dir })
     }
 
-    /// Returns a path in the test's folder.
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
@@ -120,7 +119,6 @@ impl TestCluster {
         Ok(GatedJob { job: submitted.job, output, gate, submitted })
     }
 
-    /// Sets the action of a server's fail point.
     pub fn set_fail_point(&self, process: ProcessName, point: &str, action: &str) -> Result<()> {
         let address = self.processes.http_address(process)?;
         http::body(http::send(&address, &format!("PUT /failpoints/{point}"), action.as_bytes())?).map(drop)
@@ -273,7 +271,6 @@ fn read_errors(stderr: ChildStderr, told: tokio::sync::oneshot::Sender<JobId>) -
     text
 }
 
-/// Exit code and output of a program.
 #[derive(Debug)]
 pub struct ProgramExit {
     /// Exit code; `None`: killed by a signal.

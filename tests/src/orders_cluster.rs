@@ -65,7 +65,6 @@ impl OrdersCluster {
         Self { version, ..self }
     }
 
-    /// Sets the checkpoint storage.
     #[must_use]
     pub fn keeping(self, checkpoints: &str) -> Self {
         Self { checkpoints: checkpoints.to_owned(), ..self }
@@ -92,7 +91,6 @@ impl OrdersCluster {
         self.submit_with(cluster, output, parallelism, more, &[]).await
     }
 
-    /// Submits the job with `--detached`.
     pub async fn submit_detached(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<SubmittedProgram> {
         self.submit_with(&self.cluster, output, parallelism, more, &["--detached"]).await
     }

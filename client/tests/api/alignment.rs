@@ -24,7 +24,6 @@ enum SplitEnd {
     Error,
 }
 
-/// State shared by all splits of a test.
 #[derive(Debug)]
 struct SharedSplitProgress {
     then: SplitEnd,

@@ -98,7 +98,6 @@ fn unordered_results_pass_a_slow_call() {
     assert_eq!(numbers.iter().copied().collect::<BTreeSet<_>>(), (0..1_000).collect());
 }
 
-/// Emits a watermark for every tenth record.
 #[derive(Clone)]
 struct EveryTenthWatermarks;
 

@@ -23,7 +23,6 @@ fn check(number: &u64) -> u64 {
     *number
 }
 
-/// Record that panics when formatting `BAD`.
 #[derive(Clone, Serialize, Deserialize)]
 struct PanickingRecord(u64);
 
@@ -109,7 +108,6 @@ fn panic_names_operator_subtask_and_borrowed_record() {
     }
 }
 
-/// Discards a sink handle of either type.
 trait IgnoreSink: Sized {
     fn end(self) {}
 }
@@ -154,7 +152,6 @@ fn panic_message_shows_a_moved_stack_only_record() {
     }
 }
 
-/// Record that fails to serialize `BAD`.
 #[derive(Debug, Clone, Deserialize)]
 struct Unwritable(u64);
 

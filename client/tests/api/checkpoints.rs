@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use tidemill::{Environment, Error};
 
-/// Way in which the test job ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum JobEnding {
     AfterAllNumbers,

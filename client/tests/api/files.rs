@@ -162,7 +162,6 @@ fn every_format_can_be_watched() {
     assert!(error.contains("this ends the job"), "{error}");
 }
 
-/// Deterministic xorshift generator.
 struct Xorshift(u64);
 
 impl Xorshift {
@@ -178,7 +177,6 @@ impl Xorshift {
     }
 }
 
-/// A CSV dialect and file encoding.
 #[derive(Debug, Clone, Copy)]
 struct CsvDialect {
     delimiter: char,

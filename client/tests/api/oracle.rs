@@ -14,7 +14,6 @@ const SEEDS: u64 = 24;
 
 type Pair = (u16, i64);
 
-/// `SplitMix64`.
 struct SplitMix64(u64);
 
 impl SplitMix64 {
@@ -39,7 +38,6 @@ impl SplitMix64 {
     }
 }
 
-/// Prints the reproduction command when a test panics.
 struct ReproCommandGuard<'a>(&'a str, u64);
 
 impl Drop for ReproCommandGuard<'_> {
@@ -210,7 +208,6 @@ impl KeyedCoProcessFunction<u16, Pair, Pair> for PairCountFunction {
     }
 }
 
-/// Tags each record with the receiving subtask.
 #[derive(Clone, Default)]
 struct SubtaskTagger(u32);
 

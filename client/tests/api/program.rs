@@ -19,7 +19,6 @@ const OUTPUT_VARIABLE: &str = "TIDEMILL_TEST_CHILD_OUTPUT";
 /// Exit code of the program that handles signals itself.
 const ENDED_BY_ITSELF: i32 = 7;
 
-/// Fails at the first record of the process.
 #[derive(Clone)]
 struct FailOnce;
 

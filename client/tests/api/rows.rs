@@ -26,7 +26,6 @@ pub(crate) fn timed(rows: DataStream<impl Pipe<Out = Row>>) -> BoxedStream<Row> 
     rows.assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(|row: &Row| row.0)).boxed()
 }
 
-/// Sums the rows of a windowed stream.
 macro_rules! summed {
     ($windowed:expr) => {
         $windowed

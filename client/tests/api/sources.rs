@@ -25,7 +25,6 @@ fn failure(result: Result<tidemill::JobExecutionResult, Error>) -> Failure {
     }
 }
 
-/// Behaviour of a split after its last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum SplitEnd {
     End,

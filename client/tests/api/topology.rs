@@ -43,7 +43,6 @@ fn readers_of_a_shared_stream_may_have_another_parallelism() -> Result<(), Error
     Ok(())
 }
 
-/// Sends odd numbers to a side output.
 #[derive(Clone)]
 struct Odd(OutputTag<u64>);
 
@@ -114,7 +113,6 @@ fn streams_can_split_and_merge_repeatedly() -> Result<(), Error> {
     Ok(())
 }
 
-/// Expects `execute` to fail and returns the message.
 fn refusal(env: &Environment) -> String {
     env.execute("refused").map(|_| ()).map_err(|error| error.to_string()).expect_err("it makes no sense")
 }

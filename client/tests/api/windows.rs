@@ -45,7 +45,6 @@ fn mark(watermark: i64) -> Event {
     Event { key: u64::MAX, time: watermark + 1_000_000, value: 0, watermark: Some(watermark) }
 }
 
-/// Emits the watermark that each record carries.
 #[derive(Clone)]
 struct RecordWatermarks;
 
@@ -65,7 +64,6 @@ fn timed(env: &Environment, events: &[Event]) -> DataStream<impl Pipe<Out = Even
     env.from_collection(events.to_vec()).set_parallelism(1).assign_timestamps_and_watermarks(strategy)
 }
 
-/// Streams the events without timestamps.
 fn untimed(env: &Environment, events: &[Event]) -> DataStream<impl Pipe<Out = Event> + use<>> {
     env.from_collection(events.to_vec()).set_parallelism(1)
 }

@@ -113,7 +113,6 @@ impl ProducerContext for ClientCallbacks {
     }
 }
 
-/// The size of a topic.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TopicSize {
     pub(crate) partitions: i32,

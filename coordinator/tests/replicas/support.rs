@@ -28,7 +28,6 @@ use uuid::Uuid;
 /// One coordinator's directory and ports, stable across restarts.
 pub(crate) struct NodeFixture {
     pub(crate) name: String,
-    /// The advertised host.
     pub(crate) host: &'static str,
     pub(crate) dir: TempDir,
     /// Sockets that are bound but never listen. They reserve the ports while the coordinator is stopped.
@@ -131,7 +130,6 @@ impl Cluster {
         Self { places, running: BTreeMap::new(), snapshot_every: 10_000, chaos_api: ChaosApi::Open, slowdown: 1 }
     }
 
-    /// Starts and initializes a cluster.
     pub(crate) async fn start(count: usize) -> (Self, ClusterId) {
         let mut cluster = Self::of(count);
         cluster.run_all().await;

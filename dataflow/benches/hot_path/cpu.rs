@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Returns the calling thread's CPU time.
 pub(crate) fn of_thread() -> Duration {
     read(ClockId::ThreadCPUTime)
 }
 
-/// Returns the CPU time of all threads.
 pub(crate) fn of_process() -> Duration {
     read(ClockId::ProcessCPUTime)
 }

@@ -94,7 +94,6 @@ impl CheckpointFile {
     }
 }
 
-/// The byte range that one subtask adds to the file.
 pub(super) struct SubtaskByteRange {
     begin: u64,
     length: u64,
@@ -105,7 +104,6 @@ pub(super) struct SubtaskByteRange {
 }
 
 impl SubtaskByteRange {
-    /// Starts an empty range at the end of the file.
     pub(super) fn begin(file: &CheckpointFile) -> Self {
         Self { begin: file.position(), length: 0, buffer: Vec::new(), hasher: Hasher::new(), spilled: false }
     }

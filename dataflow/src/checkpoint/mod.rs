@@ -40,14 +40,12 @@ pub(crate) use savepoint::SavepointSource;
 pub(crate) use text::CheckpointedFilePrefix;
 pub(crate) use writer::{Message, SnapshotWriter};
 
-/// A job's checkpoint settings and storage.
 #[derive(Clone)]
 pub(crate) struct CheckpointConfig {
     pub(crate) settings: CheckpointSettings,
     pub(crate) storage: JobStorage,
 }
 
-/// An error in writing or restoring state.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
@@ -150,7 +148,6 @@ impl fmt::Display for StateName {
 }
 
 impl CheckpointConfig {
-    /// Opens a job's checkpoint storage.
     pub(crate) fn open(settings: &CheckpointSettings, job: JobId) -> Result<Self, Error> {
         let storage = CheckpointStorage::open(&settings.directory)?.job(job);
         Ok(Self { settings: settings.clone(), storage })
@@ -172,9 +169,7 @@ pub(crate) struct StatePart {
     pub(crate) content: Content,
 }
 
-/// A state's content in a snapshot.
 pub(crate) enum Content {
-    /// Values by key.
     Keyed(Box<dyn KeyedStateSnapshot>),
     /// A non-keyed value.
     Value(Box<dyn ValueSnapshot>),
@@ -203,7 +198,6 @@ pub(crate) struct TaskCheckpoints {
 }
 
 impl TaskCheckpoints {
-    /// Sends a report to the leader.
     pub(crate) fn report(&self, report: CheckpointReport) {
         // Sending fails only while the executor is being dropped.
         let _ = self.events.send(ExecutorEvent::Checkpoint(report));

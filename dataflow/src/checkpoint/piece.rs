@@ -15,7 +15,6 @@ pub(crate) struct Piece {
     pub(crate) bytes: LocalFileRange,
 }
 
-/// The location of a piece's bytes in this process.
 #[derive(Debug, Clone)]
 pub(crate) enum LocalFileRange {
     Memory(Bytes),

@@ -33,7 +33,6 @@ const WHOLE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 #[cfg(feature = "rocksdb")]
 const FETCHED_AT_ONCE: usize = 4;
 
-/// A snapshot of an earlier subtask.
 #[derive(Debug, Clone)]
 pub(crate) struct PreviousSubtaskSnapshot {
     /// The earlier subtask's index within its vertex.
@@ -42,7 +41,6 @@ pub(crate) struct PreviousSubtaskSnapshot {
     pub(crate) state: SubtaskState,
 }
 
-/// The source of restored state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// A checkpoint of the job itself.
@@ -53,7 +51,6 @@ pub(crate) enum Origin {
     Sample,
 }
 
-/// A snapshot with its decoded index.
 struct Snapshot {
     subtask: u32,
     /// The vertex's parallelism at the time of the snapshot.
@@ -98,7 +95,6 @@ impl Snapshot {
 pub(crate) struct RestoredSnapshots {
     storage: JobStorage,
     snapshots: Vec<Snapshot>,
-    /// Index of the restoring subtask.
     subtask: u32,
     parallelism: u32,
     origin: Origin,

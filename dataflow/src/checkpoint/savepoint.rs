@@ -8,7 +8,6 @@ use tidemill_storage::{CheckpointStorage, JobStorage};
 use super::{Error, PreviousSubtaskSnapshot, waiting_runtime};
 use crate::engine::snapshot::SnapshotIndex;
 
-/// A savepoint's storage and loaded metadata.
 #[derive(Clone)]
 pub(crate) struct SavepointSource {
     pub(crate) storage: JobStorage,
@@ -62,7 +61,6 @@ impl SavepointSource {
         Ok(earlier)
     }
 
-    /// Returns whether a vertex of the savepoint has keyed state.
     fn has_keys(&self, vertex: &SavepointVertex) -> Result<bool, Error> {
         for handle in vertex.subtasks.iter().filter_map(|subtask| subtask.0.first()) {
             let index = waiting_runtime()?.block_on(self.storage.read(handle))?;

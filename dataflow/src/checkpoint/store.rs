@@ -23,7 +23,6 @@ const TABLE: &str = ".sst";
 /// Prefixes of the other files that RocksDB needs: the manifest and the pointer to it.
 const MANIFEST: [&str; 2] = ["CURRENT", "MANIFEST-"];
 
-/// A store's files in the checkpoint storage.
 pub(super) struct StoredFiles {
     next_state: u32,
     files: Vec<(String, StateHandle)>,

@@ -31,7 +31,6 @@ struct WrittenKeyGroup {
     place: Option<StoredRange>,
 }
 
-/// A byte range of a file in the checkpoint storage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StoredRange {
     pub(super) path: String,
@@ -50,7 +49,6 @@ pub(super) struct IncrementalBase {
     files: BTreeMap<String, StoredRange>,
 }
 
-/// The point at which a snapshot was taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SnapshotPoint {
     Barrier(CheckpointKind),
@@ -75,7 +73,6 @@ impl SnapshotPoint {
     }
 }
 
-/// A subtask's snapshot in progress.
 struct SnapshotInProgress<'a> {
     vertex: ExecutionVertexId,
     occasion: SnapshotPoint,

@@ -12,7 +12,6 @@ use crate::engine::snapshot::Location;
 /// Bytes of text held in memory at a time, when copying and when restoring.
 const PIECE_BYTES: u64 = 4 * 1024 * 1024;
 
-/// A text's copy in the checkpoint storage.
 #[derive(Debug)]
 pub(crate) struct CheckpointedFilePrefix {
     /// `None` for an empty text.

@@ -32,7 +32,6 @@ const MESSAGES_PER_SUBTASK: usize = 4;
 /// The writer's nice value, relative to task threads.
 const NICER: i32 = 5;
 
-/// A message to the writer.
 pub(crate) enum Message {
     /// A checkpoint was triggered for these local attempts.
     Trigger { checkpoint: CheckpointId, kind: CheckpointKind, attempts: Vec<ExecutionAttemptId> },
@@ -101,7 +100,6 @@ impl SnapshotWriter {
     }
 }
 
-/// A checkpoint that is being written.
 struct OpenCheckpoint {
     file: CheckpointFile,
     /// The checkpoint's kind and local participants. `None` until the trigger arrives; a barrier from another process

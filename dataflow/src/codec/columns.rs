@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 /// Kind of a value, and its number of parts if fixed.
 pub(super) type Kind = (&'static str, usize);
 
-/// How the parts of a value are laid out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartLayout {
     /// One column per part.

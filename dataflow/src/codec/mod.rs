@@ -27,7 +27,6 @@ use crate::erased::Error;
 /// Prefix of the named form.
 const NAMED: u8 = 0;
 
-/// Intended use of encoded values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EncodingPurpose {
     /// Decoded immediately. The receiver reports decoding errors.

@@ -69,7 +69,6 @@ impl SampleStrings {
         self.0.get(field).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Returns the number of candidates for a field.
     pub(super) fn count(&self, field: &str) -> usize {
         self.seen(field).len() + COMMON.len()
     }

@@ -14,16 +14,13 @@ use crate::erased::{ErasedSeed, Error, Format, PendingValue};
 /// Maximum number of values generated per style. A type that reaches the limit counts as covered.
 const VALUES_MAX: usize = 2048;
 
-/// Outcome of one value's round trip.
 #[derive(Debug)]
 pub(super) enum RoundTripResult {
-    /// Succeeded by field position.
     ByPosition,
     /// Succeeded only by position: the type reads and writes different names.
     ByPositionOnly,
     /// Succeeded by name, with skipped fields.
     ByNameWithGaps,
-    /// Succeeded only by name.
     ByName,
     /// Encoding succeeded but decoding failed.
     Lost(Error),
@@ -31,7 +28,6 @@ pub(super) enum RoundTripResult {
     Refused,
 }
 
-/// Outcome for a whole type.
 #[derive(Debug)]
 pub(super) enum TypeRoundTripOutcome {
     /// All values round-trip by position.
@@ -124,7 +120,6 @@ pub(crate) fn example<T: DeserializeOwned>() -> Option<T> {
     })
 }
 
-/// Accumulated round-trip outcomes.
 #[derive(Default)]
 struct RoundTripResults {
     by_position: bool,

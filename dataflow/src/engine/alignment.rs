@@ -59,7 +59,6 @@ impl GateWatermarks {
     }
 }
 
-/// Alignment deadline of a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct AlignmentDeadline {
     checkpoint: u64,

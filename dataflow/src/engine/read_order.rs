@@ -8,7 +8,6 @@ use super::channel_set::ChannelSet;
 /// The most extra turns between two regular turns. The limit bounds the delay of the other channels and their barriers.
 const EXTRA_TURNS: usize = 7;
 
-/// The result of asking a channel for an element.
 pub(crate) enum PollResult<T> {
     Element(T),
     Empty,

@@ -57,7 +57,6 @@ pub(crate) fn stored_name(type_name: &str) -> String {
     stored
 }
 
-/// Returns the stored names of a state's types.
 pub(crate) fn stored_names(type_names: &[impl AsRef<str>]) -> Vec<String> {
     type_names.iter().map(|name| stored_name(name.as_ref())).collect()
 }

@@ -20,7 +20,6 @@ const GROWTH: usize = 4;
 pub struct ThroughputEstimate {
     /// Ring buffer of cumulative record counts, one per possible in-flight element.
     sent: Vec<u64>,
-    /// Number of elements sent.
     elements: u64,
     /// Last sample of the full channel. `None`: no sample since the consumer caught up.
     full: Option<ThroughputSample>,

@@ -29,7 +29,6 @@ const NARROW: usize = 16;
 /// The default of Flink's buffer timeout.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// The most bytes in one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BatchByteLimits {
     /// Without the records' heap data.

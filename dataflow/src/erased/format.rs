@@ -17,7 +17,6 @@ pub(crate) enum IdentifierRequest {
     Text,
 }
 
-/// Adapts an erased seed to `DeserializeSeed`.
 pub(crate) struct SeedAdapter<'a, 'de>(pub(crate) &'a mut dyn ErasedSeed<'de>, pub(crate) IdentifierRequest);
 
 impl<'de> DeserializeSeed<'de> for SeedAdapter<'_, 'de> {
@@ -86,7 +85,6 @@ impl<'de, D: Deserializer<'de>> Format<'de> for SingleUseDeserializer<D> {
     }
 }
 
-/// Adapts an erased visitor to `Visitor`.
 struct VisitorAdapter<'a, 'de>(&'a mut dyn ErasedVisitor<'de>, IdentifierRequest);
 
 macro_rules! pass {

@@ -19,7 +19,6 @@ use std::fmt::{self, Display};
 pub(crate) use self::format::{IdentifierRequest, SeedAdapter};
 pub(crate) use self::reader::PendingValue;
 
-/// Why a value could not be read.
 #[derive(Debug)]
 pub(crate) struct Error(String);
 
@@ -108,7 +107,6 @@ pub(crate) enum Item<'a, 'de> {
     Enum(&'a mut dyn ErasedEnumAccess<'de>),
 }
 
-/// An erased deserializer for one value.
 pub(crate) trait Format<'de> {
     /// Passes the value to a visitor.
     fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error>;
@@ -117,7 +115,6 @@ pub(crate) trait Format<'de> {
     fn is_human_readable(&self) -> bool;
 }
 
-/// An erased visitor.
 pub(crate) trait ErasedVisitor<'de> {
     /// Returns the name of the produced type.
     fn value_type(&self) -> &'static str;
@@ -130,7 +127,6 @@ pub(crate) trait ErasedSeed<'de> {
     fn read(&mut self, from: &mut dyn Format<'de>) -> Result<(), Error>;
 }
 
-/// The elements of a sequence.
 pub(crate) trait ErasedSeqAccess<'de> {
     /// Reads an element. Returns `false` at the end.
     fn next(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error>;

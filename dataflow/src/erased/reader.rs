@@ -8,7 +8,6 @@ use super::{
     Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
 };
 
-/// A value that is being read.
 pub(crate) struct PendingValue<S, T> {
     seed: Option<S>,
     value: Option<T>,
@@ -45,7 +44,6 @@ impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for PendingValue<S, S::Value>
 /// Passes an item to a visitor, accepting only the requested kind.
 type KindVisitor<'de, V> = for<'i> fn(V, Item<'i, 'de>) -> Result<<V as Visitor<'de>>::Value, Error>;
 
-/// A visitor and its result.
 struct VisitorSlot<'de, V: Visitor<'de>> {
     visitor: Option<V>,
     hand: KindVisitor<'de, V>,
@@ -146,7 +144,6 @@ fn any<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value
     }
 }
 
-/// Adapts an erased format to `Deserializer`.
 struct Reader<'a, 'de>(&'a mut dyn Format<'de>);
 
 impl<'de> Reader<'_, 'de> {

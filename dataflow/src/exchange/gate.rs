@@ -266,7 +266,6 @@ impl InputTask {
         Self { gate, next, reached: None }
     }
 
-    /// Returns whether every channel has ended.
     pub(crate) fn ended(&self) -> bool {
         self.gate.alignment.ended()
     }

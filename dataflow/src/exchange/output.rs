@@ -22,7 +22,6 @@ use crate::support::any_batch::{SizeEstimate, StreamElement};
 use crate::support::clock::Stopwatch;
 use crate::task::{OutputEdge, TaskContext, TaskSetup};
 
-/// The output channels of one edge.
 pub(crate) struct OutputChannels<T> {
     channels: Vec<OutputChannel<T>>,
     /// Invariant: contains each channel whose open batch has records.

@@ -34,7 +34,6 @@ pub enum UnkeyedPartitioning {
     Broadcast,
 }
 
-/// Partitions records by key group.
 pub(crate) struct HashPartitioner<T, S> {
     consumers: OutputChannels<T>,
     routes: KeyRoutes,
@@ -154,7 +153,6 @@ impl RoundRobin {
     }
 }
 
-/// Chooses consumers pseudo-randomly.
 pub(crate) struct Shuffle {
     state: u64,
 }
@@ -175,7 +173,6 @@ impl Shuffle {
     }
 }
 
-/// A routing rule that ignores record content.
 enum Route {
     /// Rebalance, rescale, and (with one consumer) forward.
     RoundRobin(RoundRobin),

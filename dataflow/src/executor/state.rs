@@ -15,7 +15,6 @@ const STORE_BYTES_MIN: u64 = 1024 * 1024;
 const STORE_BYTES_EMBEDDED: u64 = 64 * 1024 * 1024;
 
 impl Executor {
-    /// Returns the state location for a new attempt.
     pub(super) fn state_place(&self, attempt: ExecutionAttemptId, schedule: &Schedule) -> KeyedStateLocation {
         let StateBackend::RocksDb { slot_memory_bytes } = self.state else { return KeyedStateLocation::Heap };
         let ExecutionAttemptId { vertex, attempt: number, .. } = attempt;

@@ -88,7 +88,6 @@ fn executor(flow: Flow) -> (Executor, Receiver<ExecutorEvent>) {
     (Executor::new(job(), Arc::new(flow), task_manager(), Arc::new(NoNetwork), events_tx), events)
 }
 
-/// Waits until `count` attempts have ended.
 fn ends(events: &Receiver<ExecutorEvent>, count: usize) -> Vec<TerminalState> {
     let mut ends = Vec::new();
     while ends.len() < count {

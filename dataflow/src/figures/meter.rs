@@ -11,7 +11,6 @@ use super::keys::KeySamples;
 use crate::operator_name::OperatorName;
 use crate::support::clock::Stopwatch;
 
-/// What a subtask's thread does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum ThreadActivity {
     /// Before the first record and after the last. This time is not counted.

@@ -30,14 +30,12 @@ pub struct VertexIndex {
     pub(super) index: usize,
 }
 
-/// An operator's use of event time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct EventTimeUsage {
     /// Whether the operator assigns event times to records.
     pub(super) assigns: bool,
     /// Whether the operator's behavior depends on event times.
     pub(super) needs: bool,
-    /// Whether the operator generates watermarks.
     pub(super) has_watermarks: bool,
     /// Whether a record without an event time fails the operator.
     pub(super) requires: bool,
@@ -55,7 +53,6 @@ pub(super) struct OperatorPlan {
     /// Record types and the parameters that affect the operator's behavior.
     pub(super) details: Vec<String>,
     pub(super) time: EventTimeUsage,
-    /// Whether the operator can emit to side outputs.
     pub(super) has_side_outputs: bool,
 }
 
@@ -88,7 +85,6 @@ pub(super) enum ChainEdgeSource {
     SideOutput { operator: OperatorIndex, port: OutputPort },
 }
 
-/// A link between two chains.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ChainEdge {
     pub(super) source: ChainEdgeSource,

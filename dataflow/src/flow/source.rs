@@ -43,7 +43,6 @@ pub fn add_source<S: Source, W: Times<S::Out>>(
     (vertex, operator, FromSplits::new(source, times, operator))
 }
 
-/// Creates a source's hidden enumerator subtask.
 struct EnumeratorFactory<S> {
     source: S,
     operator: OperatorIndex,

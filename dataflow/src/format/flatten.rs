@@ -18,13 +18,11 @@ impl ser::Error for Error {
 
 /// Receives a record's fields and their nesting.
 pub(crate) trait Row {
-    /// Adds a text field.
     fn text(&mut self, text: &[u8]) -> Result<(), Error>;
 
     /// Adds a number, a boolean or an empty field.
     fn value(&mut self, value: &[u8]) -> Result<(), Error>;
 
-    /// Adds a float.
     fn float(&mut self, value: impl fmt::Display + Into<f64>) -> Result<(), Error> {
         self.value(value.to_string().as_bytes())
     }
@@ -47,7 +45,6 @@ pub(crate) trait Row {
     }
 }
 
-/// Hands the fields of a record to a row.
 pub(crate) struct FlatteningSerializer<R>(pub(crate) R);
 
 impl<R: Row> FlatteningSerializer<R> {
@@ -294,7 +291,6 @@ impl Row for KeyNameSerializer {
     }
 }
 
-/// Tells whether all floats in a record are finite.
 pub(super) fn is_finite(record: &impl Serialize) -> bool {
     struct FiniteFloatCheck(bool);
 

@@ -76,7 +76,6 @@ pub(crate) enum AsyncOutcome<I> {
     Failed(UserError),
     /// The call exceeded this timeout.
     TimedOut(Duration),
-    /// The user's code panicked.
     Panicked(String),
 }
 

@@ -63,7 +63,6 @@ pub(crate) fn open_side_port<T: Data>(
     Ok(Box::new(PortPartitioner::<T>::new(port, setup)?))
 }
 
-/// An operator's connected side outputs.
 pub(crate) struct SideOutputs {
     ports: Vec<(String, Box<dyn SideOutputSender>)>,
     operator: OperatorIndex,

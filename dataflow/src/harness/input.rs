@@ -18,7 +18,6 @@ pub(super) enum TestInputElement<T> {
     Control(ControlElement),
 }
 
-/// A type-erased feeder.
 pub(super) trait AnyTestInputSender: Send {
     fn control(&self, control: ControlElement) -> Result<(), Error>;
 }
@@ -93,7 +92,6 @@ impl<T: Data> Pipe for FromTest<T> {
     }
 }
 
-/// A chain that a test feeds.
 struct TestInputTask<T, N> {
     elements: Receiver<TestInputElement<T>>,
     /// The highest watermark that was fed.

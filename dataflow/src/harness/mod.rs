@@ -333,7 +333,6 @@ fn task_manager() -> TaskManagerId {
     "00000000000000000000000000000001".parse().expect("it is an id")
 }
 
-/// Schedules all subtasks on one task manager.
 fn deployment(flow: &Flow) -> JobDeployment {
     // State folders are named after the job id, which must be unique across concurrent tests.
     let job = JobId(Uuid::now_v7());

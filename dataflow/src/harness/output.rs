@@ -25,14 +25,12 @@ pub enum TestEvent<T> {
     EndOfInput,
 }
 
-/// One subtask of one output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct OutputSubtask {
     pub(super) output: u32,
     pub(super) subtask: u32,
 }
 
-/// The progress of an output's subtask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OutputProgress {
     Mark(u64),

@@ -15,7 +15,6 @@ const READ_BYTES: usize = 128 * 1024;
 /// Frames per system call. Each frame takes two I/O slices, and the kernel allows 1,024.
 const FRAMES_PER_WRITE: usize = 64;
 
-/// The reason a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("the peer closed the connection")]
@@ -24,7 +23,6 @@ pub(super) enum Error {
     Read(#[source] io::Error),
     #[error("cannot write to the data connection: {0}")]
     Write(#[source] io::Error),
-    /// A frame is malformed.
     #[error(transparent)]
     Frame(#[from] frame::Error),
     /// The peer sent a frame that violates the protocol.

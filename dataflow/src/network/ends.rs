@@ -6,14 +6,12 @@ use super::doorbell::ChannelNotifier;
 use super::{ChannelId, ConnectionLost, WireElement};
 use crate::engine::credit::{CREDITS_PER_FRAME, ReceiverCredits, SenderCredits};
 
-/// A channel to the peer.
 #[derive(Debug)]
 pub(super) struct OutboundChannel {
     pub(super) account: SenderCredits,
     pub(super) credits: Sender<()>,
 }
 
-/// A channel from the peer.
 #[derive(Debug)]
 pub(super) struct InboundChannel {
     pub(super) account: ReceiverCredits,

@@ -11,7 +11,6 @@ use super::message;
 /// The version of the handshake and frame formats.
 pub const PROTOCOL_VERSION: u32 = 1;
 
-/// Size limit for a handshake or its answer.
 pub(super) const MAX_HANDSHAKE_BYTES: usize = 4 * 1024;
 
 /// The dialler's first message on a data connection.
@@ -86,13 +85,11 @@ impl Handshake {
     }
 }
 
-/// The accepting side's answer to a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Answer {
     Accepted,
     /// The executor is not ready; the dialler should retry.
     NotYet(String),
-    /// A permanent refusal.
     Refused(String),
 }
 

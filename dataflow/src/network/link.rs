@@ -22,13 +22,11 @@ pub(super) enum Error {
     /// The frame violates a channel's credit or sequence rules.
     #[error(transparent)]
     Account(#[from] credit::Error),
-    /// The job has no such channel in this direction between these two executors.
     #[error("cannot accept frame: the job has no channel {channel} between these task managers in this direction")]
     UnknownChannel { channel: ChannelId },
     /// `Open` was repeated, or was not the first frame.
     #[error("cannot accept frame: the Open frame must come first and only once")]
     Open,
-    /// The connection was replaced or closed.
     #[error("cannot accept frame: the connection was replaced or closed")]
     Superseded,
 }
@@ -42,7 +40,6 @@ pub(super) struct ConnectionEpoch(u64);
 pub(super) enum AcceptState {
     /// Accepted. A newer connection may replace it until the dialler sends `Open`.
     Answer(ConnectionEpoch),
-    /// Refused, with the reason.
     Refused(String),
 }
 
@@ -102,7 +99,6 @@ impl PeerLink {
         self.this < self.peer.id
     }
 
-    /// Opens a channel to the peer.
     pub(super) fn open_outbound(&self, channel: ChannelId) -> Result<Receiver<()>, ConnectionLost> {
         if !self.topology.has(channel, self.this, self.peer.id) {
             return Err(self.failure(format!("the job has no channel {channel} to it")));
@@ -346,7 +342,6 @@ impl PeerLink {
         self.changed.notify_all();
     }
 
-    /// Returns the reason the link was lost.
     pub(super) fn lost(&self) -> ConnectionLost {
         match &self.lock().connection {
             Connection::Lost(lost) => lost.clone(),

@@ -9,7 +9,6 @@ pub(crate) enum Error {
     /// The stream failed or ended within a message.
     #[error("cannot exchange message: {0}")]
     Io(#[from] io::Error),
-    /// The message exceeds the stream's size limit.
     #[error("cannot exchange message: {length} bytes, at most {limit} are allowed")]
     TooLarge {
         /// Length in bytes.
@@ -52,7 +51,6 @@ pub(crate) fn read<M: Message + Default>(mut stream: impl Read, limit: usize) ->
     Ok(Some(M::decode(bytes::Bytes::from(bytes))?))
 }
 
-/// Writes one message.
 pub(crate) fn write(mut stream: impl Write, message: &impl Message, limit: usize) -> Result<(), Error> {
     let length = message.encoded_len();
     let too_large = Error::TooLarge { length, limit };

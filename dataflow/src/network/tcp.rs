@@ -24,7 +24,6 @@ use crate::support::spawn::{PanicHook, TaskKind, spawn};
 /// Time for which a dialler waits for a peer that takes its connections, but does not answer their handshakes.
 const DIAL_LIMIT: Duration = Duration::from_secs(30);
 
-/// Timeout for each connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for a handshake answer. On expiry, the dialler drops the connection and dials again.
@@ -161,7 +160,6 @@ impl Drop for TcpNetwork {
     }
 }
 
-/// A connection setup error.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("cannot set up the data connection: {0}")]
@@ -178,7 +176,6 @@ pub(super) enum Error {
     GaveUp { limit: Duration, last: String },
 }
 
-/// Returns whether the peer has closed the connection.
 fn is_closed(stream: &TcpStream) -> io::Result<bool> {
     stream.set_nonblocking(true)?;
     let peeked = stream.peek(&mut [0]);

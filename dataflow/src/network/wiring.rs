@@ -19,13 +19,11 @@ pub(crate) struct ChannelRegistry {
     half_open: Mutex<HashMap<(u32, u32, u32), LocalChannel>>,
 }
 
-/// The sending half of a channel.
 pub(crate) enum SendingHalf {
     Local(LocalSender),
     Remote(RemoteSender),
 }
 
-/// The receiving half of a channel.
 pub(crate) enum ReceivingHalf {
     Local(LocalReceiver),
     Remote(RemoteReceiver),

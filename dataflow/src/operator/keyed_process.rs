@@ -89,7 +89,6 @@ pub(super) fn check_states<K: Key, F>(
     }
 }
 
-/// A keyed function with its runtime and output.
 pub(super) struct KeyedFunctionRunner<K, F, O, N> {
     function: F,
     pub(super) operator: OperatorName,
@@ -99,7 +98,6 @@ pub(super) struct KeyedFunctionRunner<K, F, O, N> {
 }
 
 impl<K: Key, F, O, N: Push<O>> KeyedFunctionRunner<K, F, O, N> {
-    /// Opens the function and restores its state.
     pub(super) fn open(
         (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
         operator: OperatorIndex,

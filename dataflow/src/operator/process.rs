@@ -99,7 +99,6 @@ const FUNCTION: &str = "function";
 /// State name of the time at which the function holds the watermark.
 const HOLD: &str = "$held-time";
 
-/// Converts a user function's error into a task failure.
 #[cold]
 pub(crate) fn user_failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure {
     context.failure(failure_kind(error.as_ref()), Some(operator), error.to_string())

@@ -21,7 +21,6 @@ use crate::record::{Batch, ControlElement, Data, NO_TIME, Timestamp};
 use crate::state::{KeyedTable, NO_GUESS};
 use crate::task::{Task, TaskContext, TaskSetup};
 
-/// Number of results emitted between mailbox polls.
 const RESULTS_PER_POLL: usize = 4096;
 
 /// Computes a key's running value.

@@ -114,7 +114,6 @@ struct AssignTimestampsOperator<F, G, N> {
     /// The highest generated watermark, sent or not.
     latest: Timestamp,
     state: StateId,
-    /// The last watermark that was sent.
     sent: Timestamp,
     /// The last watermark that the restored subtasks had sent.
     resumed: Timestamp,

@@ -12,7 +12,6 @@ use tidemill_proto::pb;
 use super::Error;
 use crate::network::message;
 
-/// The largest message in either direction.
 pub(super) const MAX_MESSAGE_BYTES: usize = 128 * 1024 * 1024;
 
 /// One end of the control socket: read by one thread, written by several.

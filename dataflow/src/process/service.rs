@@ -86,7 +86,6 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
     Ok(())
 }
 
-/// State shared by the executor's threads.
 pub(super) struct Service {
     start: ExecutorLaunch,
     flow: Arc<Flow>,
@@ -101,7 +100,6 @@ struct Deployment {
     executor: Executor,
 }
 
-/// Destination of accepted data connections.
 enum ConnectionTarget {
     /// Connections held until the first deployment.
     Waiting(Vec<(Handshake, TcpStream)>),

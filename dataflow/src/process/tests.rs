@@ -102,13 +102,11 @@ fn deployment(graph: &JobGraph, addresses: &[String], index: usize) -> JobDeploy
     JobDeployment { job: id(1), schedule, start, restore: None }
 }
 
-/// The agent's ends of the sockets.
 struct Agent {
     control: UnixStream,
     connections: OwnedFd,
 }
 
-/// An executor's ends of the sockets.
 type ExecutorEnds = (UnixStream, OwnedFd);
 
 impl Agent {

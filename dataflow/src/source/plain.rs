@@ -43,7 +43,6 @@ impl<S: PlainSource> FromSource<S> {
 /// Name of the state that holds the read position.
 const POSITION: &str = "position";
 
-/// A chain that begins with a source.
 struct SourceTask<T, R, N> {
     reader: R,
     next: N,

@@ -137,7 +137,6 @@ const ENDED: &str = "ended splits";
 /// Most barriers whose positions are retained while no checkpoint completes.
 const BARRIERS_MAX: usize = 16;
 
-/// A chain that begins with split readers.
 struct SplitTask<S: Source, W: Times<S::Out>, N> {
     source: S,
     times: W,
@@ -200,7 +199,6 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Ok(())
     }
 
-    /// Takes the next queued split.
     fn pop(&self) -> Option<(S::Split, Timestamp)> {
         self.waiting.borrow_mut().pop(&self.input)
     }

@@ -10,7 +10,6 @@ use crate::task::TaskContext;
 /// Records read between checks for an expected barrier.
 const RECORDS_PER_SMALL_STEP: u64 = 16;
 
-/// The destination of records and control signals.
 pub(super) struct DownstreamOutputs<N> {
     pub(super) watermarks: SplitWatermarks,
     /// Highest event time reached in any split, if the source tracks event time.
@@ -37,7 +36,6 @@ impl<N> DownstreamOutputs<N> {
     }
 }
 
-/// The reason an output stopped accepting records.
 pub(super) enum CloseReason {
     None,
     Stopped(TaskStopped),

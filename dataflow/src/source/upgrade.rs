@@ -12,7 +12,6 @@ pub(super) type EnumeratorPosition<State, Split> = (State, Vec<Split>, bool);
 /// Reads a state's values. Returns `None` if they do not have the earlier type.
 type Read<T> = Box<dyn Fn(&TaskSetup, &StateId, UpgradeSubtaskScope) -> Result<Option<Vec<T>>, Failure>>;
 
-/// The earlier subtasks whose values are read.
 #[derive(Clone, Copy)]
 pub(super) enum UpgradeSubtaskScope {
     Inherited,

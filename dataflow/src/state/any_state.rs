@@ -15,7 +15,6 @@ use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
-/// A type-erased keyed state.
 pub(crate) trait AnyState<K>: Any {
     /// Prepares the state for the keys that are processed next.
     fn prepare(&mut self, keys: &[(KeyHash, K)]);

@@ -20,7 +20,6 @@ use crate::record::{self, Data};
 /// Large enough to make the encoder's setup cost negligible.
 const ENTRIES_PER_CHUNK: usize = 1024;
 
-/// Size of a chunk's length prefix.
 const LENGTH_BYTES: usize = 4;
 
 /// A point-in-time view of one state in one subtask, for writing on another thread.
@@ -77,7 +76,6 @@ impl<K, V> TableSnapshot<K, V> {
         (self.first..).map(KeyGroup).zip(self.groups.iter().map(|(version, _)| *version)).collect()
     }
 
-    /// Returns the number of key groups.
     pub(super) fn count(&self) -> usize {
         self.groups.len()
     }

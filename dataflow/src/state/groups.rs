@@ -28,7 +28,6 @@ const CHANGED_PART: usize = 4;
 /// Number of overlay hashes merged back per change, once the snapshot is written.
 const BROUGHT_BACK_TOGETHER: usize = 16;
 
-/// The table of one key group.
 #[derive(Debug)]
 struct Group<K, V> {
     /// Incremented by the first change after a snapshot.
@@ -231,7 +230,6 @@ pub(crate) struct KeyGroupTables<K, V> {
 }
 
 impl<K, V> KeyGroupTables<K, V> {
-    /// Creates empty tables for a key group range.
     pub(super) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
         Self::with_room(range, max_parallelism, |_| 0)
     }

@@ -7,10 +7,8 @@ use super::table::Table;
 use crate::engine::interval_join::{Bounds, Buffers};
 use crate::record::{END_OF_TIME, Timestamp};
 
-/// The shortest slice, in milliseconds.
 const SLICE_MS_MIN: i64 = 64;
 
-/// The joins and the records that slices take.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SliceLimits {
     /// The widest bound, in milliseconds. A slice retains its records several times as long.
@@ -35,7 +33,6 @@ struct JoinTimeSlice<K, L, R> {
     table: Table<K, Buffers<L, R>>,
 }
 
-/// The slices that can have partners for a run of records.
 pub(crate) struct CandidateJoinSlices<'a, K, L, R> {
     /// The number of records in the run, at least one.
     pub(crate) records: usize,

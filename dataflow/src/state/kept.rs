@@ -177,7 +177,6 @@ pub(crate) trait ValueSnapshot: Send {
     fn encode(&self, form: ValueEncoding) -> Result<(ValueEncoding, Bytes), Error>;
 }
 
-/// A copy of a value.
 pub(crate) struct ClonedValueSnapshot<T>(pub(crate) T);
 
 impl<T: Data> ValueSnapshot for ClonedValueSnapshot<T> {

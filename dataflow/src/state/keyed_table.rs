@@ -32,7 +32,6 @@ pub(crate) struct KeyedTable<K, V> {
 }
 
 impl<K: Key, V: Data> KeyedTable<K, V> {
-    /// Creates an empty in-memory table.
     pub(crate) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
         Self {
             groups: KeyGroupTables::of(range, max_parallelism),
@@ -154,7 +153,6 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         }
     }
 
-    /// Inserts or replaces a key's value.
     pub(crate) fn put(&mut self, hash: KeyHash, key: &K, value: V) {
         self.group(hash).put(hash, key.clone(), value);
     }

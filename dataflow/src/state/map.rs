@@ -14,7 +14,6 @@ use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
-/// The entries of one map state.
 pub(crate) struct MapStateEntries<K, U, V>(pub(crate) Box<dyn MapTable<K, U, V>>);
 
 impl<K: Key, U: Ord + Data, V: Data> MapStateEntries<K, U, V> {

@@ -39,7 +39,6 @@ pub(crate) trait PaneCallbacks<K, A> {
 /// A key group's tables in a snapshot: each table's id, version and next firing time.
 type GroupTableVersions = Vec<(u64, u64, Option<i64>)>;
 
-/// One pane and its contents by key.
 pub(crate) struct Pane<K, A> {
     /// The pane's start, clamped to `i64`. `last` is the inclusive end.
     pub(crate) start: i64,
@@ -53,7 +52,6 @@ pub(crate) struct Pane<K, A> {
     hints: Vec<u16>,
 }
 
-/// The panes of one subtask's windows.
 pub(crate) struct PaneTables<K, A> {
     layout: PaneLayout,
     range: KeyGroupRange,

@@ -31,7 +31,6 @@ impl StoreFiles {
         &self.names
     }
 
-    /// Returns the first unused state number.
     pub(crate) fn next_state(&self) -> u32 {
         self.next_state
     }

@@ -174,7 +174,6 @@ impl<K, V> Table<K, V> {
         self.entry(slot as usize)
     }
 
-    /// Inserts or replaces a key's value.
     pub(crate) fn put(&mut self, hash: KeyHash, key: K, value: V)
     where
         K: Eq,
@@ -257,7 +256,6 @@ impl<K, V> Table<K, V> {
         Some(slot)
     }
 
-    /// Reserves capacity for `keys` additional keys.
     #[cold]
     #[inline(never)]
     pub(super) fn reserve(&mut self, keys: usize) {

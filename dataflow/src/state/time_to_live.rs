@@ -40,7 +40,6 @@ impl TimeToLive {
     }
 }
 
-/// A time to live and its clock.
 #[derive(Debug, Clone)]
 pub(crate) struct Expiry {
     time_to_live: TimeToLive,

@@ -9,7 +9,6 @@ use tidemill_model::status::{MetricValue, Number, UserMetric};
 
 use super::counter::current_attempt;
 
-/// Most buckets of a histogram.
 const BOUNDS_MAX: usize = 64;
 
 /// One attempt's values of an instrument.
@@ -45,7 +44,6 @@ impl Instrument {
     }
 }
 
-/// The gauges and histograms of a program, by name.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Instruments(Arc<Mutex<BTreeMap<String, Arc<Instrument>>>>);
 

@@ -19,7 +19,6 @@ struct State {
     members: BTreeMap<MemberId, ResumeHandles>,
 }
 
-/// The handles for resuming a paused member.
 #[derive(Debug, Clone)]
 struct ResumeHandles {
     paused: Arc<AtomicBool>,

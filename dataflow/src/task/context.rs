@@ -109,7 +109,6 @@ impl TaskContext {
         self.attempt().vertex.subtask
     }
 
-    /// Returns the vertex's number of subtasks.
     pub(crate) fn parallelism(&self) -> u32 {
         let vertex = self.plan().graph.vertex(self.attempt().vertex.vertex);
         vertex.map_or(1, |vertex| vertex.parallelism)
@@ -120,7 +119,6 @@ impl TaskContext {
         self.inner.environment.key_groups.clone()
     }
 
-    /// Returns the vertex's number of key groups.
     pub(crate) fn max_parallelism(&self) -> u32 {
         self.plan().max_parallelism(self.attempt().vertex.vertex)
     }
@@ -215,7 +213,6 @@ impl TaskContext {
         self.on_mail(operator.running(|| self.meter().during(ThreadActivity::Waiting, || self.mailbox().recv())))
     }
 
-    /// Returns a handle that wakes this task from another thread.
     pub(crate) fn waker(&self) -> TaskWaker {
         self.inner.environment.waker.clone()
     }
@@ -255,7 +252,6 @@ impl TaskContext {
         }
     }
 
-    /// Fails the task.
     #[cold]
     pub(crate) fn fail(&self, failure: Failure) -> TaskStopped {
         self.stop(StopReason::Failed(failure))

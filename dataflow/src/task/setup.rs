@@ -40,7 +40,6 @@ pub struct TaskSetup {
     restored: Option<RestoredSnapshots>,
 }
 
-/// The executor's inputs to a [`TaskSetup`].
 pub(crate) struct TaskResources {
     pub(crate) wiring: Arc<ChannelRegistry>,
     pub(crate) side_outputs: Arc<[SideOutput]>,
@@ -59,7 +58,6 @@ pub(crate) struct RestoreSource {
     pub(crate) origin: Origin,
 }
 
-/// The sending halves of one output edge.
 pub(crate) struct OutputEdge {
     pub(crate) halves: Vec<(ChannelId, SendingHalf)>,
     pub(crate) width: ChannelCount,
@@ -83,7 +81,6 @@ pub(crate) struct SideOutput {
 
 type OpenSidePort = fn(OutputPort, &TaskSetup) -> Result<Box<dyn SideOutputSender>, Failure>;
 
-/// The type-erased sending end of a side output.
 pub(crate) trait SideOutputSender {
     fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped>;
     fn flush(&mut self) -> Result<(), TaskStopped>;
@@ -160,7 +157,6 @@ impl TaskSetup {
         self.side_outputs.iter().filter(move |side| side.operator == operator)
     }
 
-    /// Opens the receiving half of an input channel.
     pub(crate) fn receiver(&self, channel: ChannelId, button: ChannelNotifier) -> Result<ReceivingHalf, Failure> {
         let producer =
             ExecutionVertexId { vertex: self.context.plan().edge(channel.edge).source, subtask: channel.from };

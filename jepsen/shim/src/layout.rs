@@ -2,7 +2,6 @@
 
 /// Environment variable with the path of a process's control file.
 pub const VARIABLE: &str = "TIDEMILL_CHAOS_CONTROL";
-/// Size of the control file.
 pub const BYTES: usize = 4096;
 /// Offset of a NUL-terminated path prefix. Faults affect only files under the prefix.
 pub const PREFIX: usize = 1024;

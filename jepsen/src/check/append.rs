@@ -6,7 +6,6 @@ use super::linearizable::describe;
 use super::verdict::Verdict;
 use crate::history::{Answer, CallKind, Op, Outcome};
 
-/// Checks the lists of a phase.
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut lists: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     for op in history.iter().filter(|op| op.phase == phase) {

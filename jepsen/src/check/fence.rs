@@ -82,7 +82,6 @@ pub fn one_execution(events: &[EventRecord]) -> Verdict {
     }
 }
 
-/// Sorts the records by monotonic time.
 fn in_order(events: &[EventRecord]) -> Vec<&EventRecord> {
     let mut records: Vec<&EventRecord> = events.iter().collect();
     records.sort_by_key(|record| record.mono_ns);

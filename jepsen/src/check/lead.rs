@@ -22,7 +22,6 @@ pub struct Leadership {
     pub at: u64,
     pub epoch: u64,
     pub raft_term: u64,
-    /// Name of the leader.
     pub name: String,
 }
 

@@ -14,7 +14,6 @@ const CONTEXT: usize = 12;
 
 type Part = Vec<(Op, Operation<CallKind, Answer>)>;
 
-/// Checks the keys of a phase.
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut registers = partition(history, phase, is_register);
     registers.values_mut().for_each(settle);

@@ -11,7 +11,6 @@ use crate::schedule::Fault;
 
 /// Log substrings that indicate a defect.
 const MARKS: [&str; 5] = ["panicked at", "assertion failed", "invariant", " FATAL ", "is damaged"];
-/// Maximum number of reported lines.
 const LINES_MAX: usize = 50;
 
 /// Returns the lines of a folder's logs that indicate a defect, prefixed with the file name.

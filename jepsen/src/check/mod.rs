@@ -54,7 +54,6 @@ pub const CHECKERS: [(&str, &str); 23] = [
     ("V1", "enough happened to prove something"),
 ];
 
-/// Runs all checkers.
 pub fn all(run: &Run) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut say = |checker: &str, phase: &str, verdict: Verdict| {

@@ -7,7 +7,6 @@ use super::verdict::Verdict;
 use crate::sequence::note::{ReaderEventKind, ReaderLogLine};
 use crate::sequence::record::SequenceRecord;
 
-/// Position of a split at a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SplitPosition {
     /// Number of records read.

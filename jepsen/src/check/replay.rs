@@ -9,7 +9,6 @@ use super::linearizable::describe;
 use super::verdict::Verdict;
 use crate::history::{Answer, CallKind, Op};
 
-/// Checks the operations of a phase.
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut indexed: Vec<(u64, &Op)> = history
         .iter()

@@ -10,7 +10,6 @@ use crate::history::{CallKind, Op};
 use crate::host::Host;
 use crate::record::{Run, StatusSample};
 
-/// Checks the whole run.
 pub fn check(run: &Run) -> Verdict {
     let applied = match applied(&run.events) {
         Ok(applied) => applied,

@@ -8,7 +8,6 @@ use tidemill_model::id::JobId;
 /// Response of a command that was applied successfully.
 const DONE: &str = "done";
 
-/// One job's history.
 #[derive(Debug, Default)]
 pub struct Timeline<'a> {
     /// Completed checkpoints by log index.
@@ -27,7 +26,6 @@ pub struct Timeline<'a> {
     pub started: Vec<EventAttempt>,
 }
 
-/// A completed checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CheckpointCompletion<'a> {
     pub id: u64,
@@ -37,7 +35,6 @@ pub struct CheckpointCompletion<'a> {
     pub sha: Option<&'a str>,
 }
 
-/// An attempt that starts from a checkpoint.
 #[derive(Debug, Clone, Copy)]
 pub struct RestoredAttempt<'a> {
     pub attempt: EventAttempt,
@@ -48,7 +45,6 @@ pub struct RestoredAttempt<'a> {
 }
 
 impl<'a> Timeline<'a> {
-    /// Builds a job's timeline from the events of a run.
     #[must_use]
     pub fn of(events: &'a [EventRecord], job: JobId) -> Self {
         let mut timeline = Self::default();

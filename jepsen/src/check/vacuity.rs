@@ -13,7 +13,6 @@ use crate::schedule::{MinimumCounts, PhaseJob};
 const OK_PER_OP: u64 = 20;
 /// Seconds per required answer in a shorter run.
 const OK_PER_OP_S: u64 = 5;
-/// Required answers per phase.
 const OK_PER_PHASE: usize = 50;
 /// Every kind of operation of the workload.
 const OPS: [&str; 9] = ["read", "write", "cas", "append", "read-list", "submit", "cancel", "get", "list"];

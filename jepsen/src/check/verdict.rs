@@ -2,11 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A checker's result for one phase of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "verdict")]
 pub enum Verdict {
-    /// The property holds.
     Valid {
         /// Summary of how much was checked.
         evidence: String,
@@ -15,7 +13,6 @@ pub enum Verdict {
     Skipped { why: String },
     /// The check is inconclusive.
     Unknown { why: String },
-    /// The property is violated.
     Invalid {
         why: String,
         /// Descriptions of the calls that show the violation.

@@ -19,7 +19,6 @@ pub trait Model {
     fn step(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Self::State>;
 }
 
-/// One operation of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation<I, O> {
     /// Earliest time at which the operation can take effect.
@@ -40,7 +39,6 @@ pub enum Linearizability {
         /// Operation that could not be linearized after that prefix.
         stuck: usize,
     },
-    /// The search reached its step limit.
     Exhausted,
 }
 

@@ -19,7 +19,6 @@ pub type Disks = Result<BTreeMap<Host, Disk>, String>;
 /// The control file of each server host, or the reason why control files are unavailable.
 pub type Controls = Result<BTreeMap<Host, ShimControlFile>, String>;
 
-/// Folder name of the shared store.
 pub(super) const STORE: &str = "store";
 
 /// Creates a disk for each server and for the shared store. Without the `disk` capability, hosts use ordinary folders.
@@ -54,7 +53,6 @@ pub(super) fn controls(hosts: &[Host], folder: &Path) -> anyhow::Result<Controls
 }
 
 impl Cluster {
-    /// Returns the control file of a host.
     pub fn control(&self, host: Host) -> anyhow::Result<&ShimControlFile> {
         let controls = self.controls.as_ref().map_err(|missing| anyhow!("control the syncs of {host}: {missing}"))?;
         controls.get(&host).with_context(|| format!("control the syncs of {host}: it runs no server"))

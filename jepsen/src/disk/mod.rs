@@ -17,7 +17,6 @@ use crate::topo::command::run;
 
 /// Apparent size of the disk; unwritten blocks take no space.
 const BYTES: u64 = 1 << 30;
-/// Mount options.
 const OPTIONS: &str = "loop,commit=600,noauto_da_alloc,barrier=0,noinit_itable";
 /// Unsynced file written just before a power cut, which must lose it.
 const CANARY: &str = "canary";
@@ -65,7 +64,6 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Returns the mount point.
     pub fn path(&self) -> &Path {
         &self.mount
     }
@@ -157,7 +155,6 @@ fn unmount(mount: &Path) -> anyhow::Result<()> {
     run("umount", &[mount], "").map(drop)
 }
 
-/// Returns the name prefix of a run's images.
 fn prefix(run_id: &str) -> String {
     format!("tmj-{run_id}-")
 }

@@ -8,7 +8,6 @@ use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::shim::ControlFileField;
 
-/// Delay of each sync on a slow disk.
 const SLOW_MICROS: u64 = 500_000;
 
 pub(super) struct DiskFault {

@@ -14,7 +14,6 @@ use super::kill::Kill;
 use crate::cluster::Cluster;
 use crate::host::Host;
 
-/// Timeout for replacing the member.
 const REPLACE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Root entry that belongs to ext4 rather than to the coordinator.

@@ -33,7 +33,6 @@ impl Cgroup {
         Ok(Self { path })
     }
 
-    /// Returns the path of `cgroup.procs`.
     pub fn processes(&self) -> PathBuf {
         self.path.join("cgroup.procs")
     }

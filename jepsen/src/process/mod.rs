@@ -67,7 +67,6 @@ impl Process {
         self.child.try_wait().with_context(|| format!("wait for process {}", self.id))
     }
 
-    /// Sends a signal.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let process_id = i32::try_from(self.id).ok().and_then(Pid::from_raw).context("a process id")?;
         rustix::process::kill_process(process_id, signal).with_context(|| format!("signal {} ({})", self.host, self.id))
@@ -87,7 +86,6 @@ impl Drop for Process {
     }
 }
 
-/// Describes an exit status.
 pub fn ended(status: ExitStatus) -> String {
     match (status.signal(), status.code()) {
         (Some(signal), _) => format!("signal {signal}"),

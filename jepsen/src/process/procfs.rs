@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock;
 
-/// Time allowed for a signal to take effect.
 const SIGNAL_LIMIT: Duration = Duration::from_secs(10);
 
 /// A process identity that is safe against pid reuse.

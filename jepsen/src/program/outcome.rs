@@ -6,7 +6,6 @@ use super::compare::Differences;
 use super::disturbance::ProgramFault;
 use super::lines::OutputLineStages;
 
-/// How a run ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RunEnd {
     Finished,
@@ -28,7 +27,6 @@ pub(super) struct FiredFault {
     pub(super) parallelism: Option<u32>,
 }
 
-/// The record of one run.
 #[derive(Debug, Clone)]
 pub(super) struct Outcome {
     pub(super) name: String,

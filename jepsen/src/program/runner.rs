@@ -40,11 +40,9 @@ pub(super) struct Runner<'a> {
     name: &'a str,
     chance: Stream,
     runs: u32,
-    /// Number of submissions, including those from savepoints.
     submitted: usize,
 }
 
-/// A run in progress.
 struct Run {
     outcome: Outcome,
     /// The value of `{output}`.

@@ -33,7 +33,6 @@ const LABEL: f64 = 32.0;
 /// The axis of latencies goes from 0.1 ms over this many powers of ten.
 const LATENCY_DECADES: f64 = 5.0;
 
-/// The time axis of a run.
 struct Axis {
     from: u64,
     to: u64,

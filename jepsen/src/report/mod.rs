@@ -29,7 +29,6 @@ pub fn write(folder: &RunDir) -> anyhow::Result<()> {
     fs::write(&path, html).with_context(|| format!("write {}", path.display()))
 }
 
-/// Renders the report.
 pub fn html(run: &Run, verdicts: &Verdicts, environment: &Environment) -> String {
     let mut html = heading(verdicts, environment);
     html += &table(run, &verdicts.findings);

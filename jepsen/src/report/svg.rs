@@ -9,7 +9,6 @@ pub struct Svg {
     body: String,
 }
 
-/// Escapes text for XML.
 pub fn escaped(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for character in text.chars() {
@@ -57,7 +56,6 @@ impl Svg {
         ));
     }
 
-    /// Draws a polyline.
     pub fn path(&mut self, points: &[(f64, f64)], stroke: &str) {
         let points: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
         let points = points.join(" ");
@@ -76,7 +74,6 @@ impl Svg {
         self.add(format_args!("<text x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"));
     }
 
-    /// Returns the SVG document.
     pub fn finish(self) -> String {
         let Self { width, height, body } = self;
         format!(

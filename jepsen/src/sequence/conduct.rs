@@ -28,7 +28,6 @@ const PER_SECOND: u64 = 500;
 const PARALLELISM: usize = 3;
 /// Parallelism before a suspension; the resumed job uses [`PARALLELISM`].
 const PARALLELISM_BEFORE: usize = 2;
-/// Number of retained checkpoints.
 const RETAINED_MAX: usize = 2;
 /// Checkpoints to complete before the first fault; more than are retained.
 const CHECKPOINTS_BEFORE: u64 = 3;
@@ -38,7 +37,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 const LEFT_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Driver of a phase's sequence jobs.
 pub struct SequenceDriver {
     record: SequenceRecord,
     watch: Samplers,

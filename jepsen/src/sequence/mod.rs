@@ -36,7 +36,6 @@ impl Numbered {
         Self { id, check: check_of(id) }
     }
 
-    /// Formats the output line.
     pub fn line(self) -> String {
         format!("{} {:08x}", self.id, self.check)
     }
@@ -60,7 +59,6 @@ pub struct Counted {
 }
 
 impl Counted {
-    /// Formats the output line.
     pub fn line(self) -> String {
         format!("{} {} {}", self.key, self.count, self.id)
     }
@@ -73,7 +71,6 @@ impl Counted {
     }
 }
 
-/// Returns the checksum of a number.
 pub fn check_of(id: u64) -> u32 {
     u32::try_from(mixed(id) >> 32).unwrap_or(u32::MAX)
 }

@@ -10,11 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::clock;
 use crate::export::jsonl;
 
-/// The reader event that a note records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReaderEventKind {
-    /// The reader opened the split.
     Open,
     /// A checkpoint captured the reader's offset.
     Snapshot,
@@ -22,7 +20,6 @@ pub enum ReaderEventKind {
     End,
 }
 
-/// One log line of a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReaderLogLine {
     /// Time in monotonic nanoseconds.
@@ -36,7 +33,6 @@ pub struct ReaderLogLine {
 }
 
 impl ReaderLogLine {
-    /// Creates a note with the current time and process id.
     #[must_use]
     pub fn now(split: u64, offset: u64, did: ReaderEventKind) -> Self {
         Self { at: clock::now(), process: std::process::id(), split, offset, did }

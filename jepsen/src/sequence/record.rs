@@ -26,7 +26,6 @@ pub struct SequenceRecord {
     /// Length of the sequence.
     pub records: u64,
     pub splits: u64,
-    /// Maximum number of retained checkpoints.
     pub retained_max: usize,
     /// Jobs in submission order.
     pub jobs: Vec<JobRecord>,

@@ -40,7 +40,6 @@ pub enum EndCondition {
     PerCheckpoint(u64),
 }
 
-/// A split and its read offset.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct SequenceSplit {
     split: u64,
@@ -105,7 +104,6 @@ impl SplitEnumerator for Splits {
     }
 }
 
-/// Reads a split.
 pub struct SequenceReader {
     source: Sequence,
     split: u64,

@@ -18,12 +18,10 @@ use super::{COUNTS, NUMBERS};
 use crate::clock;
 use crate::cluster::Cluster;
 
-/// Sampling interval.
 const PACE: Duration = Duration::from_millis(250);
 /// Timeout for requests to the leader.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The collected samples.
 #[derive(Debug, Default)]
 pub(super) struct SequenceSamples {
     pub(super) output: Vec<OutputSample>,

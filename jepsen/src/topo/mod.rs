@@ -18,12 +18,10 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use crate::host::Host;
 use shape::LinkImpairment;
 
-/// Access to a host's network.
 #[derive(Debug, Clone)]
 pub enum NetworkAccess {
     /// The harness's own network namespace.
     Here,
-    /// A network namespace.
     Namespace(PathBuf),
 }
 

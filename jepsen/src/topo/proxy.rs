@@ -28,12 +28,10 @@ use crate::host::{CLIENT_PORT, DATA_PORTS, Host, RAFT_PORT, Role};
 
 /// The kernel's shortest time before a retransmission.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
-/// Read buffer size in bytes.
 const CHUNK: usize = 64 * 1024;
 /// Messages sent without acknowledgement before a connection stalls: the kernel's initial window.
 const WINDOW: u32 = 10;
 
-/// The proxies of one run.
 pub struct ProxyNet {
     subnet: u8,
     hosts: Vec<Host>,
@@ -52,7 +50,6 @@ struct ProxyState {
     processes: Mutex<BTreeMap<u32, Host>>,
 }
 
-/// One direction between two hosts.
 struct Link {
     whole: watch::Sender<bool>,
     held_back: AtomicU64,
@@ -112,7 +109,6 @@ impl ProxyState {
     }
 }
 
-/// A connection to a proxy.
 struct Connection {
     shared: Arc<ProxyState>,
     /// The caller's address and the proxy's.

@@ -10,7 +10,6 @@ use crate::seed::Stream;
 /// Backlog above which a slow link drops packets.
 const QUEUE: Duration = Duration::from_millis(500);
 
-/// The defect of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkImpairment {
     Delay(Duration),

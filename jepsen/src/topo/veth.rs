@@ -29,7 +29,6 @@ const RULES: &str = "table inet tmj {
 }
 ";
 
-/// The namespaces of one run.
 pub struct VethNet {
     run: String,
     subnet: u8,
@@ -39,7 +38,6 @@ pub struct VethNet {
 }
 
 impl VethNet {
-    /// Builds the network of a run.
     pub fn build(run: &str, subnet: u8, hosts: &[Host]) -> anyhow::Result<Self> {
         let (run, hosts) = (run.to_owned(), hosts.to_vec());
         let mut net = Self { run, subnet, hosts, cables: Vec::new(), degraded: Arc::default() };
@@ -90,7 +88,6 @@ impl VethNet {
     }
 }
 
-/// Returns the name prefix of a run's namespaces.
 fn prefix(run: &str) -> String {
     format!("tmj-{run}-")
 }

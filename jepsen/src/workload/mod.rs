@@ -19,7 +19,6 @@ impl WorkloadControl {
         Self { phase: Arc::new(Mutex::new("boot".to_owned())), over: tokio::sync::watch::Sender::new(false) }
     }
 
-    /// Begins a phase.
     pub fn enter(&self, phase: &str) {
         phase.clone_into(&mut self.phase.lock().unwrap_or_else(PoisonError::into_inner));
     }

@@ -8,7 +8,6 @@ use tidemill_jepsen::seed::Stream;
 const PHASE: &str = "phase";
 const SEEDS: u64 = 40;
 
-/// Generator of linearizable histories.
 struct HistoryGenerator {
     chance: Stream,
     ops: Vec<Op>,

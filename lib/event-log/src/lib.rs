@@ -24,10 +24,8 @@ use tidemill_model::event::{Event, EventProcess, EventRecord, EventRole};
 /// Queue capacity in records, sized for a burst of applied commands and deployments.
 const QUEUE: usize = 16_384;
 
-/// Maximum wait for the queue to drain at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Failure to open the event log.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write events in {}: {source}; make it a writable folder, or leave events.dir out", dir.display())]
 pub struct Error {
@@ -52,7 +50,6 @@ struct Writer {
 }
 
 impl EventLog {
-    /// Returns a disabled log.
     #[must_use]
     pub fn off() -> Self {
         Self::default()

@@ -59,7 +59,6 @@ impl EncodeMetric for Histograms {
 pub struct MonotonicCounter(Arc<AtomicU64>);
 
 impl MonotonicCounter {
-    /// Adds one.
     pub fn increase(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
@@ -101,14 +100,12 @@ impl MetricsPage {
         self.0.register(name, help, metric);
     }
 
-    /// Adds an integer gauge.
     pub fn gauge(&mut self, name: &str, help: &str, value: u64) {
         let gauge = Gauge::<u64, AtomicU64>::default();
         gauge.set(value);
         self.metric(name, help, gauge);
     }
 
-    /// Adds a floating-point gauge.
     pub fn fraction(&mut self, name: &str, help: &str, value: f64) {
         let gauge = Gauge::<f64, AtomicU64>::default();
         gauge.set(value);
@@ -124,7 +121,6 @@ impl MetricsPage {
         self.metric(name, help, family);
     }
 
-    /// Adds labelled floating-point gauges.
     pub fn fractions(&mut self, name: &str, help: &str, values: impl IntoIterator<Item = (Labels, f64)>) {
         let family = Family::<Labels, Gauge<f64, AtomicU64>>::default();
         for (labels, value) in values {
@@ -147,7 +143,6 @@ impl MetricsPage {
         self.metric(name, help, Histograms(values));
     }
 
-    /// Renders the page.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();

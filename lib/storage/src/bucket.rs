@@ -13,10 +13,8 @@ use super::pieces::{PIECE_BYTES, PIECES_AT_ONCE, pieces};
 use super::s3;
 use super::store::StoreFailure;
 
-/// Maximum number of concurrent delete requests.
 const DELETED_AT_ONCE: usize = 16;
 
-/// A folder in a bucket.
 #[derive(Clone)]
 pub(super) struct Bucket {
     store: Arc<dyn ObjectStore>,

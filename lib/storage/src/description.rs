@@ -10,7 +10,6 @@ use tidemill_model::savepoint::{METADATA, Savepoint, description};
 use super::metadata::{self, PathBase};
 use super::{Error, JobStorage};
 
-/// Result of scanning a job's folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundCheckpoints {
     /// The newest complete checkpoints, oldest first.

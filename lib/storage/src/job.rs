@@ -213,7 +213,6 @@ impl JobStorage {
         }
     }
 
-    /// Returns whether the file exists.
     pub async fn has(&self, path: &str) -> Result<bool, Error> {
         Ok(self.size(path).await?.is_some())
     }

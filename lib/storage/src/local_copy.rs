@@ -16,11 +16,9 @@ pub struct LocalCopy {
     folder: PathBuf,
 }
 
-/// Result of reading a local copy.
 pub(super) enum CopyReadOutcome {
     /// Length and checksum match.
     Whole(Vec<u8>),
-    /// No copy exists.
     None,
     /// The copy is unusable for the given reason.
     Damaged(String),

@@ -33,7 +33,6 @@ impl CheckpointStorage {
         Self::open_with(url, RetryBudget::Long)
     }
 
-    /// Opens the folder with the given retry budget.
     pub fn open_with(url: &str, retries: RetryBudget) -> Result<Self, Error> {
         match StorageUrl::parse(url)? {
             StorageUrl::Folder(path) => {
@@ -145,7 +144,6 @@ impl CheckpointStorage {
 /// Error text for a bucket URL in a build without the feature `s3`.
 const WITHOUT_S3: &str = "this program was built without S3; build it with the feature `s3` of the crate tidemill";
 
-/// A parsed storage URL.
 enum StorageUrl<'a> {
     Folder(&'a str),
     Bucket { bucket: &'a str, folder: &'a str },

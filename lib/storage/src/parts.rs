@@ -20,7 +20,6 @@ fn part_bytes(number: usize) -> usize {
     PART_BYTES + PART_BYTES * number.saturating_sub(EQUAL_PARTS) / GROWTH
 }
 
-/// The multipart upload of one object.
 pub(super) struct MultipartWriter {
     upload: Box<dyn MultipartUpload>,
     size: fn(usize) -> usize,

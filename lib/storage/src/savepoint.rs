@@ -49,7 +49,6 @@ impl JobStorage {
         self.describe_savepoint(&copy).await
     }
 
-    /// Checks that the folder holds no savepoint.
     pub async fn refuse_savepoint(&self) -> Result<(), Error> {
         match self.size(METADATA).await? {
             Some(_) => Err(Error::Occupied { folder: self.url().to_owned() }),

@@ -18,7 +18,6 @@ pub(super) enum Store {
     Bucket(Bucket),
 }
 
-/// Failure of a store operation.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreFailure {
     #[error("there is no such file")]
@@ -39,7 +38,6 @@ impl StoreFailure {
 }
 
 impl Store {
-    /// Returns the named subfolder.
     pub(super) fn folder(&self, name: &str) -> Self {
         match self {
             Self::Folder(folder) => Self::Folder(folder.folder(name)),
@@ -75,7 +73,6 @@ impl Store {
         }
     }
 
-    /// Reads a whole file.
     pub(super) async fn read(&self, path: &str) -> Result<Bytes, StoreFailure> {
         match self {
             Self::Folder(folder) => folder.read(path, 0..u64::MAX).await,

@@ -12,7 +12,6 @@ use self::access::{Entries, Items};
 use crate::time::{date_text, time_text, timestamp_text};
 use crate::{DecimalText, Error, Shape, TimeUnit, Value};
 
-/// What a format knows about its record type.
 #[derive(Debug, Clone)]
 pub struct RecordTypeInfo {
     pub shape: Shape,
@@ -61,7 +60,6 @@ impl RecordTypeInfo {
     }
 }
 
-/// Turns a value into a record.
 pub fn from_value<T: DeserializeOwned>(value: Value<'_>, conversion: &RecordTypeInfo) -> Result<T, Error> {
     T::deserialize(Reader { value, conversion })
 }
@@ -77,7 +75,6 @@ fn misfit<T>(value: &Value<'_>) -> Error {
     Error::new(format!("{} does not fit into {}{advice}", value.describe(), short_name::<T>()))
 }
 
-/// Returns a type's name without its module and parameters.
 fn short_name<T>() -> &'static str {
     type_name::<T>().split('<').next().and_then(|path| path.rsplit("::").next()).unwrap_or_default()
 }

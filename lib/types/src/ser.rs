@@ -6,14 +6,12 @@ use crate::{Error, Value};
 
 type Owned = Value<'static>;
 
-/// Turns a record into a value.
 pub fn to_value<T: Serialize + ?Sized>(record: &T) -> Result<Owned, Error> {
     record.serialize(ValueSerializer)
 }
 
 struct ValueSerializer;
 
-/// The parts of a list, a map or a struct.
 #[derive(Default)]
 struct CompoundSerializer {
     name: &'static str,

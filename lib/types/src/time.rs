@@ -7,15 +7,11 @@ use crate::Error;
 
 pub(crate) const DAY_NANOS: i128 = 86_400_000_000_000;
 
-/// The unit of a number that counts time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TimeUnit {
     Seconds,
-    /// Thousandths of a second.
     Milliseconds,
-    /// Millionths of a second.
     Microseconds,
-    /// Billionths of a second.
     Nanoseconds,
 }
 

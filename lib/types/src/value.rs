@@ -48,7 +48,6 @@ pub enum Value<'a> {
 }
 
 impl Value<'_> {
-    /// Describes the value for an error.
     #[cold]
     #[must_use]
     pub fn describe(&self) -> String {
@@ -76,7 +75,6 @@ impl Value<'_> {
     }
 }
 
-/// The names in a format's record.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct FieldNames {
     /// The record's name. It has a namespace only if a union has another branch of that name. May be empty.

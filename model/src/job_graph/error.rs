@@ -24,10 +24,8 @@ pub enum Error {
         /// Sum of producer and consumer parallelism over all edges.
         count: usize,
     },
-    /// Two vertices share an id.
     #[error("invalid job graph: vertex {vertex} occurs twice")]
     DuplicateVertex { vertex: JobVertexId },
-    /// A parallelism out of range.
     #[error(
         "invalid job graph: vertex {vertex} has parallelism {parallelism}, allowed are 1 to {max_parallelism} \
          (pipeline.max-parallelism, if it is set)"
@@ -44,23 +42,12 @@ pub enum Error {
     #[error(
         "invalid job graph: the forward edge {source_vertex} -> {target} joins parallelism {upstream} to {downstream}"
     )]
-    ForwardMismatch {
-        /// The producing vertex.
-        source_vertex: JobVertexId,
-        /// The consuming vertex.
-        target: JobVertexId,
-        /// Parallelism of the producer.
-        upstream: u32,
-        /// Parallelism of the consumer.
-        downstream: u32,
-    },
-    /// A group without a usable name.
+    ForwardMismatch { source_vertex: JobVertexId, target: JobVertexId, upstream: u32, downstream: u32 },
     #[error(
         "invalid job graph: vertex {vertex} is in a group named {name:?}; a name has 1 to {MAX_GROUP_NAME_BYTES} \
          bytes and no control characters"
     )]
     GroupName { vertex: JobVertexId, name: String },
-    /// Co-located vertices that do not share slots.
     #[error(
         "invalid job graph: vertices {first} and {second} are co-located by {group}, but their slot sharing groups \
          are {first_sharing} and {second_sharing}; put both into one"
@@ -72,7 +59,6 @@ pub enum Error {
         second: JobVertexId,
         second_sharing: SlotSharingGroup,
     },
-    /// Co-located vertices of different parallelism.
     #[error(
         "invalid job graph: vertices {first} and {second} are co-located by {group}, but their parallelism is \
          {first_parallelism} and {second_parallelism}; give both the same"

@@ -35,7 +35,6 @@ pub struct ExecutorLaunch {
     pub peer_timeout: Duration,
 }
 
-/// A command from a task manager to an executor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExecutorCommand {
     Deploy(JobDeployment),
@@ -45,7 +44,6 @@ pub enum ExecutorCommand {
     Checkpoint(CheckpointCommand),
 }
 
-/// A message from an executor to its task manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExecutorMessage {
     /// The program has built a graph with this fingerprint.
@@ -61,7 +59,6 @@ pub enum ExecutorMessage {
     Progress(Progress),
 }
 
-/// A report on one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExecutorEvent {
     /// The attempt's state has changed. Only a terminal state carries collected records.
@@ -78,7 +75,6 @@ pub struct CollectedRecords {
     /// Zero-based index of the `collect()` call in the program.
     pub collect_index: u32,
     pub subtask: SubtaskIndex,
-    /// The encoded records.
     pub records: Bytes,
 }
 

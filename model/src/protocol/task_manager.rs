@@ -82,7 +82,6 @@ impl FinalizationKind {
     }
 }
 
-/// Outcome of a finalization.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FinalizationReport {
     pub job: JobId,

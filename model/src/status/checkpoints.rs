@@ -24,11 +24,8 @@ pub struct CheckpointOverview {
 /// A completed checkpoint available for recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetainedCheckpoint {
-    /// Checkpoint id.
     pub id: CheckpointId,
-    /// Trigger time.
     pub triggered: Timestamp,
-    /// Completion time.
     pub completed: Timestamp,
     /// Size of the referenced state.
     pub size_bytes: u64,
@@ -51,10 +48,8 @@ pub struct CheckpointActivity {
     pub newest_subtasks: Vec<SubtaskSnapshot>,
 }
 
-/// A failed checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointFailure {
-    /// Checkpoint id.
     pub id: CheckpointId,
     /// Human-readable cause.
     pub reason: String,
@@ -62,10 +57,8 @@ pub struct CheckpointFailure {
     pub held_up_by: Vec<ExecutionVertexId>,
 }
 
-/// A checkpoint in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingCheckpoint {
-    /// Checkpoint id.
     pub id: CheckpointId,
     /// Time since the trigger.
     pub age: Duration,
@@ -76,7 +69,6 @@ pub struct PendingCheckpoint {
 /// One subtask's part of a completed checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubtaskSnapshot {
-    /// Subtask that took the snapshot.
     pub vertex: ExecutionVertexId,
     /// Time from the trigger to the subtask's acknowledgement.
     pub duration: Duration,

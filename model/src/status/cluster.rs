@@ -7,7 +7,6 @@ use crate::id::{ClusterId, JobId, LeaderEpoch, NodeId, TaskManagerId, TaskManage
 /// One coordinator's view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterStatus {
-    /// The cluster.
     pub cluster: ClusterId,
     /// Current leader epoch, if any.
     pub epoch: Option<LeaderEpoch>,
@@ -52,18 +51,15 @@ impl ClusterStatus {
     }
 }
 
-/// Status of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStatus {
     /// Raft node id.
     pub id: NodeId,
-    /// Coordinator name.
     pub name: String,
     /// `host:port` for clients.
     pub client_address: String,
     /// `host:port` for Raft peers.
     pub raft_address: String,
-    /// Whether the node is the leader.
     pub leader: bool,
     /// Whether the node votes. A non-voter is a learner, which only receives the log.
     pub voter: bool,
@@ -73,7 +69,6 @@ pub struct NodeStatus {
     pub answered: Option<Duration>,
 }
 
-/// Status of a task manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskManagerStatus {
     /// Incarnation id.
@@ -82,15 +77,12 @@ pub struct TaskManagerStatus {
     pub name: TaskManagerName,
     /// `host:port` of the data port.
     pub data_address: String,
-    /// Total number of slots.
     pub slots: u32,
-    /// Number of free slots.
     pub free_slots: u32,
     /// Each slot's share of managed memory.
     pub slot_memory_bytes: u64,
     /// Time since the last heartbeat.
     pub heartbeat_age: Duration,
-    /// Process id.
     pub process_id: u32,
     /// Whether the task manager is draining: it receives no new work, and its tasks relocate.
     pub draining: bool,
@@ -98,15 +90,12 @@ pub struct TaskManagerStatus {
     pub jobs: Vec<JobId>,
 }
 
-/// Outcome of a new leader's takeover of a running job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Takeover {
     /// Epoch of the new leader.
     pub epoch: LeaderEpoch,
-    /// The job.
     pub job: JobId,
     /// Number of tasks that kept running.
     pub tasks_adopted: u32,
-    /// Number of restarted tasks.
     pub tasks_restarted: u32,
 }

@@ -19,7 +19,6 @@ pub struct ExecutorFigures {
     pub subtasks: Vec<(ExecutionVertexId, SubtaskFigures)>,
 }
 
-/// The resources that an executor's own process uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ProcessFigures {
@@ -169,7 +168,6 @@ pub struct HotKey {
     pub permille: u32,
 }
 
-/// A metric that the job's own code updates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UserMetric {

@@ -14,11 +14,8 @@ use crate::time::Timestamp;
 /// An entry in the job list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobSummary {
-    /// The job.
     pub id: JobId,
-    /// Job name.
     pub name: String,
-    /// Current status.
     pub status: JobStatus,
     /// Time at which the leader accepted the job.
     pub submitted: Timestamp,
@@ -26,14 +23,10 @@ pub struct JobSummary {
     pub owner: Option<String>,
 }
 
-/// Detailed status of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobDetails {
-    /// The job.
     pub id: JobId,
-    /// Job name.
     pub name: String,
-    /// Current status.
     pub status: JobStatus,
     /// Time at which the leader accepted the job.
     pub submitted: Timestamp,
@@ -45,7 +38,6 @@ pub struct JobDetails {
     pub attempts: Vec<AttemptDetails>,
     /// Reason for waiting; `None` if the job is not waiting.
     pub waiting_reason: Option<String>,
-    /// Job graph.
     pub graph: JobGraph,
     /// Records that sources emitted in this run, as last reported.
     pub records_in: u64,
@@ -53,11 +45,8 @@ pub struct JobDetails {
     pub records_out: u64,
     /// The lowest watermark of each chain whose inputs have event time.
     pub watermarks: Vec<InputWatermark>,
-    /// Number of restarts.
     pub restarts: u32,
-    /// Number of completed checkpoints.
     pub checkpoints_completed: u64,
-    /// Newest retained checkpoint, if any.
     pub latest_checkpoint: Option<CheckpointId>,
     /// Newest checkpoint from which subtasks were restored, if any.
     pub restored_checkpoint: Option<CheckpointId>,

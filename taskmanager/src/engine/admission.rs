@@ -15,7 +15,6 @@ pub struct Handshake {
     pub to: TaskManagerId,
 }
 
-/// Decision on an incoming data connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConnectionAdmission {
     Accepted(ExecutorId),

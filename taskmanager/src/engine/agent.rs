@@ -46,14 +46,12 @@ pub struct AttemptGroupOverview {
     pub process_id: Option<u32>,
 }
 
-/// State of the connection to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LeaderConnection {
     Connected,
     Lost { since: Instant },
 }
 
-/// The task manager's decision logic.
 #[derive(Debug)]
 pub struct Agent {
     pub(super) settings: Settings,
@@ -117,7 +115,6 @@ impl Agent {
         self.generations().map(overview).collect()
     }
 
-    /// Counts the slots with non-terminal attempts.
     #[must_use]
     pub fn slots_used(&self) -> usize {
         self.generations().flat_map(AttemptGroup::slots).collect::<BTreeSet<_>>().len()

@@ -93,7 +93,6 @@ fn deployment(attempt: u32, subtasks: &[u32]) -> JobDeployment {
     JobDeployment { job: JOB, schedule, start, restore: None }
 }
 
-/// An agent with a manual clock.
 struct AgentFixture {
     agent: Agent,
     now: Instant,

@@ -66,7 +66,6 @@ pub enum Event {
     },
     Commanded(AddressedCommand),
     SessionLost,
-    /// The artifact is in the cache.
     ArtifactReady {
         artifact: BlobId,
     },

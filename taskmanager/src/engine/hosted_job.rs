@@ -23,7 +23,6 @@ pub(crate) struct HostedJob {
 }
 
 impl HostedJob {
-    /// Gets or creates a generation.
     pub(crate) fn generation(&mut self, spec: JobSpec, number: AttemptNumber) -> &mut AttemptGroup {
         self.retired.remove(&number);
         self.generations.entry(number).or_insert_with(|| AttemptGroup::new(Arc::new(spec), number))

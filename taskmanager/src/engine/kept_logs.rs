@@ -22,7 +22,6 @@ pub struct RetainedLogFiles {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogLimits {
-    /// Total size of all logs.
     pub size_bytes: u64,
     /// Retention time for closed logs.
     pub age: Duration,

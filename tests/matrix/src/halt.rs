@@ -18,7 +18,6 @@ pub(crate) const RESTORED: &str = "restored";
 /// Number of barriers after which a paused source fails.
 const BARRIERS: u32 = 2;
 
-/// The interruption at the midpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MidpointAction {
     Nothing,

@@ -68,7 +68,6 @@ fn few(number: usize, possible: &[RunConfiguration]) -> Vec<RunConfiguration> {
     few
 }
 
-/// A row in one setting.
 struct MatrixCase<'a> {
     row: &'static Row,
     setting: RunConfiguration,

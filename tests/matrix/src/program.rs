@@ -26,7 +26,6 @@ const CHECKPOINTS: [&str; 5] = [
 /// Subfolder used as `TMPDIR`, which must be empty after the process exits.
 const TEMPORARY: &str = "temporary";
 
-/// Launch parameters of a job.
 pub(crate) struct LaunchOptions<'a> {
     pub(crate) row: &'a Row,
     pub(crate) setting: RunConfiguration,
@@ -112,7 +111,6 @@ impl Program {
         self.status().is_some()
     }
 
-    /// Waits for the end of the process.
     pub(crate) async fn end(&self) -> Result<ExitStatus> {
         poll("the job ends", || async { self.status() }).await
     }

@@ -8,7 +8,6 @@ use crate::job::Job;
 use crate::setting::{ExecutionScenario, RunConfiguration};
 
 pub(crate) struct Row {
-    /// Name in reports and filters.
     pub(crate) name: &'static str,
     /// Covered methods of the public API, as `Type::method`.
     pub(crate) tries: &'static [&'static str],

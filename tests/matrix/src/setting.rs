@@ -8,7 +8,6 @@ pub(crate) enum Deployment {
     Cluster,
 }
 
-/// The execution scenario of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExecutionScenario {
     /// Batch mode without interruption.

@@ -28,7 +28,6 @@ use crate::sim::fact::ObservedEvent;
 
 pub(crate) use truth::NewestState;
 
-/// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     #[error("acknowledged: {0}")]
@@ -76,7 +75,6 @@ pub enum Violation {
 }
 
 impl Violation {
-    /// Returns the violated invariant's name.
     pub fn invariant(&self) -> &'static str {
         match self {
             Self::Acknowledged(_) => "acknowledged",
@@ -103,7 +101,6 @@ impl Violation {
     }
 }
 
-/// All invariant checkers.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
     pub(crate) truth: NewestState,
@@ -125,7 +122,6 @@ pub(crate) struct Invariants {
 }
 
 impl Invariants {
-    /// Checks one fact against all invariants.
     pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         let news = self.truth.observe(fact);
         self.replicas_agree.observe(fact)?;

@@ -18,10 +18,8 @@ use super::random::SplitMix64;
 use super::world::{World, node_id};
 use crate::invariants::Violation;
 
-/// Timeout of one request.
 const CALL_TIMEOUT: Time = 2 * SECOND;
 
-/// A client's next request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NextRequest {
     StoreArtifact,
@@ -39,7 +37,6 @@ pub(crate) struct Request {
     pub(crate) client: usize,
     /// Sequence number, used to ignore replies to earlier tries.
     pub(crate) number: u64,
-    /// The target coordinator.
     node: Node,
     pub(crate) job: JobId,
     wish: NextRequest,

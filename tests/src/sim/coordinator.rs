@@ -26,7 +26,6 @@ const RAFT_TICK: Time = 20 * MILLISECOND;
 /// Delay after a leadership ends or fails to start.
 const RETRY: Time = 20 * MILLISECOND;
 
-/// The party that waits for a proposal's outcome.
 #[derive(Debug, Clone)]
 pub(crate) enum Proposer {
     Leadership,
@@ -42,7 +41,6 @@ struct PendingProposal {
     proposer: Proposer,
 }
 
-/// State of the leadership loop.
 #[derive(Debug)]
 pub(crate) enum LeadershipLoop {
     Idle { retry_at: Time },
@@ -58,7 +56,6 @@ struct PendingRead {
     request: Box<Request>,
 }
 
-/// The reason why a proposal failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProposalFailure {
     NotLeader,

@@ -15,11 +15,9 @@ use super::fault::Fault;
 use super::network::{Direction, Process};
 use super::raft::{self, Node, ProposalId};
 
-/// One connection between a task manager and a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ConnectionId(pub(crate) u64);
 
-/// A message from a task manager to a coordinator.
 #[derive(Debug, Clone)]
 pub(crate) enum ToCoordinator {
     Hello(Box<TaskManagerHello>),
@@ -27,7 +25,6 @@ pub(crate) enum ToCoordinator {
     End,
 }
 
-/// A message from a coordinator to a task manager.
 #[derive(Debug, Clone)]
 pub(crate) enum ToTaskManager {
     Command(AddressedCommand),
@@ -44,7 +41,6 @@ pub(crate) enum Actor {
     Master(JobId),
 }
 
-/// A message in an actor's mailbox.
 #[derive(Debug, Clone)]
 pub(crate) enum Mail {
     /// Placeholder for the message being processed.
@@ -96,7 +92,6 @@ pub(crate) enum ExecutorTimer {
     Exited,
 }
 
-/// A job master's request to the checkpoint storage.
 #[derive(Debug, Clone)]
 pub(crate) enum StorageRequest {
     Delete(Garbage),
@@ -227,7 +222,6 @@ pub(crate) enum Event {
     Fault,
     Heal(Fault),
     Restart(Process),
-    /// A paused process resumes.
     Resume(Process),
     /// A convergence check is due.
     Look,

@@ -22,7 +22,6 @@ use super::storage::PublishOutcome;
 use super::task::{Task, expected_output};
 use super::world::World;
 
-/// Interval between task steps.
 const STEP: Time = 40 * MILLISECOND;
 
 #[derive(Debug)]

@@ -42,7 +42,6 @@ enum Kind {
     OfWorker(WorkerFaultKind),
 }
 
-/// Faults of task managers, executors and tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WorkerFaultKind {
     CrashTaskManager,

@@ -20,7 +20,6 @@ use super::fact::ObservedEvent;
 use super::raft::Node;
 use super::world::{World, node_id};
 
-/// Interval between tick events to the engines.
 const TICK: Time = 100 * MILLISECOND;
 
 /// Failure detection with the server's default timeout and grace.
@@ -30,7 +29,6 @@ const DETECTOR: DetectorSettings = DetectorSettings {
     tick: Duration::from_micros(TICK),
 };
 
-/// Number of ended jobs to retain.
 const HISTORY: u32 = 100;
 
 /// The server's default.

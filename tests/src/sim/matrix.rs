@@ -9,7 +9,6 @@ use tidemill_model::mutant::{Mutant, with};
 
 use super::{Outcome, Scenario, TraceMode, play, simulate};
 
-/// The result of testing one mutant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// The mutant violated an invariant in a run that the unmutated code passes.
@@ -21,10 +20,7 @@ pub enum Verdict {
         evidence: String,
     },
     /// No run detected the mutant.
-    Survived {
-        /// Number of seeds.
-        tried: u64,
-    },
+    Survived { tried: u64 },
     /// The unmutated code fails the same seed: this proves nothing.
     Unsound {
         /// The seed or scenario.
@@ -34,7 +30,6 @@ pub enum Verdict {
     },
 }
 
-/// One line of the matrix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     pub mutant: Mutant,

@@ -53,14 +53,12 @@ use self::trace::Trace;
 use self::watch::Observers;
 use self::world::World;
 
-/// Whether a simulation prints its trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TraceMode {
     Silent,
     Aloud,
 }
 
-/// The result of one simulation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
     pub seed: u64,
@@ -133,12 +131,10 @@ pub fn simulate_all(first: u64, count: u64) -> (SimulationStats, Vec<Failure>) {
     (totals, failures)
 }
 
-/// Runs one seed.
 pub fn simulate(seed: u64, telling: TraceMode) -> Outcome {
     run(SimulationPlan::of(seed), telling)
 }
 
-/// Runs a directed scenario.
 pub fn play(scenario: Scenario, telling: TraceMode) -> Outcome {
     run(SimulationPlan::of_scenario(scenario), telling)
 }

@@ -6,7 +6,6 @@ use super::clock::{MILLISECOND, Time};
 use super::raft::Node;
 use super::random::SplitMix64;
 
-/// One process of the simulated cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Process {
     Coordinator(Node),

@@ -22,7 +22,6 @@ const RESTART_WINDOW: Time = 10 * SECOND;
 /// Delay before an abandoned job gets a new master.
 const GIVEN_UP: Time = 10 * SECOND;
 
-/// Interval between repeated panics.
 const AGAIN: Time = 20 * MILLISECOND;
 
 impl World {

@@ -16,7 +16,6 @@ pub(crate) type Node = usize;
 
 const HEARTBEAT: Time = 80 * MILLISECOND;
 
-/// Minimum and maximum election timeout.
 const ELECTION: (Time, Time) = (220 * MILLISECOND, 440 * MILLISECOND);
 
 /// Time without a quorum's response after which a replica stops acting as leader.
@@ -124,7 +123,6 @@ impl Replica {
         &self.log[position(index)]
     }
 
-    /// Returns the leader, if known.
     pub(crate) fn leader(&self) -> Option<Node> {
         self.leader
     }

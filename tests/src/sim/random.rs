@@ -1,6 +1,5 @@
 //! The seeded generator behind every random choice of the simulation.
 
-/// A splitmix64 sequence.
 #[derive(Debug, Clone)]
 pub(crate) struct SplitMix64(u64);
 

@@ -11,7 +11,6 @@ use super::network::Process;
 use super::raft::Node;
 use super::world::World;
 
-/// Initial and maximum timeout for the reply to `Hello`.
 const WELCOME_TIMEOUTS: (Time, Time) = (500 * MILLISECOND, 3 * SECOND);
 
 const HEARTBEAT: Time = 500 * MILLISECOND;
@@ -22,7 +21,6 @@ const SILENCE: Time = 3 * SECOND;
 /// Initial and maximum delay between retries.
 const BACKOFF: (Time, Time) = (20 * MILLISECOND, SECOND);
 
-/// A task manager's connection state.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Session {
     Pausing,

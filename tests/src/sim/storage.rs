@@ -29,7 +29,6 @@ pub(crate) enum Snapshot {
     },
 }
 
-/// The result of publishing output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PublishOutcome {
     Done,
@@ -163,7 +162,6 @@ impl Storage {
         self.files.contains_key(&(job, description(checkpoint)))
     }
 
-    /// Reads a snapshot.
     pub(crate) fn load(&self, job: JobId, state: &SubtaskState) -> Result<Option<Snapshot>, String> {
         let mut first = None;
         for handle in &state.0 {
@@ -189,12 +187,10 @@ impl Storage {
         files.map(|(_, &place)| place).max().and_then(|place| self.snapshots.get(place)).cloned()
     }
 
-    /// Lists a job's checkpoint files.
     pub(crate) fn files_of(&self, job: JobId) -> Vec<String> {
         self.files.keys().filter(|(of, _)| *of == job).map(|(_, path)| path.clone()).collect()
     }
 
-    /// Lists all checkpoint files.
     pub(crate) fn files(&self) -> impl Iterator<Item = (JobId, &str)> + '_ {
         self.files.keys().map(|(job, path)| (*job, path.as_str()))
     }

@@ -68,7 +68,6 @@ pub(super) enum TaskWork {
     Sink(SinkState),
 }
 
-/// One running attempt.
 #[derive(Debug)]
 pub(crate) struct Task {
     pub(crate) attempt: ExecutionAttemptId,
@@ -136,14 +135,12 @@ pub(crate) fn expected_output(job: &Job) -> Vec<WrittenRecord> {
     output
 }
 
-/// A task's location: task manager index and executor.
 pub(super) type TaskLocation = (usize, ExecutorId);
 
 /// A task's state after a step; `None` if unchanged.
 pub(super) type Change = Option<ExecutionState>;
 
 impl World {
-    /// Advances a task by one step.
     pub(crate) fn step_task(&mut self, at: TaskLocation, task: &mut Task) -> Change {
         if !task.running {
             task.running = true;

@@ -10,7 +10,6 @@ use tidemill_model::protocol::TaskManagerCommand;
 
 use super::fact::ObservedEvent;
 
-/// Counts of one or many simulations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SimulationStats {
     pub seeds: u64,
@@ -31,7 +30,6 @@ pub struct SimulationStats {
     pub reports: u64,
     /// Tasks adopted by a new leader.
     pub adopted: u64,
-    /// Tasks started.
     pub tasks: u64,
     /// Jobs whose output was published.
     pub published: u64,

@@ -26,7 +26,6 @@ use super::watch::Observers;
 /// Maximum events queued for a paused process. Further events are dropped, as by a full kernel buffer.
 const BACKLOG: usize = 4096;
 
-/// The life cycle state of a simulated process.
 #[derive(Debug)]
 pub(crate) struct ProcessState {
     /// Start counter. Events for an earlier boot are ignored.
@@ -148,7 +147,6 @@ impl World {
         }
     }
 
-    /// Schedules an event.
     pub(crate) fn after(&mut self, delay: Time, event: Event) {
         self.sequence += 1;
         self.queue.push(ScheduledEvent { at: self.now + delay, sequence: self.sequence, event });

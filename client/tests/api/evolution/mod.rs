@@ -11,7 +11,6 @@ use tempfile::TempDir;
 use tidemill::testing::{TestInput, TestJob, TestOutput, TestStream};
 use tidemill::{Data, DataStream, Error, Pipe};
 
-/// State backends available in this build.
 const BACKENDS: &[&str] = if cfg!(feature = "rocksdb") { &["heap", "rocksdb"] } else { &["heap"] };
 
 /// Returns the changes of backend and parallelism to test.
@@ -27,7 +26,6 @@ struct RestoreSetup {
     parallelism: (u32, u32),
 }
 
-/// A job whose input the test supplies.
 struct Job<T, U> {
     job: TestJob,
     input: TestInput<T>,

@@ -12,7 +12,6 @@ use tidemill::{
 
 use super::{RestoreSetup, places};
 
-/// Per-key state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 struct Account {
@@ -104,7 +103,6 @@ impl KeyedProcessFunction<(), i64> for AllStateKinds {
     }
 }
 
-/// Returns a time to live of ten seconds.
 fn ten() -> Option<TimeToLive> {
     Some(TimeToLive::new(Duration::from_secs(10)))
 }
@@ -165,7 +163,6 @@ fn longer_ttl_does_not_revive_expired_state() {
     }
 }
 
-/// Kind of state to register.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     Value,

@@ -14,7 +14,6 @@ fn silent_end<T>() -> Vec<TestEvent<T>> {
     vec![Watermark(i64::MAX), EndOfInput]
 }
 
-/// Wraps records as events without timestamps.
 fn untimed<T>(records: impl IntoIterator<Item = T>) -> Vec<TestEvent<T>> {
     records.into_iter().map(|record| Record(record, None)).collect()
 }

@@ -5,7 +5,6 @@ use tidemill::testing::TestEvent::{EndOfInput, Record, Watermark};
 use tidemill::testing::{TestHarness, TestStream};
 use tidemill::{Collector, KeyedContext, KeyedProcessFunction, OutputTag, TimeDomain, Timer, UserError};
 
-/// Timer operation that a record requests for its key.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 enum TimerRequest {
     Set(i64),

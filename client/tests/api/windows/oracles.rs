@@ -9,7 +9,6 @@ use tidemill::{
 
 use super::{Event, FiredWindow, Mean, Values, environment, event, ms, timed};
 
-/// Pseudo-random number generator (splitmix64).
 struct Numbers(u64);
 
 impl Numbers {
@@ -49,7 +48,6 @@ impl Numbers {
     }
 }
 
-/// Window definition for the oracle.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum WindowSpec {
     Regular { size: i64, slide: i64 },
@@ -90,7 +88,6 @@ impl WindowSpec {
     }
 }
 
-/// The oracle's windows for one key.
 #[derive(Default)]
 struct OracleWindows {
     windows: BTreeMap<(i64, i64), Vec<u64>>,

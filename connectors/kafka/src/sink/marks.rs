@@ -97,7 +97,6 @@ fn create(
     })
 }
 
-/// A client that reads marks.
 pub(super) struct MarkReader<'a> {
     client: BaseConsumer<ClientCallbacks>,
     topic: &'a str,

@@ -96,7 +96,6 @@ pub(super) struct Buffer {
     chunks: VecDeque<Chunk>,
     /// The memory that the chunks take.
     pub(super) size: usize,
-    /// The number of waiting events.
     pub(super) count: usize,
 }
 

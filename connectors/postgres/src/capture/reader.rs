@@ -13,7 +13,6 @@ use super::worker::{Event, Options, TICK, Worker, WorkerSignals};
 use super::{copy, slot, stream};
 use crate::error::explain;
 
-/// Most events between the thread and the task.
 const EVENTS_MAX: usize = 1024;
 
 /// The time limit for moving the slot at a job's end.

@@ -30,7 +30,6 @@ impl RowLayout {
     }
 }
 
-/// Where a row comes from.
 pub(super) struct RowOrigin<'a> {
     pub(super) table: &'a str,
     pub(super) layout: &'a RowLayout,

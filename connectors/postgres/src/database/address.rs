@@ -34,7 +34,6 @@ impl Address {
         Ok(Self { config, sslmode: find("sslmode"), sslrootcert: find("sslrootcert") })
     }
 
-    /// Returns a configuration for each host.
     pub(super) fn hosts(&self) -> Vec<Config> {
         let all = &self.config;
         if all.get_hosts().len() < 2 {

@@ -28,7 +28,6 @@ pub(super) struct Row<'a> {
     pub(super) refusal: Option<String>,
 }
 
-/// What a sink knows about its records.
 #[derive(Clone)]
 pub(super) struct RecordMapping {
     pub(super) shape: Shape,

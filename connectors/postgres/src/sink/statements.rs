@@ -8,7 +8,6 @@ use super::rows::{Row, is_given_as_text};
 use super::staged::Action;
 use crate::table::{Column, Table, list};
 
-/// Most rows in one statement.
 const ROWS_MAX: usize = 10_000;
 
 /// Returns statements for the rows. Neighbours with the same action, the same columns and other keys share one.

@@ -18,7 +18,6 @@ mod types;
 use tidemill::{Data, Environment, Error, MarkedSink, Source};
 use tidemill_contract::first_splits;
 
-/// The program with the tests' jobs.
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-connector-job");
 
 /// Creates an embedded environment in which the first failure ends the job.

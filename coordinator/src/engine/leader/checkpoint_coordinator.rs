@@ -41,7 +41,6 @@ use crate::engine::replicated::{Checkpoints, CommandBody, Response};
 /// Number of ids reserved per log entry.
 const RESERVED_AT_ONCE: u64 = 64;
 
-/// A completion that attempts still have to confirm.
 #[derive(Debug)]
 struct CompletionNotification {
     id: CheckpointId,
@@ -208,7 +207,6 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Tells whether a savepoint is requested or pending.
     pub(super) fn takes_savepoint(&self) -> bool {
         self.savepoint != SavepointRequestState::None
             || self.pending.values().any(|pending| pending.kind == CheckpointKind::Savepoint)

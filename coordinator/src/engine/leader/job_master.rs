@@ -101,7 +101,6 @@ impl JobMaster {
         master
     }
 
-    /// Handles an event and returns actions.
     pub fn step(&mut self, now: Instant, event: JobMasterEvent) -> Vec<JobMasterAction> {
         let mut actions = Vec::new();
         match event {

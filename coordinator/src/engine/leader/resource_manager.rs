@@ -75,7 +75,6 @@ impl ResourceManager {
         self
     }
 
-    /// Handles an event and returns actions.
     pub fn step(&mut self, now: Instant, event: ResourceManagerEvent) -> Vec<ResourceManagerAction> {
         let mut actions = Vec::new();
         match event {

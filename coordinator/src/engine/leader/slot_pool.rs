@@ -16,7 +16,6 @@ use tidemill_model::slot::SlotId;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct SlotRequestId(pub u64);
 
-/// Slots given to a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlotGrant {
     pub job: JobId,
@@ -119,7 +118,6 @@ impl SlotPool {
         Some(format!("the task manager could not run job {job}: {reason}"))
     }
 
-    /// Returns the jobs that hold slots on a task manager.
     #[must_use]
     pub fn jobs_on(&self, task_manager: TaskManagerId) -> BTreeSet<JobId> {
         let here = self.allocated.iter().filter(|(slot, _)| slot.task_manager == task_manager);
@@ -286,7 +284,6 @@ impl SlotPool {
         self.free().filter(move |slot| !drains(slot) || mutant::active(Mutant::DrainingGivesSlots))
     }
 
-    /// Counts a task manager's free slots.
     #[must_use]
     pub fn free_of(&self, task_manager: TaskManagerId) -> u32 {
         let free = self.free().filter(|slot| slot.task_manager == task_manager).count();

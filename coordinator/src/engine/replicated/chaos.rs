@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 /// Bounds the state when the harness runs for days.
 const KEYS_MAX: usize = 20_000;
-/// Maximum number of elements in a list.
 const LIST_MAX: usize = 2_000;
 const KEY_BYTES_MAX: usize = 64;
 
@@ -28,7 +27,6 @@ pub enum ChaosCommand {
         expect: Option<i64>,
         value: i64,
     },
-    /// Adds to the end of a list.
     Append {
         key: String,
         value: i64,

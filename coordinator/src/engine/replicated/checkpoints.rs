@@ -49,7 +49,6 @@ impl fmt::Display for Garbage {
     }
 }
 
-/// A checkpoint that is about to be completed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CheckpointCompletion {
     pub(super) id: CheckpointId,
@@ -57,7 +56,6 @@ pub(super) struct CheckpointCompletion {
     pub(super) states: BTreeMap<ExecutionVertexId, SubtaskState>,
     /// Time from trigger to completion.
     pub(super) duration: Duration,
-    /// Number of checkpoints to retain.
     pub(super) retained: u32,
 }
 

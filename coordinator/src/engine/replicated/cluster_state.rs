@@ -42,7 +42,6 @@ pub struct BlobState {
     pub registered: Timestamp,
 }
 
-/// Outcome of a new leader's takeover of one running job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Takeover {
     pub epoch: LeaderEpoch,
@@ -73,7 +72,6 @@ pub struct ClusterState {
     pub blobs: BTreeMap<BlobId, BlobState>,
     /// The last takeovers, oldest first.
     pub takeovers: VecDeque<Takeover>,
-    /// State used only by the chaos harness.
     pub chaos: ChaosState,
     /// Draining task manager incarnations, with each drain's start time.
     pub draining: BTreeMap<TaskManagerId, Timestamp>,
@@ -289,7 +287,6 @@ impl ClusterState {
         schedules.flat_map(|(job, schedule)| schedule.attempts.values().map(move |attempt| (attempt.slot, job)))
     }
 
-    /// Returns the task managers in the schedules of active jobs.
     pub fn scheduled_task_managers(&self) -> impl Iterator<Item = &TaskManagerLocation> {
         let schedules =
             self.jobs.values().filter(|job| !job.status.is_terminal()).filter_map(|job| job.schedule.as_ref());
@@ -297,10 +294,6 @@ impl ClusterState {
     }
 
     /// Checks the invariants documented on the fields.
-    ///
-    /// # Errors
-    ///
-    /// Returns a description of the violated invariant.
     pub fn check_invariants(&self) -> Result<(), String> {
         let ended: BTreeSet<JobId> = self.ended.iter().copied().collect();
         for (id, job) in &self.jobs {

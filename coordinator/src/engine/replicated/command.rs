@@ -61,7 +61,6 @@ pub enum CommandBody {
         /// Placement of exactly the subtasks that await an attempt.
         schedule: Schedule,
     },
-    /// Attempts have ended.
     RecordTerminal {
         job: JobId,
         ended: Vec<(ExecutionAttemptId, TerminalState)>,
@@ -182,7 +181,6 @@ pub enum Ending {
     Failed,
 }
 
-/// The part of the replicated state that a command changes.
 #[derive(Clone, Copy)]
 enum CommandScope {
     Cluster,
@@ -226,7 +224,6 @@ impl CommandBody {
         }
     }
 
-    /// Returns the command without its caller.
     #[must_use]
     pub fn unwrapped(&self) -> &Self {
         if let Self::Called { body, .. } = self { body } else { self }

@@ -86,7 +86,6 @@ impl JobState {
         state
     }
 
-    /// Returns the attempt number for the next schedule.
     #[must_use]
     pub fn next_attempt(&self) -> AttemptNumber {
         self.last_attempt.map_or_else(AttemptNumber::default, AttemptNumber::next)

@@ -37,7 +37,6 @@ const TURNS: usize = 4;
 /// Lets the other followers dismiss the leader too.
 const HEAD_START: Duration = Duration::from_millis(3);
 
-/// A follower's dealings with its leader.
 #[derive(Debug)]
 pub(super) struct LeaderContact {
     clock: Clock,

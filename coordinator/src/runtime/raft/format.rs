@@ -55,7 +55,6 @@ pub(crate) fn open_bytes<'a>(what: &'static str, sealed: &'a [u8]) -> Result<&'a
     if crc32fast::hash(body).to_be_bytes() == checksum { Ok(body) } else { Err(damaged()) }
 }
 
-/// The cluster and node that own a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DurableOwner {
     pub(crate) cluster: ClusterId,

@@ -32,7 +32,6 @@ impl UnsyncedMetadata {
         self.unwritten().insert(key, sealed);
     }
 
-    /// Moves the pending notes into `batch`.
     pub(super) fn write_with(&self, database: &Database, batch: &mut WriteBatch) {
         let Some(family) = database.cf_handle(META) else { return };
         for (key, sealed) in std::mem::take(&mut *self.unwritten()) {
@@ -56,7 +55,6 @@ impl UnsyncedMetadata {
     }
 }
 
-/// A write that waits for the next fsync.
 pub(crate) enum PendingSync {
     Append(IoFlushed),
     Write(oneshot::Sender<io::Result<()>>),

@@ -38,7 +38,6 @@ pub(super) struct Health {
     /// Reason for excluding this replica from elections.
     withheld: watch::Sender<Option<String>>,
     concerns: Mutex<BTreeMap<HealthAlarm, String>>,
-    /// Whether this replica has been admitted to elections.
     admitted: AtomicBool,
     /// Whether this replica is backing off after failed elections.
     rests: AtomicBool,

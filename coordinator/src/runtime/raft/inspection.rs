@@ -28,7 +28,6 @@ pub struct RaftStatus {
     pub snapshot_index: u64,
     /// Time since a quorum acknowledged this leader; `None` if this replica does not lead.
     pub since_quorum_ack: Option<Duration>,
-    /// Number of commands proposed on this replica.
     pub proposals: u64,
     /// Number of proposals that a later leader epoch made stale.
     pub stale: u64,
@@ -45,7 +44,6 @@ pub struct RaftDebugState {
     pub purged_index: u64,
     /// Log index of the effective membership.
     pub membership_index: u64,
-    /// Whether the effective membership is committed.
     pub membership_committed: bool,
     /// One voter set, or two during joint consensus.
     pub voters: Vec<BTreeSet<NodeId>>,

@@ -21,7 +21,6 @@ const LEASES_OF_SILENCE: u32 = 4;
 /// Interval at which a replica without a leader looks whether it has heard one.
 const LEADERLESS_TICK: Duration = Duration::from_millis(20);
 
-/// Channels on which the leadership watcher publishes changes.
 #[derive(Debug)]
 pub(crate) struct LeadershipChannels {
     pub(crate) leadership: watch::Sender<Leadership>,
@@ -83,7 +82,6 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// Subscriptions to openraft's metrics.
 pub(crate) struct MetricSubscriptions {
     /// All metrics. Openraft sends them on each loop iteration, several times per entry, even if unchanged.
     pub(crate) metrics: WatchReceiverOf<TypeConfig, Metrics>,

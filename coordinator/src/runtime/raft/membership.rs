@@ -17,7 +17,6 @@ use crate::runtime::replicated_log::Leadership;
 /// unique.
 const ALLOTTED_FROM: u64 = 1000;
 
-/// Time limit for the election of a successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time limit for a leadership transfer during shutdown.
@@ -109,7 +108,6 @@ impl RaftLog {
         self.change(ChangeMembers::SetNodes(BTreeMap::from([(node.0, member)]))).await
     }
 
-    /// Makes a learner a voter.
     pub async fn promote(&self, node: NodeId) -> Result<(), Error> {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([node.0]))).await
     }

@@ -43,7 +43,6 @@ pub(crate) fn raft_client(channels: &Channels, address: &str) -> Option<RaftClie
     Some(client.max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX))
 }
 
-/// Factory for peer connections.
 #[derive(Debug)]
 pub(crate) struct Network {
     /// Template addressed to this replica. Each peer gets a copy with its own node id.
@@ -75,7 +74,6 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// Builder of frames from one replica to another.
 #[derive(Debug, Clone)]
 pub(crate) struct FrameBuilder {
     pub(crate) cluster: ClusterId,
@@ -101,7 +99,6 @@ impl FrameBuilder {
     }
 }
 
-/// Raft client for one peer.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     client: Option<RaftClient<Channel>>,

@@ -37,17 +37,14 @@ use crate::runtime::audit::AuditTrail;
 use crate::runtime::replicated_log::{self, ApplyResult, Leadership, ReplicatedLog, SharedState};
 use crate::runtime::spawn::spawn_vital;
 
-/// A failure to start or initialize the log.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The settings contradict each other.
     #[error("cannot start Raft: {0}; correct coordinator.raft.*")]
     Settings(String),
     #[error(transparent)]
     Storage(#[from] super::storage::Error),
     #[error("cannot run Raft: {0}; see this coordinator's log")]
     Fatal(String),
-    /// The first membership is refused.
     #[error("cannot initialize Raft: {0}")]
     Initialize(String),
 }
@@ -55,7 +52,6 @@ pub enum Error {
 type Raft = openraft::Raft<TypeConfig, StateMachine>;
 type Written = openraft::raft::ClientWriteResponse<TypeConfig>;
 
-/// A running replica of the log.
 pub struct RaftLog {
     raft: Raft,
     cluster: ClusterId,
@@ -228,7 +224,6 @@ impl RaftLog {
         self.leading().is_ok()
     }
 
-    /// Returns whether this replica's log has been initialized.
     pub async fn is_initialized(&self) -> Result<bool, Error> {
         self.raft.is_initialized().await.map_err(|error| Error::Fatal(error.to_string()))
     }

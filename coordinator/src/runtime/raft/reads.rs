@@ -131,7 +131,6 @@ impl RaftLog {
         codec::decode("answer to a read index", &answer.get_ref().payload).map_err(|_| no_leader())
     }
 
-    /// Handles a follower's request for a read index.
     pub async fn handle_read_index(&self, frame: pb::RaftFrame) -> Result<pb::RaftFrame, RpcError> {
         let (frames, policy) = self.message::<ReadIndexPolicy>("read index", frame)?;
         let index = self.read_index(policy).await.map_err(|error| match error {

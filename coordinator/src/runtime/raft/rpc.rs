@@ -157,7 +157,6 @@ impl RaftLog {
         Ok(frames.frame(&answer))
     }
 
-    /// Handles the leader's entries or heartbeat.
     pub async fn handle_append_entries(&self, frame: pb::RaftFrame) -> Result<pb::RaftFrame, RpcError> {
         let (frames, rpc) = self.leaders_entries(frame)?;
         let answer = self.raft().append_entries(rpc).await.map_err(stopped)?;
@@ -232,7 +231,6 @@ impl RaftLog {
         self.noted_refusals().follows(leader);
     }
 
-    /// Handles a leadership transfer.
     pub async fn handle_transfer_leader(&self, frame: pb::RaftFrame) -> Result<pb::RaftFrame, RpcError> {
         let (frames, rpc) = self.candidacy("transfer of leadership", frame)?;
         Ok(frames.frame(&self.raft().handle_transfer_leader(rpc).await.map_err(stopped)?))

@@ -4,7 +4,6 @@ use tidemill_model::id::{ClusterId, NodeId};
 use tidemill_proto::version;
 use tonic::Status;
 
-/// Reason for refusing a peer's call.
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
     /// Addressed to another node or cluster.

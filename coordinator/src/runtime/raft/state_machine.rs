@@ -232,7 +232,6 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
-/// The outcome of storing a locally built snapshot.
 enum SnapshotWriteOutcome {
     Newest,
     Outdated,

@@ -293,7 +293,6 @@ impl Storage {
         self.inner.notes.write(self.database());
     }
 
-    /// Moves the pending notes into `batch`.
     pub(crate) fn write_notes_with(&self, batch: &mut WriteBatch) {
         self.inner.notes.write_with(self.database(), batch);
     }
@@ -327,7 +326,6 @@ impl Storage {
         &self.inner.applied
     }
 
-    /// Queues a completion for the next fsync.
     pub(crate) fn sync(&self, pending: PendingSync) -> io::Result<()> {
         let ended = || io::Error::other("cannot sync Raft log: its thread has ended");
         self.inner.pending.as_ref().ok_or_else(ended)?.send(pending).map_err(|_| ended())
@@ -346,7 +344,6 @@ impl Storage {
         io::Error::other(format!("cannot {what} in {path}: {error}; check the disk"))
     }
 
-    /// Builds the error for a value that cannot be decoded.
     pub(crate) fn damaged(&self, family: &str, key: impl std::fmt::Display, error: &format::Error) -> io::Error {
         let path = self.inner.path.display();
         io::Error::other(format!(

@@ -64,7 +64,6 @@ impl Storage {
     }
 }
 
-/// Reserves terms for one replica.
 #[derive(Clone)]
 pub(super) struct TermReservations {
     pub(super) node: NodeId,

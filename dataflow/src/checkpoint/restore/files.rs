@@ -7,7 +7,6 @@ use super::{
     StateType, beyond,
 };
 
-/// A file that an earlier subtask was writing.
 pub(crate) struct RestoredInProgressFile<'a> {
     /// The state value that names the file.
     pub(crate) value: EncodedOperatorState,

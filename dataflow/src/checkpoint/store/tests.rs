@@ -20,7 +20,6 @@ const GROUPS: u32 = 16;
 const KEYS: u64 = 20_000;
 const PERIODIC: SnapshotPoint = SnapshotPoint::Barrier(CheckpointKind::Periodic);
 
-/// A keyed state and its checkpoint folder.
 struct StoreFixture {
     state: TestStore,
     table: KeyedTable<u64, String>,

@@ -66,7 +66,6 @@ impl Writer {
         Ok(())
     }
 
-    /// Handles the end of an attempt's input.
     pub(super) async fn at_end(&mut self, attempt: ExecutionAttemptId, parts: Vec<StatePart>) {
         self.acknowledge_first(attempt).await;
         self.at_end.insert(attempt, parts);
@@ -125,7 +124,6 @@ impl StatePart {
     }
 }
 
-/// Returns the file name for an attempt's final snapshot.
 fn last_name(process: &str, attempt: ExecutionAttemptId) -> String {
     format!("{process}-{}-{}", attempt.vertex.vertex, attempt.vertex.subtask)
 }

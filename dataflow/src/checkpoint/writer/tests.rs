@@ -80,7 +80,6 @@ impl Subtask {
     }
 }
 
-/// A value that cannot be encoded.
 #[derive(Clone, serde::Deserialize)]
 struct UnencodableValue;
 

@@ -23,7 +23,6 @@ pub(super) const STYLES: [SampleStyle; 5] = [
 /// Minimal values, which may cause fields to be skipped.
 pub(super) const EMPTY: SampleStyle = SampleStyle { most: 0, truth: false, is_filled: false };
 
-/// How values are chosen.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SampleStyle {
     /// Upper bound at which generated numbers wrap around.
@@ -117,7 +116,6 @@ impl<'a> SampleGenerator<'a> {
         }
     }
 
-    /// Begins a value.
     pub(super) fn begin(&mut self) {
         self.count = 0;
         self.field = "";

@@ -76,7 +76,6 @@ impl Entries<'static> for SampleFieldAccess<'_, '_> {
     }
 }
 
-/// The selected enum variant.
 pub(super) struct VariantChoice<'a, 'b> {
     pub(super) inventor: &'a mut SampleGenerator<'b>,
     pub(super) name: &'static str,

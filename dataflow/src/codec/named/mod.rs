@@ -54,7 +54,6 @@ mod name {
     pub(super) const COUNT_MAX: usize = 4096;
 }
 
-/// Appends a value.
 pub(super) fn encode<T: Serialize + ?Sized>(value: &T, bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
     let mut writer = Writer::new(bytes, true);
     value.serialize(&mut writer)?;

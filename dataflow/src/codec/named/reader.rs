@@ -152,7 +152,6 @@ fn too_many() -> Error {
     Error::custom("there are more elements than the type takes")
 }
 
-/// The elements of a list, or the entries of a map.
 struct ElementAccess<'a, 'de> {
     reader: &'a mut Reader<'de>,
     has_ended: bool,
@@ -235,7 +234,6 @@ enum Content {
     Value,
 }
 
-/// The enum variant being decoded.
 struct VariantChoice<'a, 'de> {
     reader: &'a mut Reader<'de>,
     name: &'de str,

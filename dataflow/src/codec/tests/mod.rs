@@ -55,7 +55,6 @@ fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn KeyedStateSnapshot, va
     }
 }
 
-/// Round trip through the wire format.
 struct WireRoundTrip;
 
 impl TypeCheck for WireRoundTrip {
@@ -71,7 +70,6 @@ impl TypeCheck for WireRoundTrip {
     }
 }
 
-/// Round trip of results collected for the caller of `execute`.
 struct CollectRoundTrip;
 
 impl TypeCheck for CollectRoundTrip {
@@ -90,7 +88,6 @@ impl TypeCheck for HeapRoundTrip {
     }
 }
 
-/// Round trip as RocksDB state.
 #[cfg(feature = "rocksdb")]
 struct DiskRoundTrip;
 
@@ -105,7 +102,6 @@ impl TypeCheck for DiskRoundTrip {
     }
 }
 
-/// Round trip as non-keyed state of a subtask.
 struct SubtaskRoundTrip;
 
 impl TypeCheck for SubtaskRoundTrip {
@@ -117,7 +113,6 @@ impl TypeCheck for SubtaskRoundTrip {
     }
 }
 
-/// Asserts whether a type is encoded by position.
 struct PositionalCheck(bool);
 
 impl TypeCheck for PositionalCheck {

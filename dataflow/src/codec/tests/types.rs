@@ -12,7 +12,6 @@ use super::attributes::*;
 use crate::function::Either;
 use crate::record::Data;
 
-/// A check applied to the values of each type.
 pub(super) trait TypeCheck {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>);
 }

@@ -42,7 +42,6 @@ fn decode(stream: &[u8], piece: usize) -> (Vec<Frame>, Result<(), Error>) {
     (frames, decoder.finish())
 }
 
-/// A small seeded generator (splitmix64).
 struct SplitMix64(u64);
 
 impl SplitMix64 {

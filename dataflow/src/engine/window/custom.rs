@@ -60,7 +60,6 @@ impl CustomState {
         *self == Self::default()
     }
 
-    /// The earliest timer in this domain.
     pub(super) fn next_timer(&self, domain: TimeDomain) -> Option<i64> {
         self.timers.iter().find(|timer| timer.0 == domain).map(|timer| timer.1)
     }

@@ -34,7 +34,6 @@ pub trait Evictor<T>: Send + Sync {
     fn evict_after(&self, _elements: &mut Vec<Stamped<T>>, _window: TimeWindow, _watermark: i64) {}
 }
 
-/// The distance between two elements.
 type Distance<T> = Arc<dyn Fn(&T, &T) -> f64 + Send + Sync>;
 
 /// A built-in or user-defined evictor.

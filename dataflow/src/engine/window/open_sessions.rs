@@ -16,7 +16,6 @@ pub(crate) struct Session<A> {
 #[derive(Debug, Clone)]
 pub(crate) struct OpenSessions<A>(pub(super) Few<Session<A>>);
 
-/// Outcome of a timer for a key.
 pub(crate) enum SessionTimerOutcome<A> {
     /// The session has ended and was removed.
     Ended(Session<A>),

@@ -119,7 +119,6 @@ impl PaneLayout {
         window + i128::from(self.windows.size)
     }
 
-    /// Returns the clamped window.
     pub(crate) fn window(&self, window: i128) -> TimeWindow {
         TimeWindow::clamped(window, self.window_end(window))
     }

@@ -73,7 +73,6 @@ impl<T> AnyTrigger<T> {
         Self::Purging(Box::new(self))
     }
 
-    /// Validates the settings.
     pub(super) fn check(&self) -> Result<(), Error> {
         match self {
             Self::EventTime | Self::ProcessingTime | Self::Never | Self::Custom(_) => Ok(()),

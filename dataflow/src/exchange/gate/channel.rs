@@ -74,7 +74,6 @@ impl InputChannel {
         self.waiting.push_front(Element::Local(StreamElement::Batch(rest)));
     }
 
-    /// Queues an element that was read ahead.
     pub(super) fn push_early(&mut self, element: Element) {
         self.held += 1;
         self.waiting.push_back(element);

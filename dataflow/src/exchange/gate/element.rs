@@ -13,7 +13,6 @@ pub(super) enum Element {
     Encoded(WireElement),
 }
 
-/// The reason a channel closed before the end of input.
 pub(super) enum ChannelCloseReason {
     /// The local producer was dropped.
     Abandoned,

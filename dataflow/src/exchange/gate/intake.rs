@@ -20,7 +20,6 @@ pub(crate) trait ElementConsumer {
     fn flush(&mut self) -> Result<(), TaskStopped>;
 }
 
-/// A chain that takes records of type `T`.
 pub(crate) struct ChainConsumer<T, N> {
     next: N,
     records: PhantomData<fn(T)>,

@@ -126,7 +126,6 @@ impl Job {
         (executor, events, deployment)
     }
 
-    /// Returns the number of restarts to perform.
     fn restarts(&self) -> u32 {
         if self.unaligned_after.is_some() { 3 } else { 6 }
     }

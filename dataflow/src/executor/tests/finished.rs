@@ -77,7 +77,6 @@ impl ProcessFunction<u64> for Count {
     }
 }
 
-/// Whether the function is chained to the source.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ChainingChoice {
     Yes,

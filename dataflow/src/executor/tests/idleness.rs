@@ -74,7 +74,6 @@ impl Push<u64> for RecordingWriter {
     }
 }
 
-/// A source that gives each subtask a clone of one reader.
 #[derive(Clone)]
 struct ClonedReaderSource<R>(R);
 

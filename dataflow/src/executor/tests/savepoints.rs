@@ -213,7 +213,6 @@ fn staged_output_of_a_suspended_job_survives_rescaling() {
     }
 }
 
-/// Waits for the first subtask failure.
 fn failure(events: &Receiver<ExecutorEvent>) -> Failure {
     let failed = |end| match end {
         TerminalState::Failed(failure) => Some(failure),

@@ -102,7 +102,6 @@ impl WatermarkGenerator<Timestamp> for PunctuatedWatermarks {
     }
 }
 
-/// Collects late records.
 #[derive(Clone, Default)]
 struct LateRecordCollector(Arc<Mutex<Vec<Timestamp>>>);
 

@@ -26,14 +26,12 @@ pub(super) fn sync_file(file: &File, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs a folder's directory entries.
 pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
     tidemill_durable::sync_folder(folder)?;
     note(format_args!("sync folder {}", folder.display()));
     Ok(())
 }
 
-/// Renames a file or folder.
 pub(super) fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<(), Errno> {
     match renameat_with(CWD, from, CWD, to, flags) {
         // Network file systems do not support rename flags.

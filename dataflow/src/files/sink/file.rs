@@ -19,7 +19,6 @@ use crate::record::{ControlElement, Data, Timestamp};
 use crate::sink::Sink;
 use crate::task::{TaskContext, TaskSetup};
 
-/// Size of the write buffer.
 const TEXT_BYTES: usize = 128 * 1024;
 
 impl FileOutput {
@@ -171,7 +170,6 @@ pub struct FileWriter<T, F> {
     /// Buffer size that triggers a write.
     text_bytes: usize,
     format: F,
-    /// Whether the heading has been set.
     has_begun: bool,
     operator: OperatorName,
     context: TaskContext,

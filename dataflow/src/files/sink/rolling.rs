@@ -72,7 +72,6 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Erro
     move |source| Error::Io { action, path, source }
 }
 
-/// The policy for publishing complete parts.
 enum PublishPolicy {
     /// Publish each part as soon as it is complete.
     AtOnce,
@@ -80,7 +79,6 @@ enum PublishPolicy {
     WithCheckpoints { since_barrier: Vec<PreparedPart>, prepared: Transactions<Vec<PreparedPart>>, mark: String },
 }
 
-/// A part that is being written.
 struct OpenPart {
     file: File,
     path: PathBuf,
@@ -88,17 +86,14 @@ struct OpenPart {
     due_at: Timestamp,
 }
 
-/// The parts of one subtask.
 pub(super) struct RollingParts {
     output: RollingOutput,
     job: JobId,
-    /// Prefix of part names.
     prefix: String,
     /// Suffix of hidden names.
     suffix: String,
     /// Text that starts each part.
     heading: Vec<u8>,
-    /// The number of the next part.
     number: u64,
     open: Option<OpenPart>,
     publishing: PublishPolicy,

@@ -22,7 +22,6 @@ const RECORD_BYTES_MAX: usize = 1024 * 1024;
 /// The UTF-8 byte order mark, which some programs write at the start of a file.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Options for splitting text into lines.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LineOptions {
     pub(super) encoding: Option<&'static Encoding>,
@@ -57,7 +56,6 @@ pub(super) struct LocatedLine<'a> {
     pub(super) number: Option<u64>,
 }
 
-/// The result of reading the next line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Line<'a> {
     Complete(LocatedLine<'a>),

@@ -42,7 +42,6 @@ pub(super) fn list(
     Ok(list.files.into_iter().map(found).collect())
 }
 
-/// Returns whether a path contains glob characters.
 fn is_pattern(path: &Path) -> bool {
     path.to_str().is_some_and(|path| path.contains(['*', '?', '[']))
 }

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::watching::{MEMORY, Novelty, WatchedFile, novelties};
 use crate::support::any_path;
 
-/// A file that was found in a folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FoundFile {
     pub(super) path: PathBuf,
@@ -20,7 +19,6 @@ pub(super) struct FoundFile {
     pub(super) is_regular: bool,
 }
 
-/// A byte position in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FilePosition {
     pub(super) path: PathBuf,
@@ -70,7 +68,6 @@ impl WatchedFile for FoundFile {
     }
 }
 
-/// An already discovered file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct DiscoveredFile {
     /// `None` if restored from an earlier release's format, which stores only the path.

@@ -68,7 +68,6 @@ impl FileSplits {
         if self.watch.is_some() { Boundedness::Unbounded } else { Boundedness::Bounded }
     }
 
-    /// Returns whether all splits belong to one file.
     pub(super) fn is_one_file(&self) -> bool {
         let [path] = self.paths.as_slice() else { return false };
         self.watch.is_none() && fs::metadata(path).is_ok_and(|metadata| !metadata.is_dir())

@@ -3,7 +3,6 @@
 use super::row::Row;
 use crate::format::shape::TypeShape;
 
-/// Maximum number of names in error messages.
 const NAMES_MAX: usize = 10;
 
 /// Common delimiters, used to diagnose a header split with the wrong one.

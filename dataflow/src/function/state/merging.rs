@@ -8,7 +8,6 @@ use crate::record::{self, Data};
 use crate::state::{AnyState, EncodedKeyGroup, KeyedStateSnapshot, ValueTable};
 use crate::user_error::UserError;
 
-/// Folds a value into another.
 pub(super) type Reduce<V> = Box<dyn FnMut(&mut V, V)>;
 
 /// Per-key values and their reduce or aggregate function.

@@ -36,7 +36,6 @@ pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
     show(StateType { types: &[type_name::<K>(), type_name::<F::Contents>()], shape: Some(&shape) })
 }
 
-/// Merges the contents of two windows.
 type Merge<'a, A> = &'a mut dyn FnMut(&mut A, A);
 
 /// Each key's windows and their timers.

@@ -7,7 +7,6 @@ use crate::source::SplitEventTimeTracker;
 use crate::support::progress::OutageReport;
 use crate::support::watermark_group::GroupMember;
 
-/// A split that is being read.
 pub(super) struct OpenSplit<R, C> {
     pub(super) number: u64,
     pub(super) reader: R,
@@ -41,7 +40,6 @@ impl<R, C> OpenSplit<R, C> {
         self.unsaid = self.unsaid.max(blame(operator, || times.on_interval()));
     }
 
-    /// Returns whether watermark alignment has paused the split.
     pub(super) fn is_paused(&self) -> bool {
         self.member.as_ref().is_some_and(GroupMember::is_paused)
     }

@@ -30,7 +30,6 @@ pub(super) struct WaitingSplits<S> {
 }
 
 impl<S> WaitingSplits<S> {
-    /// Creates a queue with the restored splits.
     pub(super) fn new(splits: Vec<S>, mut watermarks: Vec<Timestamp>, is_mixed: bool) -> Self {
         // Earlier releases stored no watermarks.
         if watermarks.len() != splits.len() {

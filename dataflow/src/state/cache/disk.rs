@@ -27,7 +27,6 @@ pub(crate) trait Disk<K, V>: 'static {
     /// Visits up to `count` hashes, starting at `from`. Returns the next start, or `None` at the end.
     fn scan(&mut self, from: KeyHash, count: usize, found: &mut dyn FnMut(KeyHash, Vec<(K, V)>)) -> Option<KeyHash>;
 
-    /// Removes all entries.
     fn clear(&mut self);
 
     /// Reports deferred failures.

@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// The memory that the caches of one subtask share evenly.
 #[derive(Debug)]
 pub(crate) struct CacheMemory {
     bytes: usize,

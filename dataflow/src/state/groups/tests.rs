@@ -38,7 +38,6 @@ fn contents(frozen: &TableSnapshot<u64, u64>) -> BTreeMap<u64, u64> {
     contents
 }
 
-/// A snapshot and its expected contents.
 struct SnapshotSample {
     frozen: TableSnapshot<u64, u64>,
     oracle: BTreeMap<u64, u64>,

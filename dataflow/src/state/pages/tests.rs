@@ -19,7 +19,6 @@ use crate::support::clock::ProcessingClock;
 const GROUPS: u32 = 4;
 const RANGE: KeyGroupRange = KeyGroupRange(0..GROUPS);
 
-/// A store with a clock that the test sets.
 struct StoreFixture {
     disk: TestStore,
     clock: Arc<AtomicI64>,

@@ -19,7 +19,6 @@ use crate::engine::snapshot::StateId;
 use crate::record::Data;
 use crate::state::{Cache, CacheMemory, LaterFiles, StoreFiles};
 
-/// Size at which a write batch is flushed.
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
 /// The column family of all states.

@@ -21,7 +21,6 @@ const GROUPS: u32 = 16;
 /// A memory limit small enough to force constant eviction.
 const TINY: usize = 64 * 1024;
 
-/// A store for all key groups, in a temporary folder.
 pub(crate) struct TestStore {
     pub(crate) store: std::rc::Rc<RocksStore>,
     _folder: TempDir,

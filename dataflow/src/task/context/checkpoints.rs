@@ -34,7 +34,6 @@ impl OperatorUid {
     }
 }
 
-/// A subtask's checkpoint progress.
 #[derive(Default)]
 pub(super) struct Progress {
     /// Whether there may be unread notifications.
@@ -91,7 +90,6 @@ impl TaskContext {
         OperatorUid(self.plan().operator_uid(operator).to_owned())
     }
 
-    /// Returns the uid of the chain's first operator.
     pub(crate) fn first_uid(&self) -> OperatorUid {
         let vertex = self.plan().graph.vertex(self.attempt().vertex.vertex);
         let first = vertex.and_then(|vertex| vertex.operators.first());

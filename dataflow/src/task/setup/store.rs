@@ -13,7 +13,6 @@ use crate::checkpoint::Error;
 #[cfg(feature = "rocksdb")]
 use crate::state::{RocksStore, StoreFolder};
 
-/// The location of a subtask's keyed state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum KeyedStateLocation {
     /// In-memory tables.

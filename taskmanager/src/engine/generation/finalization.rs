@@ -16,7 +16,6 @@ pub(super) enum FinalizationState {
     Done(Finalization, FinalizationReport),
 }
 
-/// Result of a request to finalize.
 pub(crate) enum FinalizationOutcome {
     /// The finalization is running, or the agent has resent its outcome.
     Settled,

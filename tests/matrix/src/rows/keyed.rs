@@ -157,7 +157,6 @@ pub(super) const ROWS: &[Row] = &[
     },
 ];
 
-/// The mean of the events' values.
 #[derive(Clone)]
 pub(super) struct Mean;
 

@@ -208,7 +208,6 @@ fn append(folder: &Path, event: &Event) -> Result<(), UserError> {
     Ok(file.write_all((csv(event) + "\n").as_bytes())?)
 }
 
-/// Appends each event to a file.
 #[derive(Clone)]
 struct AppendFileSink(PathBuf);
 

@@ -188,7 +188,6 @@ impl ProcessWindowFunction<u64, Event> for Numbers {
     }
 }
 
-/// Fires with each odd value.
 struct OddValueTrigger;
 
 impl CustomTrigger<Event> for OddValueTrigger {
@@ -197,7 +196,6 @@ impl CustomTrigger<Event> for OddValueTrigger {
     }
 }
 
-/// Evicts odd values.
 struct OddValueEvictor;
 
 impl CustomEvictor<Event> for OddValueEvictor {

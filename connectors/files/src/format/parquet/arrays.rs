@@ -16,7 +16,6 @@ use arrow_schema::extension::Uuid;
 use tidemill::UserError;
 use tidemill_types::{DecimalText, Schema, TimeUnit, Type, Value};
 
-/// Returns a column's description and values.
 pub(super) fn column(
     schema: &Schema,
     name: &str,

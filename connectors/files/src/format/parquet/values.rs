@@ -10,7 +10,6 @@ use tidemill_types::{FieldNames, TimeUnit, Value};
 /// What an array's type leaves out, or what would be costly to derive for each value.
 #[derive(Default)]
 pub(super) struct ColumnMetadata {
-    /// A struct's names.
     pub(super) names: FieldNames,
     pub(super) parts: Vec<ColumnMetadata>,
     is_uuid: bool,

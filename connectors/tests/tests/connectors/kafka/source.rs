@@ -164,7 +164,6 @@ fn new_partitions_are_read_and_reassigned_after_rescaling() {
     assert!(await_count(0).into_iter().map(|(number, _)| number).eq(0..20_406));
 }
 
-/// Reports its first record, and fails.
 #[derive(Clone)]
 struct FailingSink(std::sync::mpsc::Sender<u32>);
 

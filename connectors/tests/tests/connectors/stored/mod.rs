@@ -120,7 +120,6 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
     sorted(fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()))
 }
 
-/// Returns the paths of all files below a folder, relative to it.
 fn files(folder: &Path) -> Vec<String> {
     let listed = output(Command::new("find").arg(folder).args(["-type", "f", "-printf", "%P\\n"]));
     sorted(listed.lines().map(str::to_owned))

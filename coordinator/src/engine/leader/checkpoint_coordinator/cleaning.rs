@@ -22,11 +22,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct CleanupState {
     step: Step,
-    /// Number of consecutive failed steps.
     failures: u32,
     /// Checkpoints up to this id may have been aborted and left unlisted files; `None`: no such checkpoints.
     aborted: Option<CheckpointId>,
-    /// Checkpoints whose metadata is being written.
     describing: BTreeSet<CheckpointId>,
     /// Files to delete that the replicated state does not list, such as metadata files. Each maps to the checkpoint
     /// that made it obsolete, and is deleted with that checkpoint's garbage.

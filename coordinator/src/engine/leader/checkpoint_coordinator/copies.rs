@@ -26,7 +26,6 @@ pub struct SavepointLease {
     pub time: Duration,
 }
 
-/// The copies that this leader knows of.
 #[derive(Debug, Default)]
 pub(in crate::engine::leader) struct Copies {
     /// Each copy's checkpoint and lease expiry.

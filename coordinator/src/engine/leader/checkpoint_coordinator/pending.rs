@@ -87,7 +87,6 @@ impl PendingCheckpoint {
         self.expected.keys().chain(participants.running.keys()).all(there)
     }
 
-    /// Counts the missing acknowledgements.
     pub(super) fn missing_count(&self) -> usize {
         self.expected.len() - self.acknowledged.len()
     }

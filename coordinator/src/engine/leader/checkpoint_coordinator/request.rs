@@ -7,10 +7,8 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId};
 
 use crate::engine::replicated::{CommandBody, Garbage};
 
-/// An action that the checkpoint coordinator requests from the job master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::engine::leader) enum CheckpointRequest {
-    /// Propose a command to Raft.
     Propose(CommandBody),
     /// Request a snapshot from every live attempt.
     Trigger(CheckpointId, CheckpointKind),
@@ -21,7 +19,6 @@ pub(in crate::engine::leader) enum CheckpointRequest {
     /// Notify every live attempt of the abort.
     Abort(CheckpointId, AbortReason),
     Delete(Garbage),
-    /// List the job's checkpoint folder.
     ListFiles,
     /// Report a job failure with this message, after too many consecutive checkpoint failures.
     Fail(String),

@@ -11,7 +11,6 @@ use tidemill_model::time::Instant;
 use super::cleaning::checkpoint_of;
 use crate::engine::replicated::Checkpoints;
 
-/// The next listing of an ended job's folder.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FolderSweepState {
     #[default]

@@ -53,7 +53,6 @@ impl Attempts {
         self.state(vertex).is_some_and(|state| !state.is_terminal())
     }
 
-    /// Returns whether any inherited attempt is still unreported.
     pub(super) fn are_reconciling(&self) -> bool {
         self.states().any(|state| *state == ExecutionState::Reconciling)
     }
@@ -62,7 +61,6 @@ impl Attempts {
         self.executions.insert(vertex, state);
     }
 
-    /// Marks an unreported attempt as scheduled.
     pub(super) fn expect_deployment(&mut self, vertex: ExecutionVertexId) {
         if self.state(vertex).is_none_or(|state| *state == ExecutionState::Reconciling) {
             self.set_state(vertex, ExecutionState::Scheduled);
@@ -200,7 +198,6 @@ impl JobMaster {
         self.lose_attempts(task_manager, reason);
     }
 
-    /// Marks all live attempts on a task manager as lost.
     pub(super) fn lose_attempts(&mut self, task_manager: TaskManagerId, reason: &str) {
         for vertex in self.live_on(task_manager) {
             let kind = FailureKind::TaskManagerLost;

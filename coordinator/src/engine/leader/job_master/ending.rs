@@ -12,7 +12,6 @@ use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::replicated::{CommandBody, Ending};
 
-/// Progress of a job's end, from finalization to release.
 #[derive(Debug, Default)]
 pub(super) struct Teardown {
     finalizing: FinalizationProgress,
@@ -44,7 +43,6 @@ impl Teardown {
 pub(super) struct FinalizationProgress {
     /// Task manager running the finalization, if any.
     running_on: Option<TaskManagerId>,
-    /// Number of failed finalizations per task manager.
     failed_on: BTreeMap<TaskManagerId, u32>,
     outcome: Option<Result<(), Failure>>,
     /// Deadline for removing staged output without a task manager; `None` until that wait starts.
@@ -53,7 +51,6 @@ pub(super) struct FinalizationProgress {
     overtaken: bool,
 }
 
-/// Resources that an ended job has released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum ReleasedResources {
     #[default]
@@ -82,7 +79,6 @@ impl FinalizationProgress {
 }
 
 impl JobMaster {
-    /// Returns the finalization that the job's status requires, if any.
     fn wanted_finalization(&self) -> Option<FinalizationKind> {
         match self.job.status {
             JobStatus::Committing => Some(FinalizationKind::Commit),

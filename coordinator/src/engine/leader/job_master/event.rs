@@ -21,7 +21,6 @@ use crate::engine::replicated::{CommandBody, Garbage, Response};
 pub struct JobMasterSettings {
     /// Time that a new leader waits for a task manager's report before replacing its attempts.
     pub reconcile_timeout: Duration,
-    /// Number of ended jobs that the cluster retains.
     pub history_size: u32,
     /// Time after a job's end in which a stopping executor may still write to the checkpoint storage.
     pub late_writes: Duration,
@@ -62,12 +61,10 @@ pub enum JobMasterEvent {
         task_manager: TaskManagerId,
         report: AttemptReport,
     },
-    /// A finalization has ended.
     Finalized {
         task_manager: TaskManagerId,
         report: FinalizationReport,
     },
-    /// An attempt reported on a checkpoint.
     CheckpointReported {
         report: CheckpointReport,
     },
@@ -85,7 +82,6 @@ pub enum JobMasterEvent {
         stamp: Timestamp,
         response: Response,
     },
-    /// A client requested a savepoint.
     SavepointWanted {
         /// An existing savepoint newer than this checkpoint suffices; `None`: no existing savepoint does.
         newer_than: Option<CheckpointId>,
@@ -98,7 +94,6 @@ pub enum JobMasterEvent {
     Tick,
 }
 
-/// A transition in a checkpoint's life cycle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CheckpointTransition {
     /// The trigger is about to be sent to the attempts.
@@ -108,7 +103,6 @@ pub enum CheckpointTransition {
     Aborted(CheckpointId, AbortReason),
 }
 
-/// Result of a request to the checkpoint storage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StorageAnswer {
     Deleted(Garbage),
@@ -126,7 +120,6 @@ pub enum JobMasterAction {
     Propose(CommandBody),
     /// Deliver an event to the resource manager: request, return or release slots.
     Ask(ResourceManagerEvent),
-    /// Delete garbage from the job's folder in the checkpoint storage.
     DeleteFiles(Garbage),
     /// Write a checkpoint's metadata, after verifying that the executors wrote to the same folder. The answer is always
     /// [`StorageAnswer::Described`], even on failure.

@@ -40,7 +40,6 @@ impl UnhandledFailures {
 }
 
 impl JobMaster {
-    /// Marks an attempt as lost.
     pub(super) fn attempt_lost(&mut self, vertex: ExecutionVertexId, failure: Failure) {
         self.attempts.set_state(vertex, ExecutionState::Terminal(TerminalState::Canceled));
         if matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {

@@ -116,7 +116,6 @@ impl JobTaskManagers {
         self.figures.iter().map(|((host, _), (at, figures))| (*host, *at, figures))
     }
 
-    /// Sums the progress of all task managers.
     pub(super) fn progress(&self) -> Progress {
         let mut all = Progress::default();
         self.progress.values().for_each(|one| all.add(one));

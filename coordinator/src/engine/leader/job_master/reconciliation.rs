@@ -11,7 +11,6 @@ use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::message::JobReport;
 use crate::engine::replicated::CommandBody;
 
-/// Progress of a job's takeover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reconciliation {
     /// Task managers that have not reported by this time count as lost.

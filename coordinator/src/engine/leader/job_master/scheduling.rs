@@ -17,7 +17,6 @@ use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
 use crate::engine::replicated::{CommandBody, JobState};
 
-/// The job's slots and its pending slot request.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Slots {
     held: HeldSlots,
@@ -156,7 +155,6 @@ impl Slots {
         surplus
     }
 
-    /// Tells whether a slot request is pending.
     pub(super) fn are_awaited(&self) -> bool {
         self.requested.is_some()
     }

@@ -8,7 +8,6 @@ use super::{ResourceManager, ResourceManagerAction};
 use crate::engine::leader::job_master::JobMasterEvent;
 
 impl ResourceManager {
-    /// Sets the task managers that are already draining.
     #[must_use]
     pub fn with_draining(mut self, draining: impl IntoIterator<Item = TaskManagerId>) -> Self {
         for task_manager in draining {

@@ -60,7 +60,6 @@ pub enum ResourceManagerEvent {
         /// Last task manager of each slot's subtasks, in grant order; `None`: unknown.
         former: Vec<Option<TaskManagerId>>,
     },
-    /// A job returned some of its slots.
     SlotsReturned {
         job: JobId,
         /// Each slot with the request that obtained it.
@@ -71,11 +70,9 @@ pub enum ResourceManagerEvent {
         job: JobId,
         pair: [TaskManagerId; 2],
     },
-    /// A job released all its slots.
     SlotsReleased {
         job: JobId,
     },
-    /// A task manager started or stopped draining.
     DrainingSet {
         task_manager: TaskManagerId,
         draining: bool,
@@ -100,7 +97,6 @@ pub enum ResourceManagerAction {
     Close {
         session: SessionId,
     },
-    /// Deliver an event to a job's master.
     Tell(JobId, JobMasterEvent),
     /// Notify every job master that a task manager is lost.
     Lost {

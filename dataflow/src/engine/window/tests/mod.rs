@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 use super::assigner::Kind;
 use super::*;
 
-/// An input event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     /// A value with its timestamp and, for sessions that want one, its gap.
@@ -27,7 +26,6 @@ enum Step {
 /// A window that fired, with the values in it, sorted.
 type FiredWindow = (TimeWindow, Vec<i64>);
 
-/// Recorded engine callbacks.
 #[derive(Debug, Default)]
 struct RecordedCallbacks {
     timers: BTreeSet<(TimeDomain, i64)>,
@@ -149,7 +147,6 @@ impl Driver {
     }
 }
 
-/// A splitmix64 pseudo-random generator.
 struct Numbers(u64);
 
 impl Numbers {

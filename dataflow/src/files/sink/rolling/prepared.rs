@@ -37,7 +37,6 @@ pub(crate) struct PreparedPart {
     pub(super) mark: String,
 }
 
-/// The point at which parts are published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PublishPoint {
     /// While the job runs: on checkpoint completion or on restore.

@@ -48,7 +48,6 @@ impl Permissions {
         self.give(folder, self.folder | OF_OWNER);
     }
 
-    /// Applies the permissions to a part.
     pub(super) fn give_to_part(&self, part: &Path) {
         self.give(part, self.file);
     }

@@ -26,7 +26,6 @@ const LINKS_MAX: usize = 40;
 /// Limit on a path's missing ancestors, which stops link cycles.
 const FOLDERS_MAX: usize = 256;
 
-/// An output's staging paths.
 pub(super) struct StagingPaths {
     pub(super) parent: PathBuf,
     name: String,

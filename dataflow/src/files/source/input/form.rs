@@ -4,7 +4,6 @@ use std::io;
 
 use super::packed::Compression;
 
-/// The form of a text on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TextFileEncoding {
     /// No known signature; treated as UTF-8 by default.

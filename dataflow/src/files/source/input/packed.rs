@@ -8,7 +8,6 @@ use lzma_rust2::XzReader;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
-/// A compression format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Compression {
     Gzip,
@@ -31,7 +30,6 @@ impl Compression {
 /// Read buffer size for compressed data.
 const READ_BYTES: usize = 64 * 1024;
 
-/// Returns a decompressing reader.
 pub(super) fn unpack(bytes: impl Read + Send + 'static, packing: Compression) -> impl Read + Send {
     let bytes = BufReader::with_capacity(READ_BYTES, bytes);
     let content: Box<dyn Read + Send> = match packing {

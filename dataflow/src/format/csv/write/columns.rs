@@ -100,7 +100,6 @@ fn other(found: Option<&str>, wanted: Option<&String>) -> Error {
     ))
 }
 
-/// Collects column names from the first record.
 struct ColumnNamer(Columns);
 
 impl Row for ColumnNamer {
