@@ -5,21 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tidemill::{AsyncOptions, Collector, Environment, Error, ProcessContext, UserError, WatermarkStrategy};
+use tidemill::{AsyncOptions, Collector, ProcessContext, UserError, WatermarkStrategy};
 use tidemill_model::execution::FailureKind;
 use tokio::sync::Semaphore;
 
-fn environment(parallelism: u32, mode: &str) -> Environment {
-    let mode = format!("execution.runtime-mode={mode}");
-    let parallelism = parallelism.to_string();
-    Environment::with_arguments(["-p", &parallelism, "-D", &mode, "-D", "restart-strategy.type=none"]).unwrap()
-}
-
-fn failure<T: std::fmt::Debug>(result: Result<T, Error>) -> tidemill_model::execution::Failure {
-    let error = result.unwrap_err();
-    let Error::JobFailed { failure, .. } = error else { panic!("{error}") };
-    failure
-}
+use crate::support::{environment_in_mode, failure};
 
 /// Yields to other tasks `times` times.
 async fn dawdle(times: u64) {
@@ -33,7 +23,7 @@ fn ordered_calls_keep_the_order_and_unordered_ones_all_records() {
     for mode in ["batch", "streaming"] {
         for parallelism in 1..=3 {
             for options in [AsyncOptions::ordered(7), AsyncOptions::unordered(7), AsyncOptions::ordered(1)] {
-                let env = environment(parallelism, mode);
+                let env = environment_in_mode(parallelism, mode);
                 let ordered = options != AsyncOptions::unordered(7);
                 let doubled = env.generate_sequence(0..5_000, None).map_async(options, |number| async move {
                     dawdle(number * 31 % 17).await;
@@ -53,7 +43,7 @@ fn ordered_calls_keep_the_order_and_unordered_ones_all_records() {
 #[test]
 fn concurrent_calls_are_limited_by_the_capacity() {
     for options in [AsyncOptions::ordered(8), AsyncOptions::unordered(8)] {
-        let env = environment(1, "streaming");
+        let env = environment_in_mode(1, "streaming");
         let running = Arc::new(AtomicUsize::new(0));
         let most = Arc::new(AtomicUsize::new(0));
         // Each call blocks until eight calls are in flight.
@@ -78,7 +68,7 @@ fn concurrent_calls_are_limited_by_the_capacity() {
 
 #[test]
 fn unordered_results_pass_a_slow_call() {
-    let env = environment(1, "streaming");
+    let env = environment_in_mode(1, "streaming");
     let gate = Arc::new(Semaphore::new(0));
     let numbers = env.generate_sequence(0..1_000, None).map_async(AsyncOptions::unordered(4), move |number: u64| {
         let gate = Arc::clone(&gate);
@@ -131,7 +121,7 @@ impl tidemill::ProcessFunction<u64> for TimeAndWatermark {
 #[test]
 fn records_and_watermarks_never_overtake_each_other() {
     for options in [AsyncOptions::ordered(25), AsyncOptions::unordered(25)] {
-        let env = environment(1, "streaming");
+        let env = environment_in_mode(1, "streaming");
         let strategy = WatermarkStrategy::new(|number: &u64| i64::try_from(*number).unwrap(), EveryTenthWatermarks);
         let numbers = env.generate_sequence(0..2_000, None).assign_timestamps_and_watermarks(strategy);
         let numbers = numbers.map_async(options, |number| async move {
@@ -149,7 +139,7 @@ fn records_and_watermarks_never_overtake_each_other() {
 
 #[test]
 fn a_call_that_takes_too_long_fails_the_job() {
-    let env = environment(2, "streaming");
+    let env = environment_in_mode(2, "streaming");
     let options = AsyncOptions::unordered(10).with_timeout(Duration::from_millis(5));
     env.generate_sequence(0..100, None)
         .map_async(options, |_| std::future::pending::<Result<u64, UserError>>())
@@ -163,7 +153,7 @@ fn a_call_that_takes_too_long_fails_the_job() {
 #[test]
 fn failed_call_is_retried_as_configured() {
     for (retries, enough) in [(2, true), (1, false)] {
-        let env = environment(2, "streaming");
+        let env = environment_in_mode(2, "streaming");
         let attempts = Arc::new(Mutex::new(BTreeMap::new()));
         let counted = Arc::clone(&attempts);
         let options = AsyncOptions::ordered(10).with_retries(retries, Duration::ZERO, Duration::from_millis(1));
@@ -186,7 +176,7 @@ fn failed_call_is_retried_as_configured() {
 #[test]
 fn a_panic_in_an_asynchronous_call_names_its_operator() {
     for in_future in [false, true] {
-        let env = environment(2, "streaming");
+        let env = environment_in_mode(2, "streaming");
         let numbers = env.generate_sequence(0..1_000, None).map_async(AsyncOptions::ordered(10), move |number: u64| {
             assert!(in_future || number != 777, "cannot take {number}");
             async move {
@@ -204,7 +194,7 @@ fn a_panic_in_an_asynchronous_call_names_its_operator() {
 
 #[test]
 fn a_failure_elsewhere_ends_a_task_whose_calls_never_end() {
-    let env = environment(2, "streaming");
+    let env = environment_in_mode(2, "streaming");
     let begun = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&begun);
     env.generate_sequence(0.., None)
@@ -226,7 +216,7 @@ fn a_failure_elsewhere_ends_a_task_whose_calls_never_end() {
 #[test]
 fn any_capacity_is_accepted() {
     for options in [AsyncOptions::ordered(usize::MAX), AsyncOptions::unordered(0)] {
-        let env = environment(1, "batch");
+        let env = environment_in_mode(1, "batch");
         let numbers = env.generate_sequence(0..100, None).map_async(options, |number| async move { Ok(number) });
         let numbers = numbers.collect();
         assert_eq!(env.execute("room").unwrap().collected(&numbers).unwrap().len(), 100);

@@ -5,10 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tidemill::{Environment, Error, SinkFunction, Subtask, UserError};
 
-fn environment(parallelism: u32) -> Environment {
-    let parallelism = parallelism.to_string();
-    Environment::with_arguments(["-p", &parallelism, "-D", "restart-strategy.type=none"]).unwrap()
-}
+use crate::support::environment;
 
 /// Upper bound on in-flight batches per channel: the queue, plus batches being filled, sent or consumed.
 const BATCHES_UNDER_WAY: u64 = 16 + 4;

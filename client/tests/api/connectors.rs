@@ -3,33 +3,14 @@
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidemill::{BadRecord, CsvOptions, Environment, Error, JsonOptions, OutputTag, SocketOptions};
+use tidemill::{BadRecord, CsvOptions, JsonOptions, OutputTag, SocketOptions};
 use tidemill_model::execution::{Failure, FailureKind};
 
-fn environment(parallelism: u32) -> Environment {
-    let parallelism = parallelism.to_string();
-    Environment::with_arguments(["-p", &parallelism, "-D", "restart-strategy.type=none"]).unwrap()
-}
-
-fn failure(result: Result<tidemill::JobExecutionResult, Error>) -> Failure {
-    match result {
-        Err(Error::JobFailed { failure, .. }) => failure,
-        Err(error) => panic!("another error: {error}"),
-        Ok(_) => panic!("the job finished"),
-    }
-}
-
-fn names(folder: &Path) -> Vec<String> {
-    let mut names: Vec<_> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort();
-    names
-}
+use crate::support::{environment, failure, names};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Person {

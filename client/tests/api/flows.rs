@@ -9,11 +9,7 @@ use std::sync::{Arc, Mutex};
 use tidemill::{Environment, Error};
 use tidemill_model::execution::FailureKind;
 
-fn environment(parallelism: u32, mode: &str) -> Environment {
-    let mode = format!("execution.runtime-mode={mode}");
-    let parallelism = parallelism.to_string();
-    Environment::with_arguments(["-p", &parallelism, "-D", &mode, "-D", "restart-strategy.type=none"]).unwrap()
-}
+use crate::support::{environment_in_mode, failure, names};
 
 fn words(line: &str) -> Vec<String> {
     let lower = line.to_ascii_lowercase();
@@ -37,13 +33,6 @@ fn output_lines(path: &Path) -> Vec<String> {
     };
     let texts = files.iter().map(|file| fs::read_to_string(file).unwrap());
     texts.flat_map(|text| text.lines().map(str::to_owned).collect::<Vec<_>>()).collect()
-}
-
-fn names(folder: &Path) -> Vec<String> {
-    let mut names: Vec<_> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort();
-    names
 }
 
 fn count_words(env: &Environment, input: &Path, output: &Path) -> Result<i64, Error> {
@@ -86,7 +75,7 @@ fn word_counts_agree_with_a_plain_program_at_every_parallelism() {
         let text = random_text(seed);
         fs::write(&input, &text).unwrap();
         let parallelism = u32::try_from(seed % 4).unwrap() + 1;
-        let counted = count_words(&environment(parallelism, "automatic"), &input, &output).unwrap();
+        let counted = count_words(&environment_in_mode(parallelism, "automatic"), &input, &output).unwrap();
         let expected = oracle(&text);
         assert_eq!(counted, i64::try_from(expected.values().sum::<u64>()).unwrap(), "seed {seed}");
         let mut lines = output_lines(&output);
@@ -102,7 +91,7 @@ fn word_counts_agree_with_a_plain_program_at_every_parallelism() {
 #[test]
 fn streaming_emits_one_update_per_record_and_the_totals() {
     for parallelism in 1..=4 {
-        let env = environment(parallelism, "streaming");
+        let env = environment_in_mode(parallelism, "streaming");
         let updates = env
             .generate_sequence(0..10_000, None)
             .map(|number| (number % 97, 1u64))
@@ -125,7 +114,7 @@ fn streaming_emits_one_update_per_record_and_the_totals() {
 #[test]
 fn combiner_overflow_keeps_sums_correct() {
     for parallelism in [1, 3] {
-        let env = environment(parallelism, "batch");
+        let env = environment_in_mode(parallelism, "batch");
         let sums = env
             .generate_sequence(0..200_000, None)
             .map(|number| (number % 50_021, number))
@@ -143,7 +132,7 @@ fn combiner_overflow_keeps_sums_correct() {
 
 #[test]
 fn operators_of_differing_parallelism_exchange_every_record_once() {
-    let env = environment(3, "automatic");
+    let env = environment_in_mode(3, "automatic");
     let numbers = env
         .generate_sequence(0..5000, None)
         .set_parallelism(1)
@@ -164,7 +153,7 @@ fn operators_of_differing_parallelism_exchange_every_record_once() {
 fn a_sink_of_parallelism_one_writes_a_single_file() {
     let folder = tempfile::tempdir().unwrap();
     let output = folder.path().join("deep/er/out");
-    let env = environment(3, "automatic");
+    let env = environment_in_mode(3, "automatic");
     env.generate_sequence(0..100, None).write_as_text(&output).set_parallelism(1);
     env.execute("one file").unwrap();
     assert!(output.is_file());
@@ -178,14 +167,9 @@ fn an_empty_input_makes_empty_output() {
         let input = folder.path().join("in");
         let output = folder.path().join("out");
         fs::write(&input, "").unwrap();
-        assert_eq!(count_words(&environment(parallelism, "automatic"), &input, &output).unwrap(), 0);
+        assert_eq!(count_words(&environment_in_mode(parallelism, "automatic"), &input, &output).unwrap(), 0);
         assert_eq!(output_lines(&output), Vec::<String>::new());
     }
-}
-
-fn failure(error: Error) -> tidemill_model::execution::Failure {
-    let Error::JobFailed { failure, .. } = error else { panic!("another error: {error}") };
-    failure
 }
 
 #[test]
@@ -193,7 +177,7 @@ fn a_missing_input_is_named_and_nothing_is_left_behind() {
     let folder = tempfile::tempdir().unwrap();
     let input = folder.path().join("absent");
     let output = folder.path().join("out");
-    let failure = failure(count_words(&environment(2, "automatic"), &input, &output).unwrap_err());
+    let failure = failure(count_words(&environment_in_mode(2, "automatic"), &input, &output));
     assert_eq!(failure.kind, FailureKind::InvalidInput);
     assert_eq!(failure.operator.as_deref(), Some("Source: text file"));
     assert!(failure.message.contains(input.to_str().unwrap()), "{}", failure.message);
@@ -221,9 +205,9 @@ fn a_panic_in_user_code_names_its_operator_and_its_message() {
         }),
     ];
     for (operator, program) in cases {
-        let env = environment(2, "streaming");
+        let env = environment_in_mode(2, "streaming");
         program(&env);
-        let failure = failure(env.execute("panic").unwrap_err());
+        let failure = failure(env.execute("panic"));
         assert_eq!(failure.kind, FailureKind::Panic);
         assert_eq!(failure.operator.as_deref(), Some(operator));
         // A lazy iterator panics after the function has returned, when the record is no longer available.
@@ -240,7 +224,7 @@ fn explode(operator: &str, number: u64) -> u64 {
 
 #[test]
 fn failure_ends_tasks_blocked_on_input_or_output() {
-    let env = environment(1, "streaming");
+    let env = environment_in_mode(1, "streaming");
     // The consumer takes one record, then waits until the producer's counter shows that the queue is full.
     let sent = Arc::new(Mutex::new(0u64));
     let gate = Arc::new(AtomicBool::new(false));
@@ -265,7 +249,7 @@ fn failure_ends_tasks_blocked_on_input_or_output() {
         .discard();
     // A second, idle flow whose consumer waits for input.
     env.generate_sequence(0.., Some(1)).key_by(|number| *number).reduce(|_, _| ()).discard();
-    let message = failure(env.execute("blocked").unwrap_err()).message;
+    let message = failure(env.execute("blocked")).message;
     assert!(message.starts_with("enough; record: "), "{message}");
 }
 
@@ -274,11 +258,11 @@ fn an_output_that_exists_is_refused_unless_it_may_be_overwritten() {
     for parallelism in [1, 2] {
         let folder = tempfile::tempdir().unwrap();
         let output = folder.path().join("out");
-        let env = environment(parallelism, "automatic");
+        let env = environment_in_mode(parallelism, "automatic");
         env.generate_sequence(0..3, None).write_as_text(&output);
         env.execute("first").unwrap();
         env.generate_sequence(0..5, None).write_as_text(&output);
-        let failure = failure(env.execute("second").unwrap_err());
+        let failure = failure(env.execute("second"));
         assert_eq!(failure.kind, FailureKind::InvalidInput);
         assert!(failure.message.contains("the path already exists"), "{}", failure.message);
         assert_eq!(output_lines(&output).len(), 3);
@@ -297,16 +281,16 @@ fn an_output_that_exists_is_refused_unless_it_may_be_overwritten() {
 fn overwrite_refuses_a_folder_with_foreign_files() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("letter"), "dear").unwrap();
-    let env = environment(2, "automatic");
+    let env = environment_in_mode(2, "automatic");
     env.generate_sequence(0..5, None).write_as_text(folder.path()).overwrite();
-    let failure = failure(env.execute("overwrite").unwrap_err());
+    let failure = failure(env.execute("overwrite"));
     assert!(failure.message.contains("\"letter\""), "{}", failure.message);
     assert_eq!(names(folder.path()), ["letter"]);
 }
 
 #[test]
 fn collected_records_come_from_their_own_execute_only() {
-    let env = environment(2, "automatic");
+    let env = environment_in_mode(2, "automatic");
     let first = env.from_collection(vec!["a".to_owned(), "b".to_owned(), "c".to_owned()]).collect();
     let numbers = env.from_collection(vec![1u8]).collect();
     let result = env.execute("first").unwrap();
@@ -321,15 +305,15 @@ fn collected_records_come_from_their_own_execute_only() {
 
 #[test]
 fn oversized_collect_is_refused_with_advice() {
-    let env = environment(1, "automatic");
+    let env = environment_in_mode(1, "automatic");
     let _handle = env.generate_sequence(0..2000, None).map(|_| "x".repeat(64 * 1024)).collect();
-    let failure = failure(env.execute("too much").unwrap_err());
+    let failure = failure(env.execute("too much"));
     assert!(failure.message.contains("67108864 bytes") && failure.message.contains("file"), "{}", failure.message);
 }
 
 #[test]
 fn counters_of_all_subtasks_add_up_exactly_in_each_job() {
-    let env = environment(4, "automatic");
+    let env = environment_in_mode(4, "automatic");
     let all = env.counter("all");
     let even = env.counter("even");
     for _ in 0..2 {
@@ -351,14 +335,14 @@ fn counters_of_all_subtasks_add_up_exactly_in_each_job() {
 
 #[test]
 fn a_flow_without_a_sink_and_endless_batches_are_refused() {
-    let env = environment(1, "automatic");
+    let env = environment_in_mode(1, "automatic");
     drop(env.generate_sequence(0..10, None).map(|number| number));
     assert!(matches!(env.execute("nothing"), Err(Error::Flow(_))));
-    let env = environment(1, "batch");
+    let env = environment_in_mode(1, "batch");
     env.generate_sequence(0.., None).discard();
     let error = env.execute("endless").unwrap_err().to_string();
     assert!(error.contains("\"Source: sequence\"") && error.contains("streaming"), "{error}");
-    let env = environment(1, "automatic");
+    let env = environment_in_mode(1, "automatic");
     env.generate_sequence(0..1, None).uid("same").map(|number| number).uid("same").discard();
     assert!(env.execute("uids").unwrap_err().to_string().contains("\"same\""));
 }

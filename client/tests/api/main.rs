@@ -30,6 +30,7 @@ mod same_values;
 mod sources;
 mod state;
 mod stored_types;
+mod support;
 mod topology;
 mod windows;
 mod writing;

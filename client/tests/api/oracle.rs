@@ -9,26 +9,14 @@ use tidemill::{
     RuntimeMode, StateRegistry, Subtask, UserError, ValueState,
 };
 
+use crate::support::{SplitMix64, sorted};
+
 /// Number of random streams per test.
 const SEEDS: u64 = 24;
 
 type Pair = (u16, i64);
 
-struct SplitMix64(u64);
-
 impl SplitMix64 {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-
     /// Generates pairs with a random record count and key count.
     fn pairs(&mut self) -> Vec<Pair> {
         let length = [0, 1, 50, 3_000, 20_000][usize::try_from(self.below(5)).unwrap()];
@@ -59,11 +47,6 @@ fn with_seeds(name: &str, test: impl Fn(&mut SplitMix64, &Environment, RuntimeMo
         env.set_runtime_mode(mode);
         test(&mut SplitMix64(seed), &env, mode);
     }
-}
-
-fn sorted<T: Ord>(mut records: Vec<T>) -> Vec<T> {
-    records.sort();
-    records
 }
 
 fn by_key(pairs: &[Pair]) -> BTreeMap<u16, Vec<i64>> {

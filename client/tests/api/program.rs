@@ -1,6 +1,5 @@
 //! Tests of how an interrupted embedded program exits and cleans up.
 
-use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -11,6 +10,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tidemill::{Collector, Environment, ProcessContext, ProcessFunction, UserError};
 use tokio::signal::unix::{SignalKind, signal};
+
+use crate::support::names;
 
 /// Selects the child's program. Like `OUTPUT_VARIABLE`, set only in the child process.
 const CHILD_VARIABLE: &str = "TIDEMILL_TEST_CHILD_PROGRAM";
@@ -73,13 +74,6 @@ fn start(program: &str, folder: &Path) -> Child {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     command.spawn().unwrap()
-}
-
-fn names(folder: &Path) -> Vec<String> {
-    let mut names: Vec<_> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort();
-    names
 }
 
 /// Sends a signal once output is staged, and returns the exit status.

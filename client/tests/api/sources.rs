@@ -7,23 +7,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidemill::{
-    Boundedness, Collector, Discovery, Environment, Error, OutputTag, ProcessContext, ProcessFunction, Reading, Source,
-    SourceOutput, SplitEnumerator, SplitReader, UserError, WatermarkGenerator, WatermarkStrategy,
+    Boundedness, Collector, Discovery, OutputTag, ProcessContext, ProcessFunction, Reading, Source, SourceOutput,
+    SplitEnumerator, SplitReader, UserError, WatermarkGenerator, WatermarkStrategy,
 };
-use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::execution::FailureKind;
 
-fn environment(parallelism: u32) -> Environment {
-    let parallelism = parallelism.to_string();
-    Environment::with_arguments(["-p", &parallelism, "-D", "restart-strategy.type=none"]).unwrap()
-}
-
-fn failure(result: Result<tidemill::JobExecutionResult, Error>) -> Failure {
-    match result {
-        Err(Error::JobFailed { failure, .. }) => failure,
-        Err(error) => panic!("another error: {error}"),
-        Ok(_) => panic!("the job finished"),
-    }
-}
+use crate::support::{environment, failure};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum SplitEnd {

@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tidemill::{
-    Aggregate, AggregatingState, BroadcastProcessFunction, Collector, Environment, Error,
-    KeyedBroadcastProcessFunction, KeyedContext, KeyedProcessFunction, ListState, MapState, OutputTag, ProcessContext,
-    ReducingState, StateDescriptor, StateRegistry, TimeToLive, Timer, UserError, ValueState,
+    Aggregate, AggregatingState, BroadcastProcessFunction, Collector, Environment, KeyedBroadcastProcessFunction,
+    KeyedContext, KeyedProcessFunction, ListState, MapState, OutputTag, ProcessContext, ReducingState, StateDescriptor,
+    StateRegistry, TimeToLive, Timer, UserError, ValueState,
 };
 use tidemill_model::id::JobId;
+
+use crate::support::failure;
 
 fn environment(parallelism: u32, mode: &str) -> Environment {
     environment_with(parallelism, mode, &[])
@@ -202,12 +204,6 @@ fn duplicate_state_name_fails_the_job() {
     let failure = failure(env.execute("twice"));
     assert_eq!(failure.operator.as_deref(), Some("Twice"));
     assert!(failure.message.contains("register state \"same\""), "{}", failure.message);
-}
-
-fn failure<T: std::fmt::Debug>(result: Result<T, Error>) -> tidemill_model::execution::Failure {
-    let error = result.unwrap_err();
-    let Error::JobFailed { failure, .. } = error else { panic!("{error}") };
-    failure
 }
 
 /// Emits the complete broadcast state once per subtask. Sends main-stream records to a side output.

@@ -2,13 +2,10 @@
 
 use tidemill::{Environment, Error, OutputTag};
 
+use crate::support::sorted;
+
 fn environment(parallelism: &str) -> Result<Environment, Error> {
     Environment::with_arguments(["-p", parallelism])
-}
-
-fn sorted<T: Ord>(mut records: Vec<T>) -> Vec<T> {
-    records.sort();
-    records
 }
 
 #[test]

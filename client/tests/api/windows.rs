@@ -15,16 +15,13 @@ use tidemill::{
     WatermarkStrategy, WindowContext, Windows,
 };
 
+use crate::rows::ms;
+
 /// Creates a streaming environment, because batch mode emits no watermark before the end of input.
 fn environment(parallelism: u32) -> Environment {
-    let parallelism = parallelism.to_string();
-    let env = Environment::with_arguments(["-p", &parallelism, "-D", "restart-strategy.type=none"]).unwrap();
+    let env = crate::support::environment(parallelism);
     env.set_runtime_mode(RuntimeMode::Streaming);
     env
-}
-
-fn ms(milliseconds: u64) -> Duration {
-    Duration::from_millis(milliseconds)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -8,17 +8,9 @@ use tidemill::{
 };
 
 use super::{Event, FiredWindow, Mean, Values, environment, event, ms, timed};
+use crate::support::SplitMix64;
 
-struct Numbers(u64);
-
-impl Numbers {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % limit
-    }
-
+impl SplitMix64 {
     fn time(&mut self, limit: u64) -> i64 {
         i64::try_from(self.below(limit)).unwrap()
     }
@@ -67,7 +59,7 @@ fn sessions(gap: i64) -> Windows<SessionWindows> {
 }
 
 impl WindowSpec {
-    fn random(numbers: &mut Numbers) -> Self {
+    fn random(numbers: &mut SplitMix64) -> Self {
         let size = 1 + numbers.time(40);
         match numbers.below(3) {
             0 => Self::Regular { size, slide: size },
@@ -212,7 +204,7 @@ fn windows_agree_with_a_plain_program_at_every_parallelism() {
     let mut all = 0;
     let mut all_late = 0;
     for seed in 0..120 {
-        let mut numbers = Numbers(seed);
+        let mut numbers = SplitMix64(seed);
         let keys = 1 + numbers.below(6);
         let shape = WindowSpec::random(&mut numbers);
         let events = numbers.stream(keys);
@@ -268,7 +260,7 @@ fn values(events: &[Event]) -> Vec<u64> {
 fn window_joins_agree_with_a_plain_program_at_every_parallelism() {
     let mut all = 0;
     for seed in 0..60 {
-        let mut numbers = Numbers(seed);
+        let mut numbers = SplitMix64(seed);
         let keys = 1 + numbers.below(6);
         let shape = WindowSpec::random(&mut numbers);
         let left = numbers.punctual_stream(keys);
@@ -327,7 +319,7 @@ fn close_pairs(left: &[Event], right: &[Event], (lower, upper): (i64, i64), late
 fn interval_joins_agree_with_a_plain_program_at_every_parallelism() {
     let mut all = 0;
     for seed in 0..80 {
-        let mut numbers = Numbers(seed);
+        let mut numbers = SplitMix64(seed);
         let keys = 1 + numbers.below(6);
         let punctual = seed % 3 != 0;
         let mut stream = || if punctual { numbers.punctual_stream(keys) } else { numbers.stream(keys) };
@@ -367,7 +359,7 @@ fn interval_joins_agree_with_a_plain_program_at_every_parallelism() {
 #[test]
 fn narrow_joins_of_long_batches_agree_with_a_plain_program() {
     for (seed, bounds) in (0..).zip([(0, 0), (-1, 1), (-16, 16), (17, 17), (-40, -3), (-250, 250), (0, 251)]) {
-        let mut numbers = Numbers(seed);
+        let mut numbers = SplitMix64(seed);
         // Without watermarks, a batch spans several slices of time.
         let [left, right] = [1, 30].map(|disorder| -> Vec<Event> {
             let times = (0..).zip(-1_500..1_500);
