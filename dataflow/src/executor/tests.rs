@@ -116,9 +116,8 @@ fn blocked_tasks_can_be_cancelled() {
     }
 }
 
-#[test]
-fn producer_with_a_full_output_can_be_cancelled() {
-    let flow = endless(1, None);
+/// Runs only the producer until its output is full, cancels it, and returns the number of records that it read.
+fn fill_output_and_cancel(flow: Flow) -> u64 {
     let mut deployment = deployment(&flow, AttemptNumber(0));
     deployment.start.truncate(1);
     let (mut executor, events) = executor(flow);
@@ -131,6 +130,12 @@ fn producer_with_a_full_output_can_be_cancelled() {
     }
     executor.cancel(&deployment.start);
     assert_eq!(ends(&events, 1), [TerminalState::Canceled]);
+    before
+}
+
+#[test]
+fn producer_with_a_full_output_can_be_cancelled() {
+    fill_output_and_cancel(endless(1, None));
 }
 
 #[test]

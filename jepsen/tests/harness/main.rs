@@ -8,3 +8,4 @@ mod reports;
 mod run_checkers;
 mod sequence_checkers;
 mod sequence_run;
+mod support;

@@ -7,22 +7,11 @@ use tidemill_jepsen::host::Host;
 use tidemill_jepsen::record::{BUCKET, FaultEvidence, FaultRecord, PhaseTimes, Run, SinkRecordCounts};
 use tidemill_jepsen::report::{figures, html, lanes};
 use tidemill_jepsen::rundir::{Environment, RunDir, Verdicts};
-use tidemill_jepsen::schedule::{self, Fault, MinimumCounts, PhaseJob};
-use tidemill_model::event::EventRecord;
+use tidemill_jepsen::schedule::{self, Fault, PhaseJob};
 
-const SECOND: u64 = 1_000_000_000;
+use crate::support::{SECOND, changes, event};
+
 const HOSTILE: &str = "a <b> & \"c\" 'd' \u{1} ]]> </svg>";
-
-fn changes(leader_changes: u32) -> MinimumCounts {
-    MinimumCounts { leader_changes, ..MinimumCounts::default() }
-}
-
-fn event(at: u64, role: &str, name: &str, rest: &str) -> EventRecord {
-    let line = format!(
-        r#"{{"mono_ns":{at},"wall_ns":1,"host":"h","pid":7,"boot_id":"b","role":"{role}","name":"{name}",{rest}}}"#
-    );
-    EventRecord::parse(&line).expect("an event")
-}
 
 fn run() -> Run {
     let phase = "kill-leader".to_owned();

@@ -1,7 +1,6 @@
 //! Tests of the leadership, fencing, data plane and leftover checkers. A valid run passes, and the expected checker
 //! detects each corruption.
 
-use tidemill_jepsen::check;
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
 use tidemill_jepsen::process::procfs::ProcessKey;
@@ -9,23 +8,13 @@ use tidemill_jepsen::record::{
     BUCKET, ExecutorsSample, FaultEvidence, FaultRecord, JobSample, LoadSample, PhaseTimes, Run, SinkRecordCounts,
     StatusSample,
 };
-use tidemill_jepsen::schedule::{Fault, MinimumCounts, PhaseJob};
+use tidemill_jepsen::schedule::{Fault, PhaseJob};
 use tidemill_model::event::EventRecord;
 
-const SECOND: u64 = 1_000_000_000;
+use crate::support::{SECOND, changes, event, verdict};
+
 const JOB: &str = r#""job":"01890a5d-ac96-774b-bcce-b302099a8057""#;
 const INCARNATION: &str = r#""task_manager":"01890a5d-ac96-774b-bcce-b302099a8058""#;
-
-fn changes(leader_changes: u32) -> MinimumCounts {
-    MinimumCounts { leader_changes, ..MinimumCounts::default() }
-}
-
-fn event(at: u64, role: &str, name: &str, rest: &str) -> EventRecord {
-    let line = format!(
-        r#"{{"mono_ns":{at},"wall_ns":1,"host":"h","pid":7,"boot_id":"b","role":"{role}","name":"{name}",{rest}}}"#
-    );
-    EventRecord::parse(&line).expect("an event")
-}
 
 fn coordinator(at: u64, name: &str, rest: &str) -> EventRecord {
     event(at, "coordinator", name, rest)
@@ -135,14 +124,6 @@ fn history() -> Vec<Op> {
     }
     history[0].raft_index = Some(5);
     history
-}
-
-fn verdict(run: &Run, checker: &str, phase: &str) -> &'static str {
-    let findings = check::all(run);
-    let found = findings.iter().find(|finding| finding.checker == checker && finding.phase == phase);
-    let finding = found.unwrap_or_else(|| panic!("no finding {checker} {phase}"));
-    println!("{checker} {phase}: {:?}", finding.verdict);
-    finding.verdict.name()
 }
 
 /// Name, checker, phase, expected verdict and corruption.

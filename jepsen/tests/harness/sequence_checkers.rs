@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::sequence_run::{JOB, PHASE, RECORDS, SECOND, applied, event, good, look, note, of_attempt};
-use tidemill_jepsen::check;
 use tidemill_jepsen::record::{FaultEvidence, Run};
 use tidemill_jepsen::schedule::{ExpectedEnd, Fault};
 use tidemill_jepsen::sequence::note::ReaderEventKind;
@@ -13,13 +11,8 @@ use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
 use tidemill_model::event::{EventFile, EventRecord};
 use tidemill_model::id::CheckpointId;
 
-fn verdict(run: &Run, checker: &str) -> &'static str {
-    let findings = check::all(run);
-    let found = findings.iter().find(|finding| finding.checker == checker && finding.phase == PHASE);
-    let finding = found.unwrap_or_else(|| panic!("no finding {checker}"));
-    println!("{checker}: {:?}", finding.verdict);
-    finding.verdict.name()
-}
+use crate::sequence_run::{JOB, PHASE, RECORDS, applied, good, look, note, of_attempt};
+use crate::support::{SECOND, event, verdict};
 
 /// Replaces one line of a sink's first file.
 fn change_line(files: &mut BTreeMap<String, String>, change: impl Fn(&str) -> String) {
@@ -196,7 +189,7 @@ const LEFTOVERS: [Case; 7] = [
 #[test]
 fn a_good_run_passes() {
     for checker in ["X1", "C1", "C2", "C3", "C4", "C5", "Z1", "V1"] {
-        assert_eq!(verdict(&good(), checker), "valid", "{checker}");
+        assert_eq!(verdict(&good(), checker, PHASE), "valid", "{checker}");
     }
 }
 
@@ -212,7 +205,7 @@ fn cancelled_job_may_output_a_prefix_of_each_split() {
             *text = text.lines().filter(early).map(|line| format!("{line}\n")).collect();
         }
     }
-    assert_eq!(verdict(&run, "X1"), "valid");
+    assert_eq!(verdict(&run, "X1", PHASE), "valid");
 }
 
 #[test]
@@ -225,7 +218,7 @@ fn only_a_damaged_checkpoint_may_be_half_committed() {
         record.numbers =
             [file(counted_file, Numbered::new(0).line()), file(uncounted_file, Numbered::new(1).line())].into();
         record.counts = [file("part-0-0", Counted { key: key_of(0), count: 1, id: 0 }.line())].into();
-        verdict(&run, "X1")
+        verdict(&run, "X1", PHASE)
     };
     assert_eq!(with(ExpectedEnd::Damaged, "part-0-9", "part-0-10"), "valid");
     assert_eq!(with(ExpectedEnd::Damaged, "part-0-10", "part-0-9"), "invalid");
@@ -239,7 +232,7 @@ fn data_lost_in_a_power_cut_may_reappear_unchanged() {
     let before = run.sequences[0].output_looks[0].clone();
     take(&mut run, 10);
     run.sequences[0].output_looks.push(OutputSample { at: 11 * SECOND, ..before });
-    assert_eq!(verdict(&run, "X1"), "valid");
+    assert_eq!(verdict(&run, "X1", PHASE), "valid");
 }
 
 #[test]
@@ -250,12 +243,12 @@ fn damaged_checkpoint_is_the_only_allowed_failure() {
     record.jobs[0].wanted = "FAILED".to_owned();
     record.jobs[0].ended = Some("FAILED".to_owned());
     record.jobs[0].words = "restore failed: read file:///run/checkpoints/66/a: it is damaged".to_owned();
-    assert_eq!(verdict(&run, "C5"), "valid");
+    assert_eq!(verdict(&run, "C5", PHASE), "valid");
     for (words, ended) in [("read 65/a: it is damaged", "FAILED"), ("66/a", "FINISHED"), ("lost", "FAILED")] {
         let job = &mut run.sequences[0].jobs[0];
         job.words = words.to_owned();
         job.ended = Some(ended.to_owned());
-        assert_eq!(verdict(&run, "C5"), "invalid", "{words} {ended}");
+        assert_eq!(verdict(&run, "C5", PHASE), "invalid", "{words} {ended}");
     }
 }
 
@@ -267,19 +260,19 @@ fn a_worker_without_its_mount_is_named_and_completes_no_checkpoint() {
     };
     run.faults[0].fault = Fault::WithoutMount;
     run.faults[0].proof = told("t1 sees a different folder at file:///run/checkpoints");
-    assert_eq!(verdict(&run, "W1"), "valid");
+    assert_eq!(verdict(&run, "W1", PHASE), "valid");
     run.faults[0].to = 8 * SECOND;
-    assert_eq!(verdict(&run, "W1"), "invalid", "a checkpoint is completed meanwhile");
+    assert_eq!(verdict(&run, "W1", PHASE), "invalid", "a checkpoint is completed meanwhile");
     run.faults[0].to = 6 * SECOND;
     run.faults[0].proof = told("t2 sees a different folder at file:///run/checkpoints");
-    assert_eq!(verdict(&run, "W1"), "invalid", "another one is named");
+    assert_eq!(verdict(&run, "W1", PHASE), "invalid", "another one is named");
 }
 
 #[test]
 fn of_two_workers_with_one_name_the_newer_one_stays() {
     let mut run = good();
     run.faults[0].fault = Fault::SameName;
-    assert_eq!(verdict(&run, "W1"), "invalid", "no task manager has registered");
+    assert_eq!(verdict(&run, "W1", PHASE), "invalid", "no task manager has registered");
     let registers = |run: &mut Run, at: u64, process: u32| {
         let rest = format!(r#""ev":"tm_register","leader_term":3,"task_manager":"{JOB}""#);
         let mut record = event(at, "task_manager", "t1", &rest);
@@ -289,9 +282,9 @@ fn of_two_workers_with_one_name_the_newer_one_stays() {
     for (at, process) in [(SECOND, 7), (4 * SECOND, 8), (5 * SECOND + 1, 8), (7 * SECOND, 7)] {
         registers(&mut run, at, process);
     }
-    assert_eq!(verdict(&run, "W1"), "valid");
+    assert_eq!(verdict(&run, "W1", PHASE), "valid");
     registers(&mut run, 5 * SECOND + 2, 7);
-    assert_eq!(verdict(&run, "W1"), "invalid", "the older one comes back too early");
+    assert_eq!(verdict(&run, "W1", PHASE), "invalid", "the older one comes back too early");
 }
 
 #[test]
@@ -299,6 +292,6 @@ fn every_injected_anomaly_is_detected() {
     for (name, checker, expected, spoil) in EXACTLY_ONCE.into_iter().chain(CHECKPOINTS).chain(LEFTOVERS) {
         let mut run = good();
         spoil(&mut run);
-        assert_eq!(verdict(&run, checker), expected, "{name}");
+        assert_eq!(verdict(&run, checker, PHASE), expected, "{name}");
     }
 }

@@ -12,7 +12,8 @@ use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
 use tidemill_model::event::{EventFile, EventRecord};
 use tidemill_model::id::{CheckpointId, JobId};
 
-pub(crate) const SECOND: u64 = 1_000_000_000;
+use crate::support::{SECOND, event};
+
 pub(crate) const PHASE: &str = "exactly-once";
 pub(crate) const JOB: &str = "01890a5dac96774bbcceb302099a8057";
 const INCARNATION: &str = "01890a5dac96774bbcceb302099a8058";
@@ -23,13 +24,6 @@ const SUBTASKS: u64 = 2;
 
 fn job() -> JobId {
     JOB.parse().expect("a job")
-}
-
-pub(crate) fn event(at: u64, role: &str, name: &str, rest: &str) -> EventRecord {
-    let line = format!(
-        r#"{{"mono_ns":{at},"wall_ns":1,"host":"h","pid":7,"boot_id":"b","role":"{role}","name":"{name}",{rest}}}"#
-    );
-    EventRecord::parse(&line).expect("an event")
 }
 
 /// Logs a command as applied by two replicas, 1 ms apart.

@@ -282,7 +282,7 @@ impl SplitReader for RoundRobinSource {
 
 /// Emits each record's timestamp as a watermark.
 #[derive(Clone)]
-struct PunctuatedWatermarks;
+pub(super) struct PunctuatedWatermarks;
 
 impl WatermarkGenerator<Timestamp> for PunctuatedWatermarks {
     fn on_record(&mut self, _record: &Timestamp, time: Timestamp) -> Option<Timestamp> {

@@ -84,19 +84,7 @@ fn oversized_record_fails_the_job_permanently() {
 
 #[test]
 fn local_channel_queues_few_large_records() {
-    let flow = strings(u64::MAX, 10 * 1024);
-    let mut deployment = deployment(&flow, AttemptNumber(0));
-    deployment.start.truncate(1);
-    let (mut executor, events) = executor(flow);
-    executor.deploy(&deployment);
-    // The count stops growing once the channel is full.
-    let mut before = u64::MAX;
-    while before == 0 || executor.watch().get().records_in != before {
-        before = executor.watch().get().records_in;
-        (0..1000).for_each(|_| std::thread::yield_now());
-    }
-    executor.cancel(&deployment.start);
-    assert_eq!(ends(&events, 1), [TerminalState::Canceled]);
+    let queued = fill_output_and_cancel(strings(u64::MAX, 10 * 1024));
     // Allow one megabyte per queue entry, one for the open batch, and the source's counting granularity.
-    assert!(before < 5_000, "{before} records of 10 KiB wait");
+    assert!(queued < 5_000, "{queued} records of 10 KiB wait");
 }

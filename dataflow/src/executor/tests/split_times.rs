@@ -9,10 +9,11 @@ use tidemill_model::job::RuntimeMode;
 use tidemill_test_servers::until;
 
 use super::checkpoints::{acknowledged, command};
+use super::idleness::PunctuatedWatermarks;
 use super::*;
 use crate::engine::watermark_clock::WatermarkClock;
 use crate::flow::add_source;
-use crate::function::{Collector, ProcessContext, ProcessFunction, WatermarkGenerator};
+use crate::function::{Collector, ProcessContext, ProcessFunction};
 use crate::operator::Process;
 use crate::record::Timestamp;
 use crate::source::{Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, WithTimes};
@@ -85,20 +86,6 @@ impl SplitReader for OneRecordReader {
 
     fn split(&self) -> Timestamp {
         self.time
-    }
-}
-
-/// Emits each record's timestamp as a watermark.
-#[derive(Clone)]
-struct PunctuatedWatermarks;
-
-impl WatermarkGenerator<Timestamp> for PunctuatedWatermarks {
-    fn on_record(&mut self, _record: &Timestamp, time: Timestamp) -> Option<Timestamp> {
-        Some(time)
-    }
-
-    fn on_interval(&mut self) -> Option<Timestamp> {
-        None
     }
 }
 

@@ -29,7 +29,7 @@ fn write(folder: &Path, before: &str, line: impl Fn(&Event) -> String) -> Result
     Ok(())
 }
 
-fn csv(event: &Event) -> String {
+pub(super) fn csv(event: &Event) -> String {
     let Event { number, key, time, value } = event;
     format!("{number};{key};{time};{value}")
 }

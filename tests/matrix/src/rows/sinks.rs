@@ -10,6 +10,7 @@ use tidemill::{
     UserError,
 };
 
+use super::files::csv;
 use crate::events::{Event, events};
 use crate::job::{LAST, OUTPUT};
 use crate::reference::{halves, lines, ms};
@@ -18,11 +19,6 @@ use crate::setting::ExecutionScenario;
 
 /// Guarantee of non-transactional sinks.
 const REPEATS: Guarantee = Guarantee::Repeats("what came after the checkpoint is written again");
-
-fn csv(event: &Event) -> String {
-    let Event { number, key, time, value } = event;
-    format!("{number};{key};{time};{value}")
-}
 
 pub(super) const ROWS: &[Row] = &[
     Row {

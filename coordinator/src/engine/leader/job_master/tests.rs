@@ -21,6 +21,7 @@ use expect_test::Expect;
 use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::JobSpec;
+use tidemill_model::job_graph::Partitioning;
 use tidemill_model::protocol::{FinalizationKind, FinalizationReport};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::{Instant, Timestamp};
@@ -37,6 +38,13 @@ const SETTINGS: JobMasterSettings = JobMasterSettings {
     history_size: 10,
     late_writes: Duration::from_secs(2),
 };
+
+/// Two pipelines side by side, one on each task manager: `v0[i]` forwards to `v1[i]`.
+fn pipelines() -> JobSpec {
+    let mut spec = spec(5);
+    spec.graph.edges[0].partitioning = Partitioning::Forward;
+    spec
+}
 
 /// A master whose proposals are applied at once, unless the test holds them back.
 struct Harness {

@@ -5,22 +5,13 @@ use std::time::Duration;
 use expect_test::expect;
 use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 use tidemill_model::id::AttemptNumber;
-use tidemill_model::job::JobSpec;
-use tidemill_model::job_graph::Partitioning;
 use tidemill_model::protocol::ExecutorProcess;
 use tidemill_model::restart::RestartStrategy;
 use tidemill_model::time::{Instant, Timestamp};
 
-use super::{Harness, JobMasterAction, JobMasterEvent, host};
+use super::{Harness, JobMasterAction, JobMasterEvent, host, pipelines};
 use crate::engine::fixture::{attempt, failure, finished, report, spec};
 use crate::engine::replicated::{CommandBody, JobState, Response};
-
-/// Two pipelines side by side: `v0[i]` forwards to `v1[i]`.
-fn pipelines() -> JobSpec {
-    let mut spec = spec(5);
-    spec.graph.edges[0].partitioning = Partitioning::Forward;
-    spec
-}
 
 #[test]
 fn only_the_region_of_a_failure_is_replaced() {

@@ -4,19 +4,10 @@ use std::time::Duration;
 
 use expect_test::expect;
 use tidemill_model::execution::{ExecutionState, FailureKind};
-use tidemill_model::job::JobSpec;
-use tidemill_model::job_graph::Partitioning;
 use tidemill_model::time::Timestamp;
 
-use super::{CommandBody, Harness, JobMasterEvent, host};
+use super::{CommandBody, Harness, JobMasterEvent, host, pipelines};
 use crate::engine::fixture::{failure, spec, task_manager};
-
-/// Two pipelines side by side, one on each task manager.
-fn pipelines() -> JobSpec {
-    let mut spec = spec(5);
-    spec.graph.edges[0].partitioning = Partitioning::Forward;
-    spec
-}
 
 impl Harness {
     fn drain(&mut self, n: u128, draining: bool) -> String {
