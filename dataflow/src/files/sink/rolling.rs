@@ -22,8 +22,8 @@ use rustix::io::Errno;
 use tidemill_failpoint::FailPoint;
 use tidemill_model::id::{AttemptNumber, JobId, SubtaskIndex};
 
-use super::durable::{create_folder, rename, sync_file, sync_folder as sync_names};
-use super::staged::Error;
+use super::durable::{create_folder, rename, sync_file};
+use super::staged::{Error, io_error, sync_folder};
 use crate::engine::transactions::Transactions;
 use crate::plan::RollingOutput;
 use crate::record::Timestamp;
@@ -65,11 +65,6 @@ impl RollingOutput {
             Err(error) => Err(io_error("list", &self.folder)(error)),
         }
     }
-}
-
-fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
-    let path = path.to_owned();
-    move |source| Error::Io { action, path, source }
 }
 
 enum PublishPolicy {
@@ -276,10 +271,6 @@ impl RollingParts {
             }
         }
     }
-}
-
-fn sync_folder(folder: &Path) -> Result<(), Error> {
-    sync_names(folder).map_err(io_error("sync", folder))
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ mod permissions;
 mod places;
 
 pub use error::Error;
-use error::io_error;
+pub(super) use error::io_error;
 pub use part::{StagedPart, StagedPosition};
 use permissions::Permissions;
 use places::StagingPaths;
@@ -276,7 +276,7 @@ fn remove_mark(mark: &Path) -> Result<(), Error> {
     }
 }
 
-fn sync_folder(folder: &Path) -> Result<(), Error> {
+pub(super) fn sync_folder(folder: &Path) -> Result<(), Error> {
     durable::sync_folder(folder).map_err(io_error("sync", folder))
 }
 
