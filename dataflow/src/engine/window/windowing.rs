@@ -95,11 +95,6 @@ impl<T: Clone> WindowDefinition<T> {
         Self::new(Assigner::global(), Some(AnyTrigger::Count(count).purging()), 0, PaneSharing::Windows)
     }
 
-    /// Creates a window that fires every `slide` records. An evictor bounds its size.
-    pub fn count_sliding(slide: u64) -> Result<Self, Error> {
-        Self::new(Assigner::global(), Some(AnyTrigger::Count(slide)), 0, PaneSharing::Windows)
-    }
-
     /// Puts a record into its windows and emits those that fire at once.
     ///
     /// In processing time the clock decides on the windows, not the timestamp.

@@ -62,7 +62,8 @@ fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
         }
     }
     for (size, slide) in [(5i64, 2i64), (2, 5), (3, 3), (4, 1)] {
-        let windowing = WindowDefinition::count_sliding(slide.unsigned_abs()).unwrap();
+        let trigger = Some(AnyTrigger::Count(slide.unsigned_abs()));
+        let windowing = WindowDefinition::new(Assigner::global(), trigger, 0, PaneSharing::Windows).unwrap();
         let evictor = AnyEvictor::count(usize::try_from(size).unwrap(), Order::Before).unwrap();
         let mut keeper = EvictingWindowCallbacks { evictor, fired: Vec::new() };
         let mut keys = KeyWindows::default();
