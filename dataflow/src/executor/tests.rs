@@ -163,7 +163,7 @@ fn a_repeated_deployment_starts_nothing_but_reports_again() {
 }
 
 #[test]
-fn an_attempt_that_the_graph_does_not_have_fails() {
+fn deploying_an_unknown_subtask_fails_with_a_graph_mismatch() {
     let flow = endless(1, Some(1));
     let mut deployment = deployment(&flow, AttemptNumber(0));
     deployment.start[0].vertex.subtask = SubtaskIndex(7);

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_does_not_queue() {
+    fn delayed_packets_do_not_wait_for_each_other() {
         assert_eq!(arrivals(LinkImpairment::Delay(Duration::from_millis(30)), 2), (vec![Some(30); 2], 2));
     }
 

@@ -94,7 +94,7 @@ fn partial_batch_is_sent_after_its_delay() {
 }
 
 #[test]
-fn checkpoint_waits_for_pending_items_and_counts_refusals_once() {
+fn restart_loses_no_pending_item_and_counts_each_refusal_once() {
     let script: Script = |index, number| match (index, number % 10) {
         (3, _) => Some(Err("reset".into())),
         (_, 0) => Some(Ok(Answer::Refused("round".to_owned()))),

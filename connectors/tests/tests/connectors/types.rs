@@ -152,7 +152,7 @@ fn damaged_json_with_long_numbers_never_panics() {
 #[test]
 fn avro_union_branches_match_by_full_name() {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-    enum Twin {
+    enum NamespacedDeposit {
         #[serde(rename = "shop.Deposit")]
         Shop(Amount),
         #[serde(rename = "bank.Deposit")]
@@ -162,8 +162,11 @@ fn avro_union_branches_match_by_full_name() {
         |name| format!(r#"{{"type": "record", "name": "{name}", "fields": [{{"name": "cents", "type": "long"}}]}}"#);
     let twins = format!("[{}, {}]", record("shop.Deposit"), record("bank.Deposit"));
     let (mut bytes, mut format) = (Vec::new(), Avro::new(&twins).unwrap());
-    format.encode(&Twin::Bank(Amount { cents: 1 }), &mut bytes).unwrap();
-    assert_eq!((&bytes[..], format.decode(&bytes).unwrap()), (&[2, 2][..], Some(Twin::Bank(Amount { cents: 1 }))));
+    format.encode(&NamespacedDeposit::Bank(Amount { cents: 1 }), &mut bytes).unwrap();
+    assert_eq!(
+        (&bytes[..], format.decode(&bytes).unwrap()),
+        (&[2, 2][..], Some(NamespacedDeposit::Bank(Amount { cents: 1 })))
+    );
     assert_fails(Avro::<Event>::new(&twins).unwrap().decode(&bytes), &["bank.Deposit fits no single variant"]);
 
     let (folder, both) = (Folder::default(), format!("[{}, {}]", record("Deposit"), record("Withdrawal")));

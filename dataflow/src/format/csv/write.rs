@@ -24,8 +24,11 @@ pub struct CsvFormat {
 impl<T: Serialize> Format<T> for CsvFormat {
     #[inline]
     fn write(&mut self, record: &T, text: &mut Vec<u8>) -> Result<(), String> {
-        let mut fields =
-            FlatteningSerializer(UnquotedFields { text, delimiter: self.field_delimiter.as_bytes(), is_first: true });
+        let mut fields = FlatteningSerializer(UnquotedFieldWriter {
+            text,
+            delimiter: self.field_delimiter.as_bytes(),
+            is_first: true,
+        });
         record.serialize(&mut fields).map_err(|Error(message)| message)?;
         text.extend_from_slice(self.row_delimiter.as_bytes());
         Ok(())
@@ -33,13 +36,13 @@ impl<T: Serialize> Format<T> for CsvFormat {
 }
 
 /// Writes one record's fields without quoting.
-struct UnquotedFields<'a> {
+struct UnquotedFieldWriter<'a> {
     text: &'a mut Vec<u8>,
     delimiter: &'a [u8],
     is_first: bool,
 }
 
-impl Row for UnquotedFields<'_> {
+impl Row for UnquotedFieldWriter<'_> {
     #[inline]
     fn text(&mut self, text: &[u8]) -> Result<(), Error> {
         if !self.is_first {

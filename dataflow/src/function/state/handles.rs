@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use tidemill_model::key::Key;
 
-use super::merging::{MergingTable, Reduce};
+use super::merging::{AccumulatorTable, Reduce};
 use crate::function::{Aggregate, KeyedContext};
 use crate::record::Data;
 use crate::state::{ListTable, MapStateEntries, ValueTable};
@@ -181,19 +181,19 @@ impl<U: Ord + Data, V: Data> MapState<U, V> {
 impl<V: Data> ReducingState<V> {
     /// Returns the current key's reduced value.
     pub fn get<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>) -> Option<&'a V> {
-        let state = context.runtime.states.state::<MergingTable<K, V, Reduce<V>>>(self.index);
+        let state = context.runtime.states.state::<AccumulatorTable<K, V, Reduce<V>>>(self.index);
         state.values.get(context.hash, context.key)
     }
 
     /// Reduces `value` into the current key's value.
     pub fn add<K: Key>(self, context: &mut KeyedContext<'_, K>, value: V) {
-        let state = context.runtime.states.state::<MergingTable<K, V, Reduce<V>>>(self.index);
+        let state = context.runtime.states.state::<AccumulatorTable<K, V, Reduce<V>>>(self.index);
         state.add(context.hash, context.key, value);
     }
 
     /// Removes and returns the current key's value.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) -> Option<V> {
-        let state = context.runtime.states.state::<MergingTable<K, V, Reduce<V>>>(self.index);
+        let state = context.runtime.states.state::<AccumulatorTable<K, V, Reduce<V>>>(self.index);
         state.values.remove(context.hash, context.key)
     }
 }
@@ -201,19 +201,19 @@ impl<V: Data> ReducingState<V> {
 impl<T: 'static, A: Aggregate<T>> AggregatingState<T, A> {
     /// Returns the result of the current key's accumulator.
     pub fn get<K: Key>(self, context: &mut KeyedContext<'_, K>) -> Option<A::Out> {
-        let state = context.runtime.states.state::<MergingTable<K, A::Accumulator, A>>(self.index);
+        let state = context.runtime.states.state::<AccumulatorTable<K, A::Accumulator, A>>(self.index);
         state.result::<T>(context.hash, context.key)
     }
 
     /// Adds a record to the current key's accumulator.
     pub fn add<K: Key>(self, context: &mut KeyedContext<'_, K>, record: T) {
-        let state = context.runtime.states.state::<MergingTable<K, A::Accumulator, A>>(self.index);
+        let state = context.runtime.states.state::<AccumulatorTable<K, A::Accumulator, A>>(self.index);
         state.add_to(context.hash, context.key, record);
     }
 
     /// Removes the current key's accumulator.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) {
-        let state = context.runtime.states.state::<MergingTable<K, A::Accumulator, A>>(self.index);
+        let state = context.runtime.states.state::<AccumulatorTable<K, A::Accumulator, A>>(self.index);
         state.values.remove(context.hash, context.key);
     }
 }

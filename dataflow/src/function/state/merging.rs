@@ -11,12 +11,12 @@ use crate::user_error::UserError;
 pub(super) type Reduce<V> = Box<dyn FnMut(&mut V, V)>;
 
 /// Per-key values and their reduce or aggregate function.
-pub(super) struct MergingTable<K, V, F> {
+pub(super) struct AccumulatorTable<K, V, F> {
     pub(super) values: ValueTable<K, V>,
     pub(super) function: F,
 }
 
-impl<K: Key, V: Data> MergingTable<K, V, Reduce<V>> {
+impl<K: Key, V: Data> AccumulatorTable<K, V, Reduce<V>> {
     pub(super) fn add(&mut self, hash: KeyHash, key: &K, value: V) {
         match self.values.get_mut(hash, key) {
             Some(kept) => (self.function)(kept, value),
@@ -25,7 +25,7 @@ impl<K: Key, V: Data> MergingTable<K, V, Reduce<V>> {
     }
 }
 
-impl<K: Key, V: Data, A> MergingTable<K, V, A> {
+impl<K: Key, V: Data, A> AccumulatorTable<K, V, A> {
     pub(super) fn add_to<T>(&mut self, hash: KeyHash, key: &K, record: T)
     where
         A: Aggregate<T, Accumulator = V>,
@@ -44,7 +44,7 @@ impl<K: Key, V: Data, A> MergingTable<K, V, A> {
     }
 }
 
-impl<K: Key, V: Data, F: 'static> AnyState<K> for MergingTable<K, V, F> {
+impl<K: Key, V: Data, F: 'static> AnyState<K> for AccumulatorTable<K, V, F> {
     fn prepare(&mut self, keys: &[(KeyHash, K)]) {
         self.values.prepare(keys);
     }

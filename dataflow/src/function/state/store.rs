@@ -8,7 +8,7 @@ use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
 
 use super::handles::{AggregatingState, ListState, MapState, ReducingState, ValueState};
-use super::merging::{MergingTable, Reduce};
+use super::merging::{AccumulatorTable, Reduce};
 use crate::engine::snapshot::StateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
@@ -238,7 +238,7 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         record::check::<V>()?;
         let shape = (StateKind::Reducing, vec![type_name::<V>()]);
         let function: Reduce<V> = Box::new(reduce);
-        let make = |tables: &StateTableFactory<'_>, expiry| MergingTable {
+        let make = |tables: &StateTableFactory<'_>, expiry| AccumulatorTable {
             values: ValueTable::<K, V>::new(tables, expiry),
             function,
         };
@@ -256,7 +256,7 @@ impl<'a, K: Key> StateRegistry<'a, K> {
     ) -> Result<AggregatingState<T, A>, Error> {
         record::check::<A::Accumulator>()?;
         let shape = (StateKind::Aggregating, vec![type_name::<T>(), type_name::<A::Accumulator>()]);
-        let make = |tables: &StateTableFactory<'_>, expiry| MergingTable {
+        let make = |tables: &StateTableFactory<'_>, expiry| AccumulatorTable {
             values: ValueTable::<K, A::Accumulator>::new(tables, expiry),
             function: aggregate,
         };

@@ -207,7 +207,7 @@ fn bad_records_in_s3_are_skipped_or_diverted() {
 }
 
 #[test]
-fn records_are_encoded_before_a_checkpoint_holds_them() {
+fn folder_sink_writes_tagged_enums_and_skips_unencodable_records() {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
     #[serde(tag = "kind")]
     enum Event {

@@ -26,7 +26,7 @@ fn panes_and_single_windows_agree_on_random_streams() {
     ];
     for seed in 0..120 {
         for (size, slide, offset) in shapes {
-            let mut numbers = Numbers(seed * 1_000_003 + u64::try_from(size * 64 + slide).unwrap());
+            let mut numbers = SplitMix64(seed * 1_000_003 + u64::try_from(size * 64 + slide).unwrap());
             let base = BASES[usize::try_from(seed).unwrap() % BASES.len()];
             let lateness = [0, 0, 1, 7, 30, i64::MAX][usize::try_from(numbers.between(0, 6)).unwrap()];
             let steps = numbers.stream(base, 30);
@@ -47,7 +47,7 @@ fn panes_and_single_windows_agree_on_random_streams() {
 #[test]
 fn explicit_default_trigger_matches_the_implicit_one() {
     for seed in 0..100 {
-        let steps = Numbers(seed).stream(0, 30);
+        let steps = SplitMix64(seed).stream(0, 30);
         let assigner = Assigner::tumbling(10, 2).unwrap();
         let fast = Driver::of(assigner, None, 5).play(&steps);
         assert_eq!(Driver::of(assigner, Some(AnyTrigger::EventTime), 5).play(&steps), fast, "{seed}");

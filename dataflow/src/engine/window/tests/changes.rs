@@ -41,7 +41,7 @@ fn resizing_merges_open_windows_into_new_ones_or_keeps_them() {
         [(10, 10, 0), (20, 20, 0), (20, 20, 10), (20, 20, 5), (20, 10, 0), (30, 20, 0), (10, 20, 5), (60, 20, 0)];
     for (one, other) in shapes.into_iter().flat_map(|one| shapes.map(|other| (one, other))) {
         for seed in 0..20 {
-            let mut numbers = Numbers(seed);
+            let mut numbers = SplitMix64(seed);
             let layout = |(size, slide, offset)| tumbling_or_sliding(size, slide, offset);
             let before = layout(one);
             let after = layout(other);

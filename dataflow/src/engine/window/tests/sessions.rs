@@ -10,7 +10,7 @@ fn driver(gap: i64, lateness: i64) -> Driver {
 #[test]
 fn sessions_agree_with_an_oracle_on_random_streams() {
     for seed in 0..600u64 {
-        let mut numbers = Numbers(seed ^ 0x5e55);
+        let mut numbers = SplitMix64(seed ^ 0x5e55);
         let base = BASES[usize::try_from(seed).unwrap() % BASES.len()];
         let lateness = [0, 0, 3, 25, i64::MAX][usize::try_from(numbers.between(0, 5)).unwrap()];
         let gap = Some(numbers.between(1, 12)).filter(|_| seed % 2 == 0);

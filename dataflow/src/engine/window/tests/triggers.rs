@@ -23,7 +23,7 @@ fn delta(threshold: f64) -> AnyTrigger<i64> {
 #[test]
 fn count_windows_are_chunks_of_the_stream() {
     for seed in 0..50 {
-        let mut numbers = Numbers(seed);
+        let mut numbers = SplitMix64(seed);
         let count = numbers.between(1, 9);
         let length = numbers.between(0, 60);
         let mut driver = Driver::new(WindowDefinition::count(u64::try_from(count).unwrap()).unwrap());

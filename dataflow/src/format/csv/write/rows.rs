@@ -65,7 +65,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for CsvRows {
         };
         let columns = columns.map_err(|Error(message)| message)?;
         if !columns.names.is_empty() {
-            let mut row = QuotedFields { text: &mut text, style: self.style, columns: None, is_first: true };
+            let mut row = QuotedFieldWriter { text: &mut text, style: self.style, columns: None, is_first: true };
             columns.names.iter().for_each(|name| row.field(name, true));
             end(&mut text, 0);
         }
@@ -76,7 +76,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for CsvRows {
     fn write(&mut self, record: &T, text: &mut Vec<u8>) -> Result<(), String> {
         let start = text.len();
         let columns = self.columns.as_mut();
-        let mut fields = FlatteningSerializer(QuotedFields { text, style: self.style, columns, is_first: true });
+        let mut fields = FlatteningSerializer(QuotedFieldWriter { text, style: self.style, columns, is_first: true });
         fields.0.begin();
         record.serialize(&mut fields).and_then(|()| fields.0.check_end()).map_err(|Error(message)| message)?;
         end(text, start);
@@ -93,14 +93,14 @@ fn end(text: &mut Vec<u8>, start: usize) {
 }
 
 /// Writes the fields of one record.
-struct QuotedFields<'a> {
+struct QuotedFieldWriter<'a> {
     text: &'a mut Vec<u8>,
     style: CsvStyle,
     columns: Option<&'a mut Columns>,
     is_first: bool,
 }
 
-impl QuotedFields<'_> {
+impl QuotedFieldWriter<'_> {
     fn begin(&mut self) {
         if let Some(columns) = &mut self.columns {
             columns.begin_record();
@@ -149,7 +149,7 @@ impl QuotedFields<'_> {
     }
 }
 
-impl Row for QuotedFields<'_> {
+impl Row for QuotedFieldWriter<'_> {
     fn text(&mut self, text: &[u8]) -> Result<(), Error> {
         self.checked_field(text, true)
     }
