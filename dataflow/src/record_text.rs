@@ -17,7 +17,7 @@ pub fn record_text<T: Serialize>(record: &T) -> String {
     match catch_unwind(AssertUnwindSafe(|| record.serialize(Renderer(&mut text)))) {
         Ok(Ok(())) => text,
         Ok(Err(StopReason::Full)) => text + "...",
-        Ok(Err(StopReason::Failed)) | Err(_) => format!("a {} that cannot be shown", std::any::type_name::<T>()),
+        Ok(Err(StopReason::Failed)) | Err(_) => format!("a {} that cannot be serialized", std::any::type_name::<T>()),
     }
 }
 
@@ -328,7 +328,7 @@ mod tests {
                 std::panic::resume_unwind(Box::new("outer"));
             }));
             assert!(outer.is_err());
-            assert!(text.ends_with("FailingRecord that cannot be shown"), "{text}");
+            assert!(text.ends_with("FailingRecord that cannot be serialized"), "{text}");
         }
     }
 }

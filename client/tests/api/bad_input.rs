@@ -183,7 +183,7 @@ fn panic_is_reported_even_if_its_record_cannot_be_shown() {
     let Err(Error::JobFailed { failure, .. }) = harness.push(Unwritable(BAD), None) else { panic!("it must fail") };
     assert_eq!(failure.operator.as_deref(), Some("Filter"));
     assert!(failure.message.starts_with("out of tea; record: a "), "{}", failure.message);
-    assert!(failure.message.ends_with("Unwritable that cannot be shown"), "{}", failure.message);
+    assert!(failure.message.ends_with("Unwritable that cannot be serialized"), "{}", failure.message);
 }
 
 #[test]

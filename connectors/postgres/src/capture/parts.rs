@@ -69,7 +69,7 @@ pub(super) fn awaited_rows<E>(
         altered(
             worker,
             &format!(
-                "table {} has rows that joined with a partition, or were loaded while it was unlogged",
+                "table {} has rows that came with an attached partition, or were loaded while it was unlogged",
                 table.name
             ),
             &(row.part, &row.key),

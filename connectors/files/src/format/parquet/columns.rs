@@ -102,7 +102,7 @@ impl Columns<'_> {
             let name = &names[0];
             if names.len() > 1 && find(name).is_none() {
                 return Err(Error::new(format!(
-                    "cannot tell the name from the aliases in {names:?}; remove the aliases"
+                    "cannot choose a column name among {names:?}: the field has serde aliases; remove the aliases"
                 )));
             }
             let of = self.add(shape, find(name), format!("{path}.{name}").trim_start_matches('.'));

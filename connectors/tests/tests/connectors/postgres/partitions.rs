@@ -55,7 +55,7 @@ fn rows_that_bypass_the_wal_fail_the_job() {
             "ALTER TABLE #_low SET UNLOGGED; INSERT INTO # VALUES (2); ALTER TABLE #_low SET LOGGED",
             "while it was unlogged",
         ),
-        ("BEGIN; SAVEPOINT s; INSERT INTO #_high VALUES (11); RELEASE s; ATTACH; COMMIT", "joined with a partition"),
+        ("BEGIN; SAVEPOINT s; INSERT INTO #_high VALUES (11); RELEASE s; ATTACH; COMMIT", "an attached partition"),
         ("REVOKE SELECT ON # FROM #; INSERT INTO #_high VALUES (11); ATTACH;", "cannot check the rows"),
         ("BEGIN; ATTACH; COMMIT; INSERT INTO # VALUES (11); COMMIT; ALTER TABLE # DETACH PARTITION #_high", "detached"),
     ];
