@@ -53,7 +53,7 @@ impl OrdersCluster {
         Ok(orders)
     }
 
-    /// Sets the [`ThrottleDelays`](orders::Pace).
+    /// Sets the [`ThrottleDelays`](orders::ThrottleDelays).
     #[must_use]
     pub fn at(self, pace: &'static str) -> Self {
         Self { pace, ..self }
