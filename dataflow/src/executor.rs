@@ -31,7 +31,7 @@ use crate::support::counter::on_behalf_of;
 use crate::support::mailbox::{Mail, TaskWaker};
 pub use crate::support::progress::ProgressWatch;
 use crate::support::spawn::{TaskKind, spawn_awaited};
-use crate::support::watermark_group::{AlignedSubtask, SharedGroup};
+use crate::support::watermark_group::{AlignedSubtask, SharedAlignmentGroup};
 use crate::task::{TaskEnvironment, TaskResources};
 
 /// Capacity of a task's mailbox. It can be small, because one pending cancellation suffices.
@@ -93,7 +93,7 @@ pub struct Executor {
     async_pool: Arc<AsyncPool>,
     wirings: BTreeMap<AttemptNumber, Arc<ChannelRegistry>>,
     /// Watermark alignment groups, by attempt number and name.
-    groups: BTreeMap<(AttemptNumber, String), SharedGroup>,
+    groups: BTreeMap<(AttemptNumber, String), SharedAlignmentGroup>,
     tasks: BTreeMap<ExecutionAttemptId, RunningTask>,
     /// `Ok(None)` if checkpointing is disabled; `Err` if the storage cannot be opened.
     checkpointing: Result<Option<CheckpointConfig>, Failure>,

@@ -48,7 +48,7 @@ mod with_state;
 use tidemill_dataflow::flow::{OperatorIndex, VertexIndex, add_source};
 use tidemill_dataflow::pipe::{Input, Pipe};
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::source::{FromSource, FromSplits, PlainSource, Source, Times};
+use tidemill_dataflow::source::{FromSource, FromSplits, PlainSource, Source, SplitTimeAssigner};
 
 use crate::environment::Environment;
 
@@ -217,7 +217,7 @@ impl Environment {
     }
 
     /// Adds a source whose split enumerator runs in a hidden subtask.
-    fn split_source<S: Source, W: Times<S::Out>>(
+    fn split_source<S: Source, W: SplitTimeAssigner<S::Out>>(
         &self,
         name: &str,
         parameters: Vec<String>,

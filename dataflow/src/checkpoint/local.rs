@@ -8,14 +8,14 @@ use tidemill_model::id::CheckpointId;
 use tidemill_storage::LocalCopy;
 
 /// Tracks this machine's copies, if local copies are enabled.
-pub(super) struct LocalCopies {
+pub(super) struct LocalSnapshotCopies {
     copy: Option<LocalCopy>,
     process: String,
     /// Files of each acknowledged checkpoint, starting with the latest completed one.
     paths: BTreeMap<CheckpointId, BTreeSet<String>>,
 }
 
-impl LocalCopies {
+impl LocalSnapshotCopies {
     pub(super) fn new(copy: Option<LocalCopy>, process: String) -> Self {
         Self { copy, process, paths: BTreeMap::new() }
     }

@@ -34,11 +34,11 @@ use crate::engine::state_shape::StateShape;
 use crate::state::{KeyedStateSnapshot, ValueSnapshot};
 
 pub(crate) use notices::CheckpointNotifications;
-pub(crate) use piece::{LocalFileRange, Piece};
-pub(crate) use restore::{Origin, PreviousSubtaskSnapshot, RestoredInProgressFile, RestoredSnapshots};
+pub(crate) use piece::{LocalFileRange, StagedPiece};
+pub(crate) use restore::{PreviousSubtaskSnapshot, RestoreOrigin, RestoredInProgressFile, RestoredSnapshots};
 pub(crate) use savepoint::SavepointSource;
 pub(crate) use text::CheckpointedFilePrefix;
-pub(crate) use writer::{Message, SnapshotWriter};
+pub(crate) use writer::{SnapshotWriter, WriterCommand};
 
 #[derive(Clone)]
 pub(crate) struct CheckpointConfig {
@@ -166,10 +166,10 @@ pub(crate) struct StatePart {
     pub(crate) types: Vec<String>,
     /// `None` for non-keyed state.
     pub(crate) shape: Option<StateShape>,
-    pub(crate) content: Content,
+    pub(crate) content: SnapshotContent,
 }
 
-pub(crate) enum Content {
+pub(crate) enum SnapshotContent {
     Keyed(Box<dyn KeyedStateSnapshot>),
     /// A non-keyed value.
     Value(Box<dyn ValueSnapshot>),
@@ -177,7 +177,7 @@ pub(crate) enum Content {
     /// snapshot that may outlive the job first copies the text.
     File(Box<dyn ValueSnapshot>, FilePrefix, Option<CheckpointedFilePrefix>),
     /// A non-keyed value and staged bytes. Each piece is stored once, and later checkpoints refer to it.
-    Pieces(Box<dyn ValueSnapshot>, Vec<Piece>),
+    Pieces(Box<dyn ValueSnapshot>, Vec<StagedPiece>),
     /// The subtask's in-flight input, in wire form.
     InFlight(Bytes),
 }

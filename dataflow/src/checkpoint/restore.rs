@@ -42,7 +42,7 @@ pub(crate) struct PreviousSubtaskSnapshot {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum RestoreOrigin {
     /// A checkpoint of the job itself.
     Checkpoint,
     /// A savepoint, possibly from another program.
@@ -97,7 +97,7 @@ pub(crate) struct RestoredSnapshots {
     snapshots: Vec<Snapshot>,
     subtask: u32,
     parallelism: u32,
-    origin: Origin,
+    origin: RestoreOrigin,
     /// Whether state in earlier stores is restored through this subtask's store.
     store_is_open: Cell<bool>,
 }
@@ -118,7 +118,7 @@ impl RestoredSnapshots {
         earlier: Vec<PreviousSubtaskSnapshot>,
         storage: &JobStorage,
         (subtask, parallelism): (u32, u32),
-        origin: Origin,
+        origin: RestoreOrigin,
     ) -> Result<Self, Error> {
         let open = |PreviousSubtaskSnapshot { subtask, parallelism, state: SubtaskState(handles) }| {
             let index = match handles.first() {
@@ -130,7 +130,7 @@ impl RestoredSnapshots {
         };
         let snapshots = earlier.into_iter().map(open).collect::<Result<_, Error>>()?;
         // Sampling skips state that needs a store.
-        let store_is_open = Cell::new(origin == Origin::Sample);
+        let store_is_open = Cell::new(origin == RestoreOrigin::Sample);
         Ok(Self { storage: storage.clone(), snapshots, subtask, parallelism, origin, store_is_open })
     }
 
@@ -140,11 +140,11 @@ impl RestoredSnapshots {
             vec![PreviousSubtaskSnapshot { subtask: 0, parallelism: 1, state }],
             storage,
             (0, 1),
-            Origin::Checkpoint,
+            RestoreOrigin::Checkpoint,
         )
     }
 
-    pub(crate) fn origin(&self) -> Origin {
+    pub(crate) fn origin(&self) -> RestoreOrigin {
         self.origin
     }
 
@@ -206,7 +206,7 @@ impl RestoredSnapshots {
                 Some((form, ContentIndex::Keyed(groups))) => {
                     let mut groups: Vec<_> =
                         groups.iter().filter(|group| range.contains(KeyGroup(group.group))).collect();
-                    if self.origin == Origin::Sample {
+                    if self.origin == RestoreOrigin::Sample {
                         groups = groups.into_iter().min_by_key(|group| group.location.length).into_iter().collect();
                     }
                     for (index, group) in groups.iter().enumerate() {

@@ -10,7 +10,7 @@ use tidemill_model::checkpoint::{CheckpointKind, StateHandle, SubtaskState};
 use tidemill_model::id::ExecutionVertexId;
 
 use super::file::{CheckpointFile, INLINE_BYTES_MAX, SubtaskByteRange};
-use super::{CheckpointedFilePrefix, Content, Error, Piece, StateName, StatePart, store};
+use super::{CheckpointedFilePrefix, Error, SnapshotContent, StagedPiece, StateName, StatePart, store};
 use crate::engine::snapshot::{
     ContentIndex, FileIndex, GroupIndex, Location, SnapshotIndex, StateId, StateIndex, ValueEncoding,
 };
@@ -141,14 +141,19 @@ impl IncrementalBase {
     /// Counts the ranges of older files that a snapshot of this state would reuse.
     fn reusable(&self, part: &StatePart) -> usize {
         let places: Vec<&StoredRange> = match &part.content {
-            Content::Keyed(frozen) if frozen.stored().is_none() => {
+            SnapshotContent::Keyed(frozen) if frozen.stored().is_none() => {
                 let groups = frozen.groups().into_iter();
                 groups
                     .filter_map(|(group, version)| self.unchanged(&part.id, group.0, version)?.place.as_ref())
                     .collect()
             }
-            Content::Pieces(_, pieces) => pieces.iter().filter_map(|piece| self.piece(&part.id, piece)).collect(),
-            Content::Keyed(_) | Content::Value(_) | Content::File(..) | Content::InFlight(_) => return 0,
+            SnapshotContent::Pieces(_, pieces) => {
+                pieces.iter().filter_map(|piece| self.piece(&part.id, piece)).collect()
+            }
+            SnapshotContent::Keyed(_)
+            | SnapshotContent::Value(_)
+            | SnapshotContent::File(..)
+            | SnapshotContent::InFlight(_) => return 0,
         };
         let (mut ranges, mut end): (usize, Option<(String, u64)>) = (0, None);
         for place in places {
@@ -159,7 +164,7 @@ impl IncrementalBase {
         ranges
     }
 
-    fn piece(&self, state: &StateId, piece: &Piece) -> Option<&StoredRange> {
+    fn piece(&self, state: &StateId, piece: &StagedPiece) -> Option<&StoredRange> {
         self.pieces.get(&(state.clone(), piece.mark))
     }
 
@@ -172,22 +177,24 @@ impl<'a> SnapshotInProgress<'a> {
     async fn part(&mut self, part: &'a StatePart) -> Result<(), Error> {
         let form = self.occasion.form();
         let (form, content) = match &part.content {
-            Content::File(value, _, Some(text)) => {
+            SnapshotContent::File(value, _, Some(text)) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 self.texts.push((self.states.len(), text));
                 // `end` fills in the pieces once all handles are known.
                 (form, ContentIndex::File(FileIndex { value, pieces: Vec::new() }))
             }
-            Content::Value(value) | Content::File(value, _, None) => {
+            SnapshotContent::Value(value) | SnapshotContent::File(value, _, None) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 (form, ContentIndex::Value(value))
             }
-            Content::Pieces(value, pieces) => {
+            SnapshotContent::Pieces(value, pieces) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 (form, ContentIndex::File(FileIndex { value, pieces: self.pieces(&part.id, pieces).await? }))
             }
-            Content::InFlight(bytes) => (ValueEncoding::Wire, ContentIndex::Value(self.bytes(bytes.clone()).await?)),
-            Content::Keyed(frozen) => match frozen.stored().filter(|_| self.occasion.keeps_files()) {
+            SnapshotContent::InFlight(bytes) => {
+                (ValueEncoding::Wire, ContentIndex::Value(self.bytes(bytes.clone()).await?))
+            }
+            SnapshotContent::Keyed(frozen) => match frozen.stored().filter(|_| self.occasion.keeps_files()) {
                 Some(stored) => {
                     self.store.get_or_insert_with(|| LaterFiles::clone(&stored.files));
                     if let Some(pages) = stored.pages {
@@ -228,7 +235,7 @@ impl<'a> SnapshotInProgress<'a> {
         Ok(location)
     }
 
-    async fn pieces(&mut self, id: &StateId, pieces: &[Piece]) -> Result<Vec<Location>, Error> {
+    async fn pieces(&mut self, id: &StateId, pieces: &[StagedPiece]) -> Result<Vec<Location>, Error> {
         let mut locations = Vec::new();
         for piece in pieces {
             if let Some(place) = self.base.and_then(|base| base.piece(id, piece)) {
@@ -341,7 +348,7 @@ fn places_of_pieces(
 ) -> BTreeMap<(StateId, u64), StoredRange> {
     let mut places = BTreeMap::new();
     for part in parts {
-        if let Content::Pieces(_, pieces) = &part.content
+        if let SnapshotContent::Pieces(_, pieces) = &part.content
             && let Some(StateIndex { content: ContentIndex::File(file), .. }) =
                 states.iter().find(|state| state.id == part.id)
         {

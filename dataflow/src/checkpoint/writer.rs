@@ -17,7 +17,7 @@ use tidemill_model::protocol::ExecutorEvent;
 use tidemill_storage::JobStorage;
 
 use super::file::CheckpointFile;
-use super::local::LocalCopies;
+use super::local::LocalSnapshotCopies;
 use super::subtask::{self, IncrementalBase, SnapshotPoint};
 use super::{CheckpointConfig, CheckpointedFilePrefix, Error, StatePart, waiting_runtime};
 use crate::engine::awaited::AwaitedCheckpoints;
@@ -32,7 +32,7 @@ const MESSAGES_PER_SUBTASK: usize = 4;
 /// The writer's nice value, relative to task threads.
 const NICER: i32 = 5;
 
-pub(crate) enum Message {
+pub(crate) enum WriterCommand {
     /// A checkpoint was triggered for these local attempts.
     Trigger { checkpoint: CheckpointId, kind: CheckpointKind, attempts: Vec<ExecutionAttemptId> },
     /// An attempt's state at a checkpoint's barrier.
@@ -52,7 +52,7 @@ pub(crate) enum Message {
 /// A handle to the writer's thread, which ends when the last handle is dropped.
 #[derive(Clone)]
 pub(crate) struct SnapshotWriter {
-    messages: Sender<Message>,
+    messages: Sender<WriterCommand>,
     storage: JobStorage,
     process: String,
     aborted: Arc<AtomicU64>,
@@ -82,7 +82,7 @@ impl SnapshotWriter {
     ///
     /// # Errors
     /// Returns the message if the queue is full.
-    pub(crate) fn tell(&self, message: Message) -> Result<(), Message> {
+    pub(crate) fn tell(&self, message: WriterCommand) -> Result<(), WriterCommand> {
         match self.messages.try_send(message) {
             // Disconnected: the process is being torn down.
             Ok(()) | Err(TrySendError::Disconnected(_)) => Ok(()),
@@ -91,8 +91,8 @@ impl SnapshotWriter {
     }
 
     /// Sends a message, blocking while the queue is full. Not for tasks that are still processing records.
-    pub(crate) fn tell_waiting(&self, message: Message) {
-        if let Message::Aborted(checkpoint) = &message {
+    pub(crate) fn tell_waiting(&self, message: WriterCommand) {
+        if let WriterCommand::Aborted(checkpoint) = &message {
             self.aborted.store(checkpoint.0, Ordering::Relaxed);
         }
         // Disconnected: the process is being torn down.
@@ -114,7 +114,7 @@ struct OpenCheckpoint {
 
 struct Writer {
     checkpointing: CheckpointConfig,
-    copies: LocalCopies,
+    copies: LocalSnapshotCopies,
     process: String,
     events: Sender<ExecutorEvent>,
     /// Triggered checkpoints that may still complete.
@@ -150,7 +150,7 @@ fn yield_to_tasks() {
 impl Writer {
     fn new(checkpointing: CheckpointConfig, process: String, events: Sender<ExecutorEvent>) -> Self {
         Self {
-            copies: LocalCopies::new(checkpointing.storage.local_copy().cloned(), process.clone()),
+            copies: LocalSnapshotCopies::new(checkpointing.storage.local_copy().cloned(), process.clone()),
             awaited: AwaitedCheckpoints::new(checkpointing.settings.concurrent_max),
             aborted: Arc::default(),
             checkpointing,
@@ -166,7 +166,7 @@ impl Writer {
         }
     }
 
-    async fn run(mut self, messages: &Receiver<Message>) {
+    async fn run(mut self, messages: &Receiver<WriterCommand>) {
         yield_to_tasks();
         // Messages in arrival order, each passed to `hear` exactly once.
         let mut heard = VecDeque::new();
@@ -185,9 +185,9 @@ impl Writer {
     }
 
     /// Applies a message's effect on checkpoint status before earlier messages are handled.
-    fn hear(&mut self, message: &Message) {
+    fn hear(&mut self, message: &WriterCommand) {
         match message {
-            Message::Trigger { checkpoint, .. } => {
+            WriterCommand::Trigger { checkpoint, .. } => {
                 for superseded in self.awaited.triggered(*checkpoint) {
                     // An acknowledged checkpoint may still complete and become a base.
                     if superseded > self.completed && !self.closed.contains(&superseded) {
@@ -195,12 +195,15 @@ impl Writer {
                     }
                 }
             }
-            Message::Aborted(checkpoint) => {
+            WriterCommand::Aborted(checkpoint) => {
                 self.awaited.aborted(*checkpoint);
                 self.give_up(*checkpoint);
             }
-            Message::Completed(checkpoint) => self.awaited.completed(*checkpoint),
-            Message::Snapshot { .. } | Message::AtEnd { .. } | Message::Last { .. } | Message::Ended(_) => {}
+            WriterCommand::Completed(checkpoint) => self.awaited.completed(*checkpoint),
+            WriterCommand::Snapshot { .. }
+            | WriterCommand::AtEnd { .. }
+            | WriterCommand::Last { .. }
+            | WriterCommand::Ended(_) => {}
         }
     }
 
@@ -211,25 +214,25 @@ impl Writer {
         self.copies.aborted(checkpoint);
     }
 
-    async fn obey(&mut self, message: Message) {
+    async fn obey(&mut self, message: WriterCommand) {
         match message {
-            Message::Trigger { checkpoint, kind, attempts } => self.trigger(checkpoint, kind, attempts).await,
-            Message::Snapshot { attempt, checkpoint, parts } => {
+            WriterCommand::Trigger { checkpoint, kind, attempts } => self.trigger(checkpoint, kind, attempts).await,
+            WriterCommand::Snapshot { attempt, checkpoint, parts } => {
                 let Some(pending) = self.pending(checkpoint) else { return };
                 match pending.wanted {
                     Some((kind, _)) => self.snapshot(attempt, (checkpoint, kind), parts).await,
                     None => pending.early.push((attempt, parts)),
                 }
             }
-            Message::AtEnd { attempt, parts } => self.at_end(attempt, parts).await,
-            Message::Last { attempt, texts, reply } => {
+            WriterCommand::AtEnd { attempt, parts } => self.at_end(attempt, parts).await,
+            WriterCommand::Last { attempt, texts, reply } => {
                 let state = self.last(attempt, texts).await;
                 self.leave(attempt).await;
                 // Sending fails only if the task was dropped.
                 let _ = reply.send(state);
             }
-            Message::Ended(attempt) => self.leave(attempt).await,
-            Message::Completed(checkpoint) => {
+            WriterCommand::Ended(attempt) => self.leave(attempt).await,
+            WriterCommand::Completed(checkpoint) => {
                 if let Some(written) = self.written.remove(&checkpoint) {
                     self.bases.extend(written);
                 }
@@ -239,7 +242,7 @@ impl Writer {
                 self.completed = self.completed.max(checkpoint);
                 self.copies.completed(self.completed);
             }
-            Message::Aborted(checkpoint) => self.give_up(checkpoint),
+            WriterCommand::Aborted(checkpoint) => self.give_up(checkpoint),
         }
     }
 

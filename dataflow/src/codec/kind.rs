@@ -29,7 +29,7 @@ pub(crate) enum TypeEncoding {
 }
 
 #[derive(Debug, Default)]
-struct Kind {
+struct EncodingCacheEntry {
     /// Unset while the choice depends on real values. An error explains why no value round-trips.
     known: OnceLock<Result<TypeEncoding, String>>,
     /// Set once the type has been probed without real values.
@@ -44,9 +44,9 @@ struct ObservedValues {
     lists: u32,
 }
 
-static KINDS: RwLock<Option<HashMap<TypeId, &'static Kind>>> = RwLock::new(None);
+static KINDS: RwLock<Option<HashMap<TypeId, &'static EncodingCacheEntry>>> = RwLock::new(None);
 
-fn kind(of: TypeId) -> &'static Kind {
+fn kind(of: TypeId) -> &'static EncodingCacheEntry {
     let known = KINDS.read().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(|kinds| kinds.get(&of).copied());
     known.unwrap_or_else(|| {
         let mut kinds = KINDS.write().unwrap_or_else(PoisonError::into_inner);
@@ -55,7 +55,7 @@ fn kind(of: TypeId) -> &'static Kind {
     })
 }
 
-impl Kind {
+impl EncodingCacheEntry {
     fn find<T: Data>(&self, texts: &SampleStrings) -> Option<&Result<TypeEncoding, String>> {
         let mut columns = Columns::default();
         let found = match explore(texts, &mut |from| attempt::<T>(from, &mut columns)) {

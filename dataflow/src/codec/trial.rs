@@ -9,7 +9,7 @@ use super::columns::Columns;
 use super::inventor::{EMPTY, STYLES, SampleGenerator};
 use super::named::{self, Writer};
 use super::texts::SampleStrings;
-use crate::erased::{ErasedSeed, Error, Format, PendingValue};
+use crate::erased::{ErasedDeserializer, ErasedSeed, Error, PendingValue};
 
 /// Maximum number of values generated per style. A type that reaches the limit counts as covered.
 const VALUES_MAX: usize = 2048;
@@ -88,13 +88,13 @@ fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> Ro
 
 /// Generates a value from a format and round-trips it.
 pub(super) fn attempt<T: Serialize + DeserializeOwned>(
-    from: &mut dyn Format<'static>,
+    from: &mut dyn ErasedDeserializer<'static>,
     columns: &mut Columns,
 ) -> Result<RoundTripResult, Error> {
     catching(|| Ok(trip(&invent::<T>(from)?, columns)))
 }
 
-fn invent<T: DeserializeOwned>(from: &mut dyn Format<'static>) -> Result<T, Error> {
+fn invent<T: DeserializeOwned>(from: &mut dyn ErasedDeserializer<'static>) -> Result<T, Error> {
     let mut value = PendingValue::new(std::marker::PhantomData::<T>);
     value.read(from)?;
     value.take()
@@ -157,7 +157,7 @@ impl RoundTripResults {
 /// Classifies the type whose values `attempt` generates.
 pub(super) fn explore(
     texts: &SampleStrings,
-    attempt: &mut dyn FnMut(&mut dyn Format<'static>) -> Result<RoundTripResult, Error>,
+    attempt: &mut dyn FnMut(&mut dyn ErasedDeserializer<'static>) -> Result<RoundTripResult, Error>,
 ) -> TypeRoundTripOutcome {
     let mut trips = RoundTripResults::default();
     let mut is_whole = false;

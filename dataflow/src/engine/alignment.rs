@@ -73,7 +73,7 @@ struct AlignmentDeadline {
 /// - The watermark never decreases, even when idle channels resume.
 /// - Only unaligned checkpoints have in-flight elements, and only on readable channels.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Alignment {
+pub struct GateAlignment {
     channels: Vec<Channel>,
     mode: CheckpointingMode,
     /// The checkpoint whose barrier some channels have reached and others have not.
@@ -98,7 +98,7 @@ pub struct Alignment {
     blocker: usize,
 }
 
-impl Alignment {
+impl GateAlignment {
     /// Creates the state for a gate with `channel_count` channels.
     #[must_use]
     pub fn new(channel_count: usize, mode: CheckpointingMode) -> Self {

@@ -7,18 +7,18 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::long_list::LongList;
+use super::long_list::ChunkedList;
 
 /// Stored like a `VecDeque`. Invariant: `Many` has at least two elements.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "VecDeque<T>")]
-pub(crate) enum Few<T> {
+pub(crate) enum SmallDeque<T> {
     Empty,
     One(T),
-    Many(LongList<T>),
+    Many(ChunkedList<T>),
 }
 
-impl<T> Few<T> {
+impl<T> SmallDeque<T> {
     #[inline(always)]
     pub(crate) fn len(&self) -> usize {
         match self {
@@ -90,13 +90,13 @@ impl<T> Few<T> {
     }
 }
 
-impl<T> From<VecDeque<T>> for Few<T> {
+impl<T> From<VecDeque<T>> for SmallDeque<T> {
     fn from(mut all: VecDeque<T>) -> Self {
         if all.len() > 1 { Self::Many(Vec::from(all).into()) } else { all.pop_front().map_or(Self::Empty, Self::One) }
     }
 }
 
-impl<T: Serialize> Serialize for Few<T> {
+impl<T: Serialize> Serialize for SmallDeque<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Empty => serializer.collect_seq(None::<T>),
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn small_deque_behaves_and_serializes_like_vec_deque() {
         let mut random = fastrand::Rng::with_seed(1);
-        let mut few = Few::Empty;
+        let mut few = SmallDeque::Empty;
         let mut deque = VecDeque::new();
         for step in 0..2_000u32 {
             let index = random.usize(..=deque.len());
@@ -127,7 +127,7 @@ mod tests {
             assert!(few.iter_from(0).eq(&deque) && few.len() == deque.len());
             let stored = bitcode::serialize(&deque).unwrap();
             assert_eq!(bitcode::serialize(&few).unwrap(), stored);
-            assert!(bitcode::deserialize::<Few<u32>>(&stored).unwrap().iter_from(0).eq(&deque));
+            assert!(bitcode::deserialize::<SmallDeque<u32>>(&stored).unwrap().iter_from(0).eq(&deque));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::few::Few;
+use super::few::SmallDeque;
 use crate::record::Timestamp;
 
 /// A right record joins a left one if it is from `lower` to `upper` milliseconds later, both included.
@@ -34,14 +34,14 @@ impl Bounds {
 /// The records of one side, ordered by time and then by arrival.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Buffer<T>(Few<(Timestamp, T)>);
+pub(crate) struct Buffer<T>(SmallDeque<(Timestamp, T)>);
 
 impl<T> Buffer<T> {
     #[inline(always)]
     pub(crate) fn insert(&mut self, time: Timestamp, record: T) {
         match self.0 {
-            Few::Empty => self.0 = Few::One((time, record)),
-            Few::One(_) | Few::Many(_) => self.insert_among(time, record),
+            SmallDeque::Empty => self.0 = SmallDeque::One((time, record)),
+            SmallDeque::One(_) | SmallDeque::Many(_) => self.insert_among(time, record),
         }
     }
 
@@ -84,13 +84,13 @@ impl<T> Buffer<T> {
 pub(crate) struct Buffers<L, R> {
     pub(crate) left: Buffer<L>,
     pub(crate) right: Buffer<R>,
-    timer: UnusedTimer,
+    timer: LegacyTimerField,
 }
 
 impl<L, R> Buffers<L, R> {
     #[inline(always)]
     pub(crate) fn new() -> Self {
-        Self { left: Buffer(Few::Empty), right: Buffer(Few::Empty), timer: UnusedTimer }
+        Self { left: Buffer(SmallDeque::Empty), right: Buffer(SmallDeque::Empty), timer: LegacyTimerField }
     }
 
     /// Adds records that are later than all present records.
@@ -126,16 +126,16 @@ impl<L, R> Buffers<L, R> {
 /// A field of the stored format that takes no memory: the time follows from the records.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(from = "Option<Timestamp>", into = "Option<Timestamp>")]
-struct UnusedTimer;
+struct LegacyTimerField;
 
-impl From<Option<Timestamp>> for UnusedTimer {
+impl From<Option<Timestamp>> for LegacyTimerField {
     fn from(_: Option<Timestamp>) -> Self {
         Self
     }
 }
 
-impl From<UnusedTimer> for Option<Timestamp> {
-    fn from(_: UnusedTimer) -> Self {
+impl From<LegacyTimerField> for Option<Timestamp> {
+    fn from(_: LegacyTimerField) -> Self {
         None
     }
 }
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn records_are_found_by_their_times_with_both_bounds() {
-        let mut buffer = Buffer(Few::Empty);
+        let mut buffer = Buffer(SmallDeque::Empty);
         for (time, record) in [(5, 'a'), (1, 'b'), (9, 'c'), (5, 'd'), (i64::MAX, 'e')] {
             buffer.insert(time, record);
         }

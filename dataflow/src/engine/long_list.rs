@@ -13,7 +13,7 @@ const RUN: usize = if cfg!(test) { 4 } else { 2048 };
 /// Stored like a `Vec`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "Vec<T>")]
-pub(crate) struct LongList<T> {
+pub(crate) struct ChunkedList<T> {
     /// Invariant: at most two runs long, and empty only if the list is.
     head: VecDeque<T>,
     /// Invariant: not empty, and each run but the last has `RUN` elements.
@@ -21,13 +21,13 @@ pub(crate) struct LongList<T> {
     rest: Option<Box<VecDeque<VecDeque<T>>>>,
 }
 
-impl<T> Default for LongList<T> {
+impl<T> Default for ChunkedList<T> {
     fn default() -> Self {
         Self { head: VecDeque::new(), rest: None }
     }
 }
 
-impl<T> LongList<T> {
+impl<T> ChunkedList<T> {
     #[inline]
     pub(crate) fn len(&self) -> usize {
         let rest = self.rest.as_ref().map_or(0, |runs| (runs.len() - 1) * RUN + runs.back().map_or(0, VecDeque::len));
@@ -139,7 +139,7 @@ fn remove_from_runs<T>(runs: &mut VecDeque<VecDeque<T>>, index: usize) -> Option
     Some(removed)
 }
 
-impl<T> FromIterator<T> for LongList<T> {
+impl<T> FromIterator<T> for ChunkedList<T> {
     fn from_iter<I: IntoIterator<Item = T>>(elements: I) -> Self {
         let mut list = Self::default();
         elements.into_iter().for_each(|element| list.insert(list.len(), element));
@@ -147,13 +147,13 @@ impl<T> FromIterator<T> for LongList<T> {
     }
 }
 
-impl<T> From<Vec<T>> for LongList<T> {
+impl<T> From<Vec<T>> for ChunkedList<T> {
     fn from(all: Vec<T>) -> Self {
         if all.len() <= RUN { Self { head: all.into(), rest: None } } else { all.into_iter().collect() }
     }
 }
 
-impl<T> Index<usize> for LongList<T> {
+impl<T> Index<usize> for ChunkedList<T> {
     type Output = T;
 
     fn index(&self, index: usize) -> &T {
@@ -161,19 +161,19 @@ impl<T> Index<usize> for LongList<T> {
     }
 }
 
-impl<T> IndexMut<usize> for LongList<T> {
+impl<T> IndexMut<usize> for ChunkedList<T> {
     fn index_mut(&mut self, index: usize) -> &mut T {
         self.get_mut(index).expect("the index is within the list")
     }
 }
 
-impl<T: PartialEq> PartialEq for LongList<T> {
+impl<T: PartialEq> PartialEq for ChunkedList<T> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl<T: Serialize> Serialize for LongList<T> {
+impl<T: Serialize> Serialize for ChunkedList<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_seq(Some(self.len()))?;
         self.iter().try_for_each(|element| list.serialize_element(element))?;
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn long_list_behaves_like_a_vector() {
-        let (mut list, mut plain, mut chance) = (LongList::default(), Vec::new(), 1_u64);
+        let (mut list, mut plain, mut chance) = (ChunkedList::default(), Vec::new(), 1_u64);
         for step in 0..20_000_u64 {
             chance = chance.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let number = (chance >> 40) % 100;

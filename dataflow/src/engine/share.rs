@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 /// Numbers at equal distances: `next`, `next + step` and so on, before `end`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Run {
+pub struct StridedRange {
     next: u64,
     step: u64,
     end: u64,
 }
 
-impl Run {
+impl StridedRange {
     /// Counts the numbers.
     #[must_use]
     pub fn count(self) -> u64 {
@@ -48,9 +48,9 @@ impl Run {
 pub struct Share {
     /// Every P-th number of the range that was untouched when the parallelism became P. Retained when exhausted,
     /// because it records the read position.
-    own: Run,
+    own: StridedRange,
     /// Earlier numbers inherited from former subtasks.
-    left: Vec<Run>,
+    left: Vec<StridedRange>,
 }
 
 impl Share {
@@ -58,7 +58,7 @@ impl Share {
     #[must_use]
     pub fn new(range: Range<u64>, subtask: u32, parallelism: u32) -> Self {
         let next = range.start.saturating_add(u64::from(subtask));
-        Self { own: Run { next, step: u64::from(parallelism.max(1)), end: range.end }, left: Vec::new() }
+        Self { own: StridedRange { next, step: u64::from(parallelism.max(1)), end: range.end }, left: Vec::new() }
     }
 
     /// Changes the end of the range, which may differ in a restored program.
@@ -80,7 +80,7 @@ impl Share {
         // No subtask has emitted this number or a later one.
         let untouched = former.iter().map(|share| share.own.next).max()?.min(end);
         let left = former.iter().flat_map(|share| {
-            let begun = Run { end: untouched, ..share.own };
+            let begun = StridedRange { end: untouched, ..share.own };
             share.left.iter().copied().chain([begun]).filter(|run| run.count() > 0)
         });
         let is_mine = |index: u32| index % parallelism.max(1) == subtask;
@@ -96,7 +96,7 @@ impl Share {
 
     /// Takes up to `most` numbers. Returns `None` when exhausted.
     #[inline]
-    pub fn take(&mut self, most: u64) -> Option<Run> {
+    pub fn take(&mut self, most: u64) -> Option<StridedRange> {
         if self.left.is_empty() {
             return (self.own.next < self.own.end).then(|| self.own.take(most));
         }
@@ -106,11 +106,11 @@ impl Share {
     /// Takes inherited numbers, which precede the share's own. Takes the lowest first, so that derived event times
     /// ascend.
     #[cold]
-    fn take_left(&mut self, most: u64) -> Run {
+    fn take_left(&mut self, most: u64) -> StridedRange {
         self.left.sort_unstable_by_key(|run| run.next);
         let until = self.left.get(1).map_or(u64::MAX, |second| second.next);
         let first = &mut self.left[0];
-        let before = Run { end: until, ..*first }.count();
+        let before = StridedRange { end: until, ..*first }.count();
         let taken = first.take(most.min(before));
         self.left.retain(|run| run.count() > 0);
         taken

@@ -97,13 +97,13 @@ mod tests {
     const BATCH_MAX: usize = 1024;
 
     /// An unthrottled producer and its consumer.
-    struct Channel {
+    struct SimulatedChannel {
         flight: ThroughputEstimate,
         waiting: VecDeque<usize>,
         now: Duration,
     }
 
-    impl Channel {
+    impl SimulatedChannel {
         fn new() -> Self {
             Self { flight: ThroughputEstimate::new(ROOM), waiting: VecDeque::new(), now: Duration::ZERO }
         }
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn slow_consumer_queues_one_second_of_work() {
         for micros in [200, 2_000, 20_000] {
-            let mut channel = Channel::new();
+            let mut channel = SimulatedChannel::new();
             let each = Duration::from_micros(micros);
             let mut longest = Duration::ZERO;
             for _ in 0..200 {
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn fast_consumer_gets_full_batches_even_after_a_pause() {
-        let mut channel = Channel::new();
+        let mut channel = SimulatedChannel::new();
         let each = Duration::from_nanos(40);
         channel.send(12 * ROOM, each);
         assert!(channel.flight.records() >= BATCH_MAX);
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn batches_shrink_when_the_consumer_slows_down() {
-        let mut channel = Channel::new();
+        let mut channel = SimulatedChannel::new();
         channel.send(20 * ROOM, Duration::from_nanos(40));
         let slow = Duration::from_millis(1);
         channel.send(ROOM, slow);

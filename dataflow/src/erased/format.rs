@@ -5,7 +5,8 @@ use std::fmt;
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
 
 use super::{
-    Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
+    ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Item,
+    RequestedKind,
 };
 
 /// How a format is asked for the name of a field or variant.
@@ -39,7 +40,7 @@ fn plain(error: impl fmt::Display) -> Error {
     Error::custom(error)
 }
 
-impl<'de, D: Deserializer<'de>> Format<'de> for SingleUseDeserializer<D> {
+impl<'de, D: Deserializer<'de>> ErasedDeserializer<'de> for SingleUseDeserializer<D> {
     fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error> {
         let format = self.take()?;
         let into = VisitorAdapter(into, self.1);
@@ -167,7 +168,7 @@ impl<'de, A: SeqAccess<'de>> ErasedSeqAccess<'de> for CompoundAccess<A> {
     }
 }
 
-impl<'de, A: MapAccess<'de>> Entries<'de> for CompoundAccess<A> {
+impl<'de, A: MapAccess<'de>> ErasedMapAccess<'de> for CompoundAccess<A> {
     fn next_key(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         Ok(self.0.next_key_seed(SeedAdapter(seed, self.1)).map_err(plain)?.is_some())
     }

@@ -99,15 +99,15 @@ pub(crate) enum Item<'a, 'de> {
     Bytes(&'a [u8]),
     ByteBuf(Vec<u8>),
     None,
-    Some(&'a mut dyn Format<'de>),
+    Some(&'a mut dyn ErasedDeserializer<'de>),
     Unit,
-    Newtype(&'a mut dyn Format<'de>),
+    Newtype(&'a mut dyn ErasedDeserializer<'de>),
     Seq(&'a mut dyn ErasedSeqAccess<'de>),
-    Map(&'a mut dyn Entries<'de>),
+    Map(&'a mut dyn ErasedMapAccess<'de>),
     Enum(&'a mut dyn ErasedEnumAccess<'de>),
 }
 
-pub(crate) trait Format<'de> {
+pub(crate) trait ErasedDeserializer<'de> {
     /// Passes the value to a visitor.
     fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error>;
 
@@ -124,7 +124,7 @@ pub(crate) trait ErasedVisitor<'de> {
 
 /// Reads a value out of a format, and keeps it.
 pub(crate) trait ErasedSeed<'de> {
-    fn read(&mut self, from: &mut dyn Format<'de>) -> Result<(), Error>;
+    fn read(&mut self, from: &mut dyn ErasedDeserializer<'de>) -> Result<(), Error>;
 }
 
 pub(crate) trait ErasedSeqAccess<'de> {
@@ -134,7 +134,7 @@ pub(crate) trait ErasedSeqAccess<'de> {
 }
 
 /// The entries of a map, or the fields of a struct.
-pub(crate) trait Entries<'de> {
+pub(crate) trait ErasedMapAccess<'de> {
     /// Reads a key. Returns `false` at the end.
     fn next_key(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error>;
     fn next_value(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error>;

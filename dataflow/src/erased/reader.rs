@@ -5,7 +5,8 @@ use std::fmt;
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
 
 use super::{
-    Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
+    ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Item,
+    RequestedKind,
 };
 
 pub(crate) struct PendingValue<S, T> {
@@ -34,7 +35,7 @@ fn unexpected() -> Error {
 }
 
 impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for PendingValue<S, S::Value> {
-    fn read(&mut self, from: &mut dyn Format<'de>) -> Result<(), Error> {
+    fn read(&mut self, from: &mut dyn ErasedDeserializer<'de>) -> Result<(), Error> {
         let seed = self.seed.take().ok_or_else(unexpected)?;
         self.value = Some(seed.deserialize(Reader(from))?);
         Ok(())
@@ -144,7 +145,7 @@ fn any<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value
     }
 }
 
-struct Reader<'a, 'de>(&'a mut dyn Format<'de>);
+struct Reader<'a, 'de>(&'a mut dyn ErasedDeserializer<'de>);
 
 impl<'de> Reader<'_, 'de> {
     fn read<V: Visitor<'de>>(
@@ -224,7 +225,7 @@ impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
     }
 }
 
-struct EntryReader<'a, 'de>(&'a mut dyn Entries<'de>);
+struct EntryReader<'a, 'de>(&'a mut dyn ErasedMapAccess<'de>);
 
 impl<'de> MapAccess<'de> for EntryReader<'_, 'de> {
     type Error = Error;

@@ -15,10 +15,10 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::job::RuntimeMode;
 
 use self::channel::InputChannel;
-use self::element::{ChannelCloseReason, ChannelItem, Element, ReadPurpose};
+use self::element::{ChannelCloseReason, ChannelItem, ChannelReadMode, Element};
 pub(crate) use self::intake::{ChainConsumer, ElementConsumer};
 use self::overtaking::UnalignedSnapshot;
-use crate::engine::alignment::{Alignment, InFlightRole};
+use crate::engine::alignment::{GateAlignment, InFlightRole};
 use crate::engine::pieces::AdaptiveChunkSize;
 use crate::engine::read_order::{ChannelReadOrder, PollResult};
 use crate::engine::width::ChannelCount;
@@ -48,7 +48,7 @@ pub struct InputGate {
     channels: Vec<InputChannel>,
     /// Name of the record type, for checkpoints.
     record_type: &'static str,
-    alignment: Alignment,
+    alignment: GateAlignment,
     /// The unaligned snapshot in progress, if any.
     overtaking: Option<UnalignedSnapshot>,
     /// Splits batches so that a slow task can take an unaligned snapshot mid-batch. `None` without unaligned
@@ -84,7 +84,7 @@ impl InputGate {
                 return Err(setup.gone_producer(edge, *from));
             }
         }
-        let mut alignment = Alignment::new(channels.len(), context.checkpointing_mode());
+        let mut alignment = GateAlignment::new(channels.len(), context.checkpointing_mode());
         alignment.set_edges(channels.iter().map(|channel| channel.id.edge));
         alignment.reach_time(setup.restored_latest(&context.first_uid().state(LATEST_TIME))?);
         for (index, channel) in channels.iter().enumerate() {
@@ -112,7 +112,7 @@ impl InputGate {
     }
 
     /// Takes an available element without blocking.
-    fn try_take(&mut self, turn: ReadPurpose) -> Option<(usize, ChannelItem)> {
+    fn try_take(&mut self, turn: ChannelReadMode) -> Option<(usize, ChannelItem)> {
         let Self { channels, alignment, order, .. } = self;
         // `go_on_overtaking` must see each ring of an in-flight channel, so it collects them by itself.
         if self.overtaking.is_none() {
@@ -138,7 +138,7 @@ impl InputGate {
     /// operator is due or an unaligned snapshot is in progress.
     ///
     /// A wide gate first pauses, so that one wake-up serves many producers.
-    fn take(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, TaskStopped> {
+    fn take(&mut self, turn: ChannelReadMode) -> Result<Option<(usize, ChannelItem)>, TaskStopped> {
         loop {
             let pause = ChannelCount(self.channels.len()).gate_pause().filter(|_| self.is_fed);
             let (rest, due) = (pause.map_or(WakeCondition::Sleep, |_| WakeCondition::Pause), self.context.until_due());
@@ -156,7 +156,7 @@ impl InputGate {
     }
 
     /// Takes the next element, blocking if necessary.
-    fn next(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, TaskStopped> {
+    fn next(&mut self, turn: ChannelReadMode) -> Result<Option<(usize, ChannelItem)>, TaskStopped> {
         match self.try_take(turn) {
             Some(taken) => Ok(Some(taken)),
             None => self.take(turn),
@@ -229,7 +229,7 @@ impl InputGate {
 /// Copies an element into the snapshot if it is in flight. Returns whether to queue it, which is false only for the
 /// awaited barrier.
 fn keeps_waiting(
-    alignment: &mut Alignment,
+    alignment: &mut GateAlignment,
     overtaking: &mut UnalignedSnapshot,
     context: &TaskContext,
     (index, channel): (usize, ChannelId),
@@ -279,7 +279,7 @@ impl InputTask {
     pub(crate) fn drain(&mut self) -> Result<usize, TaskStopped> {
         let mut batches = 0;
         while !self.ended() {
-            let Some((channel, taken)) = self.gate.next(ReadPurpose::Come)? else { continue };
+            let Some((channel, taken)) = self.gate.next(ChannelReadMode::Come)? else { continue };
             match taken.map_err(|lost| self.gate.lost(lost))?.control() {
                 Some(control) => drop(self.gate.alignment.step(channel, control)),
                 None => batches += 1,
@@ -291,7 +291,7 @@ impl InputTask {
     /// Pushes an available element and returns whether there was one. A batch counts against the channel's capacity
     /// until it is [released](Self::release).
     pub(crate) fn try_step_early(&mut self) -> Result<bool, TaskStopped> {
-        match self.gate.try_take(ReadPurpose::Early) {
+        match self.gate.try_take(ChannelReadMode::Early) {
             Some((channel, taken)) => self.element(channel, taken).map(|()| true),
             None => Ok(false),
         }
@@ -299,7 +299,7 @@ impl InputTask {
 
     /// Blocks for an element and pushes it like `try_step_early`. Returns early when an operator is due.
     pub(crate) fn step_early(&mut self) -> Result<(), TaskStopped> {
-        match self.gate.next(ReadPurpose::Early)? {
+        match self.gate.next(ChannelReadMode::Early)? {
             Some((channel, taken)) => self.element(channel, taken),
             None => Ok(()),
         }
@@ -419,7 +419,7 @@ impl Task for InputTask {
             if self.gate.overtaking.is_some() {
                 self.gate.go_on_overtaking()?;
             }
-            let taken = match self.gate.try_take(ReadPurpose::Come) {
+            let taken = match self.gate.try_take(ChannelReadMode::Come) {
                 Some(taken) => Some(taken),
                 None => {
                     if self.gate.unmerged > 0 {
@@ -427,7 +427,7 @@ impl Task for InputTask {
                         self.forward(merged)?;
                     }
                     self.next.flush()?;
-                    self.gate.take(ReadPurpose::Come)?
+                    self.gate.take(ChannelReadMode::Come)?
                 }
             };
             // Advance time first: the element arrived after any deadline that expired during the wait.

@@ -10,7 +10,9 @@ use tidemill_model::job_graph::JobVertex;
 use tidemill_model::protocol::ExecutorEvent;
 
 use super::{Executor, checkpoint_failure};
-use crate::checkpoint::{Message, Origin, PreviousSubtaskSnapshot, SavepointSource, SnapshotWriter, TaskCheckpoints};
+use crate::checkpoint::{
+    PreviousSubtaskSnapshot, RestoreOrigin, SavepointSource, SnapshotWriter, TaskCheckpoints, WriterCommand,
+};
 use crate::task::RestoreSource;
 
 impl Executor {
@@ -30,7 +32,7 @@ impl Executor {
             let earlier = vec![PreviousSubtaskSnapshot { subtask, parallelism, state }];
             let machine = deployment.schedule.task_managers.get(&self.task_manager).map(|here| here.name.0.clone());
             let storage = checkpointing.storage.clone().on_machine(machine);
-            return Ok(Some(RestoreSource { earlier, storage, origin: Origin::Checkpoint }));
+            return Ok(Some(RestoreSource { earlier, storage, origin: RestoreOrigin::Checkpoint }));
         }
         let Some(restore) = &self.savepoint else { return Ok(None) };
         let source = match &self.savepoint_source {
@@ -41,7 +43,7 @@ impl Executor {
             }
         };
         let earlier = source.of_subtask(vertex, attempt.vertex.subtask).map_err(|error| checkpoint_failure(&error))?;
-        Ok(Some(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Savepoint }))
+        Ok(Some(RestoreSource { earlier, storage: source.storage.clone(), origin: RestoreOrigin::Savepoint }))
     }
 
     /// Returns a new subtask's checkpoint handles, starting the writer if needed. `None` if checkpointing is disabled.
@@ -82,10 +84,10 @@ impl Executor {
         }
         let message = || match command.action {
             CheckpointAction::Trigger(kind) => {
-                Some(Message::Trigger { checkpoint, kind, attempts: command.attempts.clone() })
+                Some(WriterCommand::Trigger { checkpoint, kind, attempts: command.attempts.clone() })
             }
-            CheckpointAction::NotifyComplete => Some(Message::Completed(checkpoint)),
-            CheckpointAction::Abort => Some(Message::Aborted(checkpoint)),
+            CheckpointAction::NotifyComplete => Some(WriterCommand::Completed(checkpoint)),
+            CheckpointAction::Abort => Some(WriterCommand::Aborted(checkpoint)),
             CheckpointAction::Drain => None,
         };
         let numbers: BTreeSet<AttemptNumber> = command.attempts.iter().map(|attempt| attempt.attempt).collect();

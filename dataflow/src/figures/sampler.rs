@@ -23,7 +23,7 @@ const METRICS_MAX: usize = 100;
 type Samples = BTreeMap<Option<u32>, u64>;
 
 #[derive(Default)]
-struct History {
+struct SubtaskSampleHistory {
     /// The totals at the start of each recent interval, and that interval's samples.
     intervals: VecDeque<(Work, Samples)>,
     records_sent: u64,
@@ -34,7 +34,7 @@ struct History {
 pub(crate) struct MetricsSampler {
     counters: Counters,
     watch: Stopwatch,
-    tasks: BTreeMap<ExecutionAttemptId, History>,
+    tasks: BTreeMap<ExecutionAttemptId, SubtaskSampleHistory>,
     /// The time and the processor time of the last measurement.
     last: (Duration, u64),
     has_warned: bool,
@@ -86,7 +86,7 @@ fn late_records(metrics: &[UserMetric]) -> u64 {
     if let Some(MetricValue::Counter(late)) = found { u64::try_from(*late).unwrap_or(0) } else { 0 }
 }
 
-impl History {
+impl SubtaskSampleHistory {
     fn sample(&mut self, task: &ProgressCounters) {
         if self.intervals.is_empty() {
             self.intervals.push_back(Default::default());

@@ -14,7 +14,7 @@ use crate::exchange::partition::{CustomPartitioner, HashPartitioner, PortPartiti
 use crate::function::{OutputTag, open_side_port};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::key_selector::KeySelector;
-use crate::operator::Combine;
+use crate::operator::Combiner;
 use crate::pipe::Pipe;
 use crate::push::Push;
 use crate::record::{self, Data};
@@ -170,7 +170,9 @@ impl FlowBuilder {
             let name = setup.context().operator_name(operator);
             let exchange = HashPartitioner::new(selector.clone(), name.clone(), setup)?;
             Ok(match setup.context().mode() {
-                RuntimeMode::Batch => ChainEnd::Usual(Combine::new(selector.clone(), function.clone(), name, exchange)),
+                RuntimeMode::Batch => {
+                    ChainEnd::Usual(Combiner::new(selector.clone(), function.clone(), name, exchange))
+                }
                 RuntimeMode::Streaming | RuntimeMode::Automatic => ChainEnd::Other(exchange),
             })
         };

@@ -60,12 +60,12 @@ pub(crate) fn exchanging<P: Pipe>(pipe: P, partitioning: UnkeyedPartitioning) ->
 }
 
 /// A chain that ends in a sink, or in an exchange if the sink has its own vertex.
-struct WithSink<P, K> {
+struct ChainWithSink<P, K> {
     chain: Arc<(P, K)>,
     is_parted: bool,
 }
 
-impl<P: Pipe, K: Sink<P::Out>> SubtaskFactory for WithSink<P, K> {
+impl<P: Pipe, K: Sink<P::Out>> SubtaskFactory for ChainWithSink<P, K> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let (pipe, sink) = &*self.chain;
         let exchange = || UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup);
@@ -115,6 +115,6 @@ impl<T: Data, K: Sink<T>> SubtaskFactory for SinkOnlyChain<K, T> {
 pub(super) fn ending_in<P: Pipe, K: Sink<P::Out>>(pipe: P, sink: K) -> [TaskFactory; 3] {
     let alone = SinkOnlyChain { sink: sink.clone(), records: PhantomData };
     let chain = Arc::new((pipe, sink));
-    let whole = WithSink { chain: Arc::clone(&chain), is_parted: false };
-    [Arc::new(whole), Arc::new(WithSink { chain, is_parted: true }), Arc::new(alone)]
+    let whole = ChainWithSink { chain: Arc::clone(&chain), is_parted: false };
+    [Arc::new(whole), Arc::new(ChainWithSink { chain, is_parted: true }), Arc::new(alone)]
 }

@@ -11,12 +11,13 @@ use crate::pipe::{OperatorPlacement, Pipe};
 use crate::push::Push;
 use crate::record;
 use crate::source::{
-    Boundedness, EnumeratorTask, FromSource, FromSplits, PlainSource, Source, SplitEnumerator, Times, confirmer,
+    Boundedness, EnumeratorTask, FromSource, FromSplits, PlainSource, Source, SplitEnumerator, SplitTimeAssigner,
+    confirmer,
 };
 use crate::task::{Task, TaskSetup};
 
 /// Adds a source to a program: a reader vertex and a hidden vertex for the split enumerator.
-pub fn add_source<S: Source, W: Times<S::Out>>(
+pub fn add_source<S: Source, W: SplitTimeAssigner<S::Out>>(
     builder: &mut FlowBuilder,
     (name, details): (&str, Vec<String>),
     parallelism: u32,
@@ -72,7 +73,7 @@ impl<S: Source> SubtaskFactory for EnumeratorFactory<S> {
     }
 }
 
-impl<S: Source, W: Times<S::Out>> Pipe for FromSplits<S, W> {
+impl<S: Source, W: SplitTimeAssigner<S::Out>> Pipe for FromSplits<S, W> {
     type Out = S::Out;
     type Placed = Self;
 

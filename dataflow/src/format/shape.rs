@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use serde::de::{DeserializeOwned, Error as _};
 
-use crate::erased::{ErasedSeed, ErasedVisitor, Error, Format, Item, PendingValue, RequestedKind};
+use crate::erased::{ErasedDeserializer, ErasedSeed, ErasedVisitor, Error, Item, PendingValue, RequestedKind};
 
 /// A type's outermost structure, ignoring options and newtypes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(crate) fn shape<T: DeserializeOwned>() -> TypeShape {
 /// A format that records the request and then fails.
 struct TypeShapeProbe(TypeShape);
 
-impl Format<'static> for TypeShapeProbe {
+impl ErasedDeserializer<'static> for TypeShapeProbe {
     fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         if let RequestedKind::Option = wanted {
             return into.visit(Item::Some(self));
@@ -66,12 +66,12 @@ mod tests {
 
     #[derive(Deserialize)]
     #[expect(dead_code, reason = "only its shape matters")]
-    struct Wrapped(Option<Order>);
+    struct OrderNewtype(Option<Order>);
 
     #[test]
     fn field_names_are_found_through_wrapper_types() {
         let fields = TypeShape::Fields(&["Item", "what", "count"]);
-        assert_eq!((shape::<Order>(), shape::<Wrapped>()), (fields, fields));
+        assert_eq!((shape::<Order>(), shape::<OrderNewtype>()), (fields, fields));
         assert_eq!((shape::<Vec<String>>(), shape::<(u8, u8)>()), (TypeShape::List, TypeShape::Other));
         assert_eq!(shape::<BTreeMap<String, String>>(), TypeShape::Other);
     }

@@ -201,7 +201,7 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
         Ok(Some(match self.function.snapshot()? {
             None => broadcast_state.to_vec(),
             Some(own) => {
-                let kept = BothKept { broadcast_state, function_snapshot: own.into() };
+                let kept = BroadcastAndFunctionState { broadcast_state, function_snapshot: own.into() };
                 ValueEncoding::Described.encode(&kept)?.1.to_vec()
             }
         }))
@@ -210,8 +210,8 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
     fn restore(&mut self, snapshots: Vec<Vec<u8>>) -> Result<(), UserError> {
         let mut own = Vec::new();
         for snapshot in snapshots {
-            let state = match ValueEncoding::Described.decode::<BothKept>(&snapshot) {
-                Ok(BothKept { broadcast_state, function_snapshot }) => {
+            let state = match ValueEncoding::Described.decode::<BroadcastAndFunctionState>(&snapshot) {
+                Ok(BroadcastAndFunctionState { broadcast_state, function_snapshot }) => {
                     own.push(function_snapshot.to_vec());
                     broadcast_state
                 }
@@ -233,7 +233,7 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
 /// distinguish the two.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct BothKept {
+struct BroadcastAndFunctionState {
     broadcast_state: Bytes,
     function_snapshot: Bytes,
 }

@@ -86,7 +86,7 @@ impl Handshake {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum HandshakeReply {
     Accepted,
     /// The executor is not ready; the dialler should retry.
     NotYet(String),
@@ -94,24 +94,26 @@ pub(super) enum Answer {
 }
 
 /// Sends the handshake and reads the answer. After an error, it is unknown whether the peer accepted.
-pub(super) fn ask(stream: &TcpStream, handshake: Handshake) -> Result<Answer, message::Error> {
+pub(super) fn ask(stream: &TcpStream, handshake: Handshake) -> Result<HandshakeReply, message::Error> {
     message::write(stream, &pb::DataHandshake::from(handshake), MAX_HANDSHAKE_BYTES)?;
     let Some(answer) = message::read::<pb::DataHandshakeAnswer>(stream, MAX_HANDSHAKE_BYTES)? else {
         return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
     };
     Ok(match answer.answer() {
-        pb::data_handshake_answer::Answer::Accepted => Answer::Accepted,
-        pb::data_handshake_answer::Answer::NotYet => Answer::NotYet(answer.reason),
-        pb::data_handshake_answer::Answer::Refused => Answer::Refused(answer.reason),
-        pb::data_handshake_answer::Answer::Unspecified => Answer::Refused("an answer of an unknown kind".into()),
+        pb::data_handshake_answer::Answer::Accepted => HandshakeReply::Accepted,
+        pb::data_handshake_answer::Answer::NotYet => HandshakeReply::NotYet(answer.reason),
+        pb::data_handshake_answer::Answer::Refused => HandshakeReply::Refused(answer.reason),
+        pb::data_handshake_answer::Answer::Unspecified => {
+            HandshakeReply::Refused("an answer of an unknown kind".into())
+        }
     })
 }
 
-pub(super) fn answer(stream: &TcpStream, answer: Answer) -> Result<(), message::Error> {
+pub(super) fn answer(stream: &TcpStream, answer: HandshakeReply) -> Result<(), message::Error> {
     let (answer, reason) = match answer {
-        Answer::Accepted => (pb::data_handshake_answer::Answer::Accepted, String::new()),
-        Answer::NotYet(reason) => (pb::data_handshake_answer::Answer::NotYet, reason),
-        Answer::Refused(reason) => (pb::data_handshake_answer::Answer::Refused, reason),
+        HandshakeReply::Accepted => (pb::data_handshake_answer::Answer::Accepted, String::new()),
+        HandshakeReply::NotYet(reason) => (pb::data_handshake_answer::Answer::NotYet, reason),
+        HandshakeReply::Refused(reason) => (pb::data_handshake_answer::Answer::Refused, reason),
     };
     let answer = pb::DataHandshakeAnswer { answer: answer.into(), reason };
     message::write(stream, &answer, MAX_HANDSHAKE_BYTES)

@@ -13,7 +13,7 @@ use crate::engine::width::ChannelCount;
 use crate::support::any_batch::{AnyBatch, StreamElement};
 
 /// What the local channels of one output share.
-pub(crate) struct Producer {
+pub(crate) struct SharedProducerState {
     /// Each channel's capacity in elements.
     room: usize,
     spare: Mutex<Vec<Box<dyn AnyBatch>>>,
@@ -22,7 +22,7 @@ pub(crate) struct Producer {
     resume: (Sender<()>, Receiver<()>),
 }
 
-impl Producer {
+impl SharedProducerState {
     pub(crate) fn new(width: ChannelCount) -> Arc<Self> {
         let (room, spare) = (width.room(), Mutex::default());
         Arc::new(Self { room, spare, spare_max: room * width.0 + 2, resume: bounded(1) })
@@ -33,7 +33,7 @@ impl Producer {
 struct ChannelState {
     queue: Mutex<Queue>,
     /// Set before the first element.
-    producer: OnceLock<Arc<Producer>>,
+    producer: OnceLock<Arc<SharedProducerState>>,
     button: OnceLock<ChannelNotifier>,
 }
 
@@ -65,7 +65,7 @@ impl Queue {
 pub(crate) struct LocalChannel(Arc<ChannelState>);
 
 impl LocalChannel {
-    pub(crate) fn sender(self, producer: &Arc<Producer>) -> LocalSender {
+    pub(crate) fn sender(self, producer: &Arc<SharedProducerState>) -> LocalSender {
         self.0.producer.get_or_init(|| Arc::clone(producer));
         LocalSender { shared: self.0, producer: Arc::clone(producer) }
     }
@@ -78,7 +78,7 @@ impl LocalChannel {
 
 pub(crate) struct LocalSender {
     shared: Arc<ChannelState>,
-    producer: Arc<Producer>,
+    producer: Arc<SharedProducerState>,
 }
 
 impl LocalSender {
@@ -215,7 +215,10 @@ mod tests {
 
     fn channel() -> (LocalSender, LocalReceiver) {
         let channel = LocalChannel::default();
-        (channel.clone().sender(&Producer::new(ChannelCount(1))), channel.receiver(InputGateWakeup::new(1).button(0)))
+        (
+            channel.clone().sender(&SharedProducerState::new(ChannelCount(1))),
+            channel.receiver(InputGateWakeup::new(1).button(0)),
+        )
     }
 
     /// Sends until the channel is full, and returns the count.

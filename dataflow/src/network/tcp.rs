@@ -13,7 +13,7 @@ use tidemill_model::job_graph::JobGraph;
 use tidemill_proto::data_socket::{self, PEER_TIMEOUT_DEFAULT};
 
 use super::connection::{self, read_frames, write_frames};
-use super::handshake::{self, Answer, Handshake};
+use super::handshake::{self, Handshake, HandshakeReply};
 use super::link::{self, AcceptState, ConnectionEpoch, PeerLink};
 use super::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 use crate::engine::frame::Frame;
@@ -87,14 +87,14 @@ impl TcpNetwork {
         data_socket::prepare(&stream, self.peer_timeout)?;
         let link = match self.check(handshake) {
             Ok(link) => link,
-            Err(reason) => return Ok(handshake::answer(&stream, Answer::Refused(reason))?),
+            Err(reason) => return Ok(handshake::answer(&stream, HandshakeReply::Refused(reason))?),
         };
         if is_closed(&stream)? {
             // The dialler abandoned this connection, so it must not replace a newer one.
             return Ok(());
         }
         match link.accept(stream.try_clone()?) {
-            AcceptState::Refused(reason) => Ok(handshake::answer(&stream, Answer::Refused(reason))?),
+            AcceptState::Refused(reason) => Ok(handshake::answer(&stream, HandshakeReply::Refused(reason))?),
             AcceptState::Answer(generation) => {
                 let serving = Arc::clone(link);
                 let name = format!("exchange {}", link.peer().name);
@@ -201,7 +201,7 @@ fn serve_dialled(link: &Arc<PeerLink>, identity: Identity, peer_timeout: Duratio
 
 /// Answers the handshake, then reads the connection on this thread.
 fn serve_accepted(link: &Arc<PeerLink>, generation: ConnectionEpoch, stream: &TcpStream) {
-    if handshake::answer(stream, Answer::Accepted).is_err() {
+    if handshake::answer(stream, HandshakeReply::Accepted).is_err() {
         return link.unconfirmed(generation);
     }
     serve(link, stream, Some(generation));
@@ -283,12 +283,12 @@ fn dial_once(link: &PeerLink, identity: Identity, peer_timeout: Duration) -> Res
     let Identity { cluster, job, attempt, task_manager } = identity;
     let handshake = Handshake { cluster, job, attempt, from: task_manager, to: link.peer().id };
     match handshake::ask(&stream, handshake)? {
-        Answer::Accepted => {
+        HandshakeReply::Accepted => {
             data_socket::prepare(&stream, peer_timeout)?;
             Ok(stream)
         }
-        Answer::NotYet(reason) => Err(Error::NotYet(reason)),
-        Answer::Refused(reason) => Err(Error::Refused(reason)),
+        HandshakeReply::NotYet(reason) => Err(Error::NotYet(reason)),
+        HandshakeReply::Refused(reason) => Err(Error::Refused(reason)),
     }
 }
 

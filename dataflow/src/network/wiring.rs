@@ -7,7 +7,7 @@ use tidemill_model::execution::Schedule;
 use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
 
 use crate::network::doorbell::ChannelNotifier;
-use crate::network::local_channel::{LocalChannel, LocalReceiver, LocalSender, Producer};
+use crate::network::local_channel::{LocalChannel, LocalReceiver, LocalSender, SharedProducerState};
 use crate::network::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 
 /// The channels of one job and attempt number on one task manager.
@@ -50,7 +50,7 @@ impl ChannelRegistry {
         &self,
         channel: ChannelId,
         consumer: ExecutionVertexId,
-        producer: &Arc<Producer>,
+        producer: &Arc<SharedProducerState>,
     ) -> Result<SendingHalf, ConnectionLost> {
         match self.peer(consumer) {
             Some(peer) => self.network.sender(peer, channel).map(SendingHalf::Remote),

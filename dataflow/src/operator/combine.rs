@@ -25,7 +25,7 @@ const BYPASSED_RECORDS: usize = 64 * KEYS_MAX;
 ///
 /// A pause in the input does not flush the table. In batch mode, results are needed only at the end, and their event
 /// time is unused.
-pub(crate) struct Combine<T, S: KeySelector<T>, F> {
+pub(crate) struct Combiner<T, S: KeySelector<T>, F> {
     table: Table<S::Key, T>,
     selector: S,
     function: F,
@@ -37,7 +37,7 @@ pub(crate) struct Combine<T, S: KeySelector<T>, F> {
     next: HashPartitioner<T, S>,
 }
 
-impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Combine<T, S, F> {
+impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Combiner<T, S, F> {
     pub(crate) fn new(selector: S, function: F, operator: OperatorName, next: HashPartitioner<T, S>) -> Self {
         let table = Table::new();
         Self { table, selector, function, operator, folded: 0, bypassed: 0, next }
@@ -80,7 +80,7 @@ impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Combine<T, S, F> {
     }
 }
 
-impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Push<T> for Combine<T, S, F> {
+impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Push<T> for Combiner<T, S, F> {
     #[inline(always)]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         if self.bypassed > 0 {

@@ -28,5 +28,5 @@ pub use sorted::SortedProcess;
 pub use untimed::WithoutEventTime;
 pub use watermarks::AssignTimestamps;
 
-pub(crate) use combine::Combine;
+pub(crate) use combine::Combiner;
 pub(crate) use watermarks::SENT_WATERMARK;

@@ -41,7 +41,7 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
     let fingerprint = flow.graph().fingerprint();
     let (events, reports) = bounded(EVENTS);
     let control = Arc::new(control);
-    let service = Arc::new(Service::new(start, flow));
+    let service = Arc::new(ExecutorService::new(start, flow));
     let door = Arc::clone(&service);
     let forwarding = Arc::clone(&service);
     let telling = Arc::clone(&control);
@@ -86,7 +86,7 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) struct Service {
+pub(super) struct ExecutorService {
     start: ExecutorLaunch,
     flow: Arc<Flow>,
     deployed: Mutex<Option<Deployment>>,
@@ -106,7 +106,7 @@ enum ConnectionTarget {
     Open(Arc<TcpNetwork>),
 }
 
-impl Service {
+impl ExecutorService {
     pub(super) fn new(start: ExecutorLaunch, flow: Arc<Flow>) -> Self {
         let deployed = Mutex::new(None);
         let progress = OnceLock::new();
@@ -194,7 +194,11 @@ impl Service {
 }
 
 /// Forwards task events and periodic progress to the agent.
-fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver<ExecutorEvent>) -> Result<(), Error> {
+fn forward_events(
+    service: &ExecutorService,
+    control: &ControlSocket,
+    reports: &Receiver<ExecutorEvent>,
+) -> Result<(), Error> {
     let ticks = tick(PROGRESS_INTERVAL);
     let mut told = Progress::default();
     let mut sampler = MetricsSampler::new(service.flow.counters().clone());
@@ -226,7 +230,7 @@ fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver
 }
 
 /// Receives data connections from the agent until it closes the socket.
-fn accept_connections(service: &Service, connections: &OwnedFd) {
+fn accept_connections(service: &ExecutorService, connections: &OwnedFd) {
     loop {
         match receive_connection(connections) {
             Ok(Some(Some((handshake, stream)))) => service.accept(handshake, stream),

@@ -12,7 +12,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tokio::task::AbortHandle;
 
 pub use self::contract::{Answer, BatchOptions, BatchSink, refused_batch, retry_after};
-use self::retry::Retry;
+use self::retry::RetryPolicy;
 use super::Sink;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
@@ -137,7 +137,7 @@ impl<T: Data, F: BatchSink<T>> BatchWriter<T, F> {
         self.context.count_out(batch.len() as u64);
         let BatchOptions { timeout, retry_for, ref skipped, .. } = self.options;
         let (operator, outage) = (self.operator.to_string(), self.context.outage_report());
-        let retry = Retry { timeout, retry_for, skips_refused: skipped.is_some(), operator, outage };
+        let retry = RetryPolicy { timeout, retry_for, skips_refused: skipped.is_some(), operator, outage };
         let (unused, outcomes, waker) = (Arc::clone(&self.unused), self.outcomes.0.clone(), self.context.waker());
         let request = self.context.async_pool().spawn(async move {
             let delivered = AssertUnwindSafe(retry.deliver::<T, F>(&mut sink, &unused, batch)).catch_unwind().await;

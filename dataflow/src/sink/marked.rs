@@ -21,7 +21,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use self::backlog::UnwrittenOutput;
 pub use self::contract::{Gathering, MarkedSink, SinkStart};
-use self::delivery::{DeliveryThread, Progress};
+use self::delivery::{DeliveryProgress, DeliveryThread};
 pub(super) use self::recovery::UNWRITTEN;
 use self::recovery::{WriterState, writers};
 use super::Sink;
@@ -65,7 +65,7 @@ impl<F> MarkSink<F> {
 }
 
 impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
-    type Writer = MarkWriter<F>;
+    type Writer = MarkedSinkWriter<F>;
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
         let context = setup.context();
@@ -74,7 +74,7 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
         checked.map_err(|error| failure(context, &context.operator_name(self.operator), &error))
     }
 
-    fn open(&self, setup: &TaskSetup) -> Result<MarkWriter<F>, Failure> {
+    fn open(&self, setup: &TaskSetup) -> Result<MarkedSinkWriter<F>, Failure> {
         let context = setup.context();
         let operator = context.operator_name(self.operator);
         let failed = |error: UserError| failure(context, &operator, &error);
@@ -132,7 +132,7 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
             operator,
             context: context.clone(),
         };
-        Ok(MarkWriter { function, staging })
+        Ok(MarkedSinkWriter { function, staging })
     }
 }
 
@@ -142,7 +142,7 @@ fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure 
 }
 
 /// The user's sink in one subtask.
-pub struct MarkWriter<F> {
+pub struct MarkedSinkWriter<F> {
     function: F,
     staging: StagingState,
 }
@@ -169,7 +169,7 @@ impl StagingState {
     }
 
     /// Waits until the courier's progress is enough, and discards the written pieces.
-    fn follow(&mut self, is_enough: impl Fn(Progress) -> bool) -> Result<Progress, TaskStopped> {
+    fn follow(&mut self, is_enough: impl Fn(DeliveryProgress) -> bool) -> Result<DeliveryProgress, TaskStopped> {
         loop {
             let progress = self.courier.progress().map_err(|(kind, message)| self.fail(kind, message))?;
             self.backlog.written(progress.written);
@@ -251,7 +251,7 @@ impl StagingState {
     }
 }
 
-impl<T: Data, F: MarkedSink<T>> Push<T> for MarkWriter<F> {
+impl<T: Data, F: MarkedSink<T>> Push<T> for MarkedSinkWriter<F> {
     #[inline]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let Self { function, staging } = self;

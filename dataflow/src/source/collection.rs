@@ -6,7 +6,7 @@ use tidemill_model::execution::Failure;
 
 use super::sequence::share;
 use super::{PlainReader, PlainSource, Reading, StartPosition};
-use crate::engine::share::{Run, Share};
+use crate::engine::share::{Share, StridedRange};
 use crate::push::{Push, TaskStopped};
 use crate::record::{Data, NO_TIME, batch_capacity};
 use crate::task::TaskContext;
@@ -47,7 +47,7 @@ impl<T: Data> PlainSource for CollectionSource<T> {
         let records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
         let share = share(0..u64::try_from(records.len()).unwrap_or(u64::MAX), begin, context)?;
         let mut left = share.clone();
-        let numbers = std::iter::from_fn(|| left.take(u64::MAX)).flat_map(Run::numbers);
+        let numbers = std::iter::from_fn(|| left.take(u64::MAX)).flat_map(StridedRange::numbers);
         let record = |number| usize::try_from(number).ok().and_then(|number| records.get(number)).cloned();
         let records: Vec<T> = numbers.filter_map(record).collect();
         Ok(CollectionReader { share, records: records.into_iter() })

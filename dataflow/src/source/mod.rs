@@ -24,7 +24,7 @@ pub(crate) use read_splits::{Confirmer, confirmer};
 pub use sequence::SequenceSource;
 pub use socket::{ReconnectPolicy, SocketTextSource};
 pub use split::{Boundedness, Discovery, Source, SourceOutput, SplitEnumerator, SplitReader, SplitStatus};
-pub use times::{AssignTime, NoTimes, SourceTime, SplitEventTimeTracker, Times, WithTimes};
+pub use times::{AssignTime, NoTimes, SourceTime, SplitEventTimeTracker, SplitTimeAssigner, WithTimes};
 pub use upgrade::StateUpgrade;
 
 use std::time::Duration;

@@ -20,7 +20,7 @@ use self::waiting::WaitingSplits;
 use super::enumerate::count_unread;
 use super::split_output::{CloseReason, DownstreamOutputs, Output};
 use super::upgrade::UpgradeSubtaskScope;
-use super::{Error, Reading, Source, SplitReader, SplitStatus, StateUpgrade, Times};
+use super::{Error, Reading, Source, SplitReader, SplitStatus, SplitTimeAssigner, StateUpgrade};
 use crate::engine::split_watermarks::SplitWatermarks;
 use crate::exchange::gate::{ChainConsumer, InputGate, InputTask};
 use crate::function::SideOutputs;
@@ -55,7 +55,7 @@ impl<S, W> FromSplits<S, W> {
     }
 }
 
-impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
+impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
     pub(crate) fn open<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
         let waiting = Rc::new(RefCell::new(self.restored_splits(setup)?));
@@ -137,7 +137,7 @@ const ENDED: &str = "ended splits";
 /// Most barriers whose positions are retained while no checkpoint completes.
 const BARRIERS_MAX: usize = 16;
 
-struct SplitTask<S: Source, W: Times<S::Out>, N> {
+struct SplitTask<S: Source, W: SplitTimeAssigner<S::Out>, N> {
     source: S,
     times: W,
     operator: OperatorName,
@@ -168,7 +168,7 @@ struct SplitTask<S: Source, W: Times<S::Out>, N> {
     context: TaskContext,
 }
 
-impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
+impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     #[cold]
     fn fail(&self, error: &Error) -> TaskStopped {
         self.context.fail(self.context.failure(error.kind(), Some(&self.operator), error.to_string()))
@@ -398,7 +398,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 }
 
-impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> ChainHead for SplitTask<S, W, N> {
+impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> ChainHead for SplitTask<S, W, N> {
     fn context(&self) -> &TaskContext {
         &self.context
     }
@@ -429,7 +429,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> ChainHead for SplitTask<S, W,
     }
 }
 
-impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
+impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
     fn run(&mut self) -> Result<(), TaskStopped> {
         if self.context.had_finished() && !self.resumes()? {
             self.input.drain()?;

@@ -5,7 +5,7 @@ use crate::function::WatermarkGenerator;
 use crate::record::Timestamp;
 
 /// Assigns event times to each split's records.
-pub trait Times<T>: Clone + Send + Sync + 'static {
+pub trait SplitTimeAssigner<T>: Clone + Send + Sync + 'static {
     /// The state for one split.
     type Split: SplitEventTimeTracker<T> + 'static;
 
@@ -40,7 +40,7 @@ pub trait SplitEventTimeTracker<T> {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoTimes;
 
-impl<T> Times<T> for NoTimes {
+impl<T> SplitTimeAssigner<T> for NoTimes {
     type Split = Self;
 
     const ASSIGNS: bool = false;
@@ -116,7 +116,7 @@ impl<F, G> WithTimes<F, G> {
     }
 }
 
-impl<T, F, G> Times<T> for WithTimes<F, G>
+impl<T, F, G> SplitTimeAssigner<T> for WithTimes<F, G>
 where
     F: AssignTime<T> + Clone + Send + Sync + 'static,
     G: WatermarkGenerator<T>,

@@ -23,7 +23,7 @@ mod eviction;
 mod memory;
 mod residency;
 
-pub(crate) use self::disk::Disk;
+pub(crate) use self::disk::CacheBackingStore;
 pub(crate) use self::memory::CacheMemory;
 
 /// Estimated growth per mutable access of a value that owns heap memory. Write-back corrects the estimate.
@@ -40,7 +40,7 @@ const SLOTS_PER_SCAN: usize = 16;
 
 /// Tracks a state's resident entries, and owns the disk that holds the rest.
 pub(crate) struct Cache<K, V> {
-    disk: Box<dyn Disk<K, V>>,
+    disk: Box<dyn CacheBackingStore<K, V>>,
     resident: Table<(), CacheEntryMetadata>,
     /// Number of snapshots taken, plus one. Invariant: changes from earlier epochs have been written back or handed
     /// over.
@@ -72,7 +72,7 @@ fn kept(hash: KeyHash) -> KeyHash {
 
 impl<K: Key, V: Data> Cache<K, V> {
     /// Creates an empty cache, limited to roughly its share of `memory`.
-    pub(crate) fn new(disk: Box<dyn Disk<K, V>>, memory: &Rc<CacheMemory>) -> Self {
+    pub(crate) fn new(disk: Box<dyn CacheBackingStore<K, V>>, memory: &Rc<CacheMemory>) -> Self {
         Self {
             disk,
             resident: Table::new(),

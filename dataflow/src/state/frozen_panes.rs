@@ -8,7 +8,7 @@ use tidemill_model::key_group::KeyGroup;
 use super::KeyedStateSnapshot;
 use super::frozen::{TableSnapshot, encode_converted};
 use super::table::Table;
-use crate::engine::few::Few;
+use crate::engine::few::SmallDeque;
 use crate::engine::snapshot::ValueEncoding;
 use crate::engine::window::{KeyWindows, PaneLayout};
 use crate::record::{self, Data};
@@ -78,11 +78,11 @@ impl<K: Key, A: Data> KeyedStateSnapshot for PanesSnapshot<K, A> {
         let group = self.first + u32::try_from(index).unwrap_or(u32::MAX);
         let slots = self.panes.iter().filter(|(_, table)| !self.has_few(table));
         let slots = slots.map(|(_, table)| table.group(index).1.slot_count()).max().unwrap_or(1);
-        let mut by_key: Table<&K, Few<(i64, &A)>> = Table::with_room(slots);
+        let mut by_key: Table<&K, SmallDeque<(i64, &A)>> = Table::with_room(slots);
         let mut add = |hash: KeyHash, key, start: i64, held| match by_key.get_mut(hash, |other| *other == key) {
             Some(panes) => panes.insert(panes.len(), (start, held)),
             None => {
-                by_key.add(hash, key, Few::One((start, held)));
+                by_key.add(hash, key, SmallDeque::One((start, held)));
             }
         };
         let few = self.few_of(group);

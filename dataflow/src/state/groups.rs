@@ -29,7 +29,7 @@ const CHANGED_PART: usize = 4;
 const BROUGHT_BACK_TOGETHER: usize = 16;
 
 #[derive(Debug)]
-struct Group<K, V> {
+struct KeyGroupTable<K, V> {
     /// Incremented by the first change after a snapshot.
     version: u64,
     table: TableOwnership<K, V>,
@@ -127,7 +127,7 @@ impl<K: Clone, V: Clone> OverlaidTable<K, V> {
     }
 }
 
-impl<K, V> Group<K, V> {
+impl<K, V> KeyGroupTable<K, V> {
     #[inline(always)]
     fn table(&self, hash: KeyHash) -> &Table<K, V> {
         match &self.table {
@@ -142,7 +142,7 @@ impl<K, V> Group<K, V> {
     }
 }
 
-impl<K: Clone, V: Clone> Group<K, V> {
+impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
     /// Returns the table's slot count, or `None` if no snapshot shares the table.
     fn shared_slots(&self) -> Option<usize> {
         let shared = match &self.table {
@@ -222,7 +222,7 @@ fn astray<K>() -> ! {
 /// The tables of the key groups that one subtask owns.
 #[derive(Debug)]
 pub(crate) struct KeyGroupTables<K, V> {
-    groups: Vec<Group<K, V>>,
+    groups: Vec<KeyGroupTable<K, V>>,
     first: u32,
     max_parallelism: u32,
     /// Remaining budget for copying shared tables, in slots.
@@ -242,7 +242,7 @@ impl<K, V> KeyGroupTables<K, V> {
     ) -> Self {
         let table = |index| Table::with_room(keys(index));
         let version = first_version();
-        let group = |(index, _)| Group { version, table: TableOwnership::Own(table(index)) };
+        let group = |(index, _)| KeyGroupTable { version, table: TableOwnership::Own(table(index)) };
         let groups = range.clone().enumerate().map(group).collect();
         Self { groups, first: range.start, max_parallelism, copyable: 0 }
     }
@@ -315,7 +315,7 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     /// Shares all tables with a snapshot.
     pub(super) fn share(&mut self) -> TableSnapshot<K, V> {
         self.copyable = 0;
-        let groups = self.groups.iter_mut().map(Group::share).collect();
+        let groups = self.groups.iter_mut().map(KeyGroupTable::share).collect();
         TableSnapshot::new((self.first, self.max_parallelism), groups)
     }
 

@@ -315,7 +315,7 @@ pub(crate) mod tests {
     #[test]
     fn incompatible_type_error_gives_the_reason() {
         #[derive(Debug, Serialize, Deserialize)]
-        struct Other {
+        struct StringAmountOrder {
             amount: String,
         }
 
@@ -326,7 +326,7 @@ pub(crate) mod tests {
         }
 
         let bytes = ValueEncoding::Described.encode(&orders()[0]).unwrap().1;
-        let error = ValueEncoding::Described.decode::<Other>(&bytes).unwrap_err().to_string();
+        let error = ValueEncoding::Described.decode::<StringAmountOrder>(&bytes).unwrap_err().to_string();
         assert!(error.contains("invalid type: integer `0`, expected a string"), "{error}");
         let error = ValueEncoding::Described.decode::<WithRequiredField>(&bytes).unwrap_err().to_string();
         assert!(error.contains("missing field `customer`"), "{error}");

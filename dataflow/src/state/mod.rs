@@ -57,7 +57,7 @@ pub(crate) use kept::{ClonedValueSnapshot, EncodedOperatorState, ValueSnapshot};
 pub(crate) use list::ListTable;
 pub(crate) use map::MapStateEntries;
 pub use state_table::{MapTable, StateTable};
-pub use stored::{LaterFiles, PassedBarrier, StoreFiles, StoredState};
+pub use stored::{DeferredStoreSnapshot, LaterFiles, StoreFiles, StoredState};
 pub(crate) use time_to_live::Expiry;
 pub use time_to_live::TimeToLive;
 pub(crate) use value::ValueTable;

@@ -62,7 +62,7 @@ pub(crate) type FileRetention = Box<dyn Fn() -> Result<StoreFiles, String> + Sen
 /// Changes made after the barrier must not reach the store before `write` has returned. While a snapshot may still
 /// request the files, they must also wait until `files` has returned.
 #[derive(Default)]
-pub struct PassedBarrier {
+pub struct DeferredStoreSnapshot {
     waiting: Mutex<PendingWrites>,
     /// Unset until the barrier has passed the whole chain.
     set_aside: OnceLock<FileRetention>,
@@ -76,7 +76,7 @@ struct PendingWrites {
     error: Option<String>,
 }
 
-impl PassedBarrier {
+impl DeferredStoreSnapshot {
     /// Queues a state's write-back.
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     pub(crate) fn add(&self, write: WriteBack) {
@@ -128,14 +128,14 @@ impl PassedBarrier {
     }
 }
 
-impl std::fmt::Debug for PassedBarrier {
+impl std::fmt::Debug for DeferredStoreSnapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PassedBarrier").field("files", &self.files).finish_non_exhaustive()
+        f.debug_struct("DeferredStoreSnapshot").field("files", &self.files).finish_non_exhaustive()
     }
 }
 
 /// A barrier's files, created on first request.
-pub type LaterFiles = Arc<PassedBarrier>;
+pub type LaterFiles = Arc<DeferredStoreSnapshot>;
 
 /// One state in the files of its subtask's store.
 #[derive(Debug, Clone)]

@@ -34,12 +34,12 @@ pub(super) fn current_attempt() -> Option<ExecutionAttemptId> {
 /// One handle's sum, aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-struct Cell(AtomicI64);
+struct PaddedSum(AtomicI64);
 
 /// One counter's partial sums. Each handle has its own cell, so subtasks do not contend.
 #[derive(Debug, Default)]
 struct PartialSums {
-    cells: Vec<(ExecutionAttemptId, Arc<Cell>)>,
+    cells: Vec<(ExecutionAttemptId, Arc<PaddedSum>)>,
     /// Sums from dropped handles, shared handles and restored checkpoints.
     settled: BTreeMap<ExecutionAttemptId, i64>,
     /// What ended attempts have reported. Their figures still show it.
@@ -134,7 +134,7 @@ impl Counters {
         let mut counters = self.lock();
         let parts = counters.entry(name.to_owned()).or_default();
         let own = owner.map(|attempt| {
-            let cell = Arc::<Cell>::default();
+            let cell = Arc::<PaddedSum>::default();
             parts.cells.push((attempt, Arc::clone(&cell)));
             (attempt, cell)
         });
@@ -169,7 +169,7 @@ pub struct Counter {
     counters: Counters,
     name: String,
     /// The owning attempt and its sum. `None` for a handle created outside tasks, which subtasks may share.
-    own: Option<(ExecutionAttemptId, Arc<Cell>)>,
+    own: Option<(ExecutionAttemptId, Arc<PaddedSum>)>,
 }
 
 impl Counter {

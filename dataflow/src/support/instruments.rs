@@ -13,7 +13,7 @@ const BOUNDS_MAX: usize = 64;
 
 /// One attempt's values of an instrument.
 #[derive(Debug)]
-struct Values {
+struct InstrumentValues {
     is_set: AtomicBool,
     /// The bits of a gauge's value, or of a histogram's sum.
     number: AtomicU64,
@@ -24,7 +24,7 @@ struct Values {
 struct Instrument {
     /// `None` for a gauge.
     bounds: Option<Box<[f64]>>,
-    attempts: Mutex<BTreeMap<ExecutionAttemptId, Arc<Values>>>,
+    attempts: Mutex<BTreeMap<ExecutionAttemptId, Arc<InstrumentValues>>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -34,11 +34,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Instrument {
     /// Returns the values of this thread's attempt, or `None` outside the job's tasks.
     #[cold]
-    fn here(&self) -> Option<Arc<Values>> {
+    fn here(&self) -> Option<Arc<InstrumentValues>> {
         let new = || {
             let buckets = self.bounds.as_ref().map_or(0, |bounds| bounds.len() + 1);
             let counts = (0..buckets).map(|_| AtomicU64::new(0)).collect();
-            Arc::new(Values { is_set: AtomicBool::new(false), number: AtomicU64::new(0), counts })
+            Arc::new(InstrumentValues { is_set: AtomicBool::new(false), number: AtomicU64::new(0), counts })
         };
         Some(Arc::clone(lock(&self.attempts).entry(current_attempt()?).or_insert_with(new)))
     }
@@ -62,14 +62,14 @@ impl Instruments {
         Histogram(self.handle(name, Some(bounds.into())))
     }
 
-    fn handle(&self, name: &str, bounds: Option<Box<[f64]>>) -> Handle {
+    fn handle(&self, name: &str, bounds: Option<Box<[f64]>>) -> InstrumentHandle {
         let new = || Arc::new(Instrument { bounds: bounds.clone(), attempts: Mutex::default() });
         let instrument = Arc::clone(lock(&self.0).entry(name.to_owned()).or_insert_with(new));
         assert!(
             instrument.bounds == bounds,
             "cannot create metric {name:?}: a metric of this name has another kind or other bounds; rename it"
         );
-        Handle { own: instrument.here(), instrument }
+        InstrumentHandle { own: instrument.here(), instrument }
     }
 
     /// Adds the values that each attempt has set.
@@ -92,15 +92,15 @@ impl Instruments {
 }
 
 #[derive(Debug)]
-struct Handle {
+struct InstrumentHandle {
     instrument: Arc<Instrument>,
     /// `None` for a handle made outside tasks, which subtasks may share.
-    own: Option<Arc<Values>>,
+    own: Option<Arc<InstrumentValues>>,
 }
 
-impl Handle {
+impl InstrumentHandle {
     #[inline]
-    fn update(&self, update: impl FnOnce(&Values)) {
+    fn update(&self, update: impl FnOnce(&InstrumentValues)) {
         let shared = if self.own.is_none() { self.instrument.here() } else { None };
         if let Some(values) = self.own.as_ref().or(shared.as_ref()) {
             update(values);
@@ -109,7 +109,7 @@ impl Handle {
     }
 }
 
-impl Clone for Handle {
+impl Clone for InstrumentHandle {
     fn clone(&self) -> Self {
         Self { instrument: Arc::clone(&self.instrument), own: self.instrument.here().or_else(|| self.own.clone()) }
     }
@@ -117,7 +117,7 @@ impl Clone for Handle {
 
 /// A value that each subtask sets for itself. Views of a whole vertex show the sum.
 #[derive(Debug, Clone)]
-pub struct Gauge(Handle);
+pub struct Gauge(InstrumentHandle);
 
 impl Gauge {
     /// Sets this subtask's value. Calls outside the job's tasks are ignored.
@@ -129,7 +129,7 @@ impl Gauge {
 
 /// Counts values in buckets.
 #[derive(Debug, Clone)]
-pub struct Histogram(Handle);
+pub struct Histogram(InstrumentHandle);
 
 impl Histogram {
     /// Counts a value in the first bucket whose bound is not below it. Ignores NaN, and calls outside the job's tasks.

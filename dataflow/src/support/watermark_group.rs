@@ -11,7 +11,7 @@ use crate::support::mailbox::TaskWaker;
 
 /// An alignment group shared by one executor's subtasks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SharedGroup(Arc<Mutex<State>>);
+pub(crate) struct SharedAlignmentGroup(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -25,7 +25,7 @@ struct ResumeHandles {
     waker: TaskWaker,
 }
 
-impl SharedGroup {
+impl SharedAlignmentGroup {
     fn join(&self, drift_max: Timestamp, waker: TaskWaker) -> GroupMember {
         let paused = Arc::default();
         let mut state = self.lock();
@@ -51,7 +51,7 @@ impl State {
 /// A group member: an open split, or a subtask awaiting splits. Dropping the member removes it from the group.
 #[derive(Debug)]
 pub(crate) struct GroupMember {
-    group: SharedGroup,
+    group: SharedAlignmentGroup,
     id: MemberId,
     drift_max: Timestamp,
     paused: Arc<AtomicBool>,
@@ -97,7 +97,7 @@ impl Drop for GroupMember {
 ///
 /// Created before any of the group's subtasks runs, so none can get far ahead during start-up.
 pub(crate) struct AlignedSubtask {
-    group: SharedGroup,
+    group: SharedAlignmentGroup,
     drift_max: Timestamp,
     waker: TaskWaker,
     /// A placeholder for expected splits while none is open.
@@ -107,7 +107,7 @@ pub(crate) struct AlignedSubtask {
 
 impl AlignedSubtask {
     /// Joins `group`. Splits pause when more than `drift_max` milliseconds ahead of the group's lowest watermark.
-    pub(crate) fn new(group: &SharedGroup, drift_max: Timestamp, waker: TaskWaker) -> Self {
+    pub(crate) fn new(group: &SharedAlignmentGroup, drift_max: Timestamp, waker: TaskWaker) -> Self {
         let awaited = group.join(drift_max, waker.clone());
         Self { group: group.clone(), drift_max, waker, awaited, awaits_splits: Cell::new(true) }
     }

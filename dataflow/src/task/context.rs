@@ -70,7 +70,7 @@ struct TaskContextInner {
     collected: RefCell<Vec<CollectedRecords>>,
     /// Earliest processing time at which an operator requested a wake-up, if any.
     wake_at: Cell<Option<Timestamp>>,
-    checkpoints: checkpoints::Progress,
+    checkpoints: checkpoints::CheckpointProgress,
     /// Unset until the subtask is set up.
     backend: OnceCell<StateBackend>,
     sends_splits: bool,
@@ -89,7 +89,7 @@ impl TaskContext {
             stop: RefCell::default(),
             collected: RefCell::default(),
             wake_at: Cell::new(None),
-            checkpoints: checkpoints::Progress::default(),
+            checkpoints: checkpoints::CheckpointProgress::default(),
             backend: OnceCell::new(),
         };
         Self { inner: Rc::new(inner) }

@@ -16,13 +16,13 @@ use tidemill_storage::JobStorage;
 
 pub(crate) use self::store::KeyedStateLocation;
 use super::context::{COUNTERS, TaskContext};
-use crate::checkpoint::{Origin, PreviousSubtaskSnapshot, RestoredSnapshots};
+use crate::checkpoint::{PreviousSubtaskSnapshot, RestoreOrigin, RestoredSnapshots};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::width::{BatchByteLimits, ChannelCount};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::network::ChannelId;
 use crate::network::doorbell::ChannelNotifier;
-use crate::network::local_channel::Producer;
+use crate::network::local_channel::SharedProducerState;
 use crate::network::wiring::{ChannelRegistry, ReceivingHalf, SendingHalf};
 use crate::push::TaskStopped;
 use crate::record::{self, ControlElement, Data};
@@ -55,7 +55,7 @@ pub(crate) struct TaskResources {
 pub(crate) struct RestoreSource {
     pub(crate) earlier: Vec<PreviousSubtaskSnapshot>,
     pub(crate) storage: JobStorage,
-    pub(crate) origin: Origin,
+    pub(crate) origin: RestoreOrigin,
 }
 
 pub(crate) struct OutputEdge {
@@ -117,7 +117,7 @@ impl TaskSetup {
             .map_err(|error| context.restore_failure(&error))?;
         self.check_in_flight(&restored).map_err(|error| context.restore_failure(&error))?;
         self.restored = Some(restored);
-        if origin == Origin::Checkpoint {
+        if origin == RestoreOrigin::Checkpoint {
             for counted in self.restored_values::<Accumulators>(&context.first_uid().state(COUNTERS))? {
                 context.plan().counters.go_on(context.attempt(), counted);
             }
@@ -174,7 +174,7 @@ impl TaskSetup {
         let consumers = self.context.plan().consumers(index, self.context.subtask());
         // An enumerator limits its queues by itself, and must neither block nor pause.
         let width = ChannelCount(if self.context.plan().carries_splits(index) { 1 } else { consumers.len() });
-        let producer = Producer::new(width);
+        let producer = SharedProducerState::new(width);
         let half = |to| {
             let channel = ChannelId { edge: index, from: self.context.subtask(), to };
             let consumer = ExecutionVertexId { vertex: edge.target, subtask: to };

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::{
-    ContentIndex, EncodedOperatorState, Error, FileIndex, Location, Origin, RestoredSnapshots, Snapshot, StateId,
-    StateType, beyond,
+    ContentIndex, EncodedOperatorState, Error, FileIndex, Location, RestoreOrigin, RestoredSnapshots, Snapshot,
+    StateId, StateType, beyond,
 };
 
 pub(crate) struct RestoredInProgressFile<'a> {
@@ -19,7 +19,7 @@ pub(crate) struct RestoredInProgressFile<'a> {
 impl RestoredInProgressFile<'_> {
     /// Returns whether the restoring job wrote the file, and so still has it.
     pub(crate) fn is_of_this_job(&self) -> bool {
-        self.restored.origin() == Origin::Checkpoint
+        self.restored.origin() == RestoreOrigin::Checkpoint
     }
 
     /// Reads one piece.

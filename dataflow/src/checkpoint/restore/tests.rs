@@ -30,7 +30,8 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
         let earlier: Vec<_> = (0..3).map(state).collect();
         let of = |subtask| {
             let restored =
-                RestoredSnapshots::open(earlier.clone(), &storage, (subtask, parallelism), Origin::Savepoint).unwrap();
+                RestoredSnapshots::open(earlier.clone(), &storage, (subtask, parallelism), RestoreOrigin::Savepoint)
+                    .unwrap();
             restored.values(&id, &["u8"]).unwrap()
         };
         let mut owned: Vec<Bytes> = (0..parallelism).flat_map(of).map(|value| value.bytes).collect();
@@ -53,7 +54,7 @@ fn state_of_another_kind_is_refused() {
     let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap();
     let storage = storage.job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap());
     let open = |state, types: &[&str], kind| {
-        let restored = RestoredSnapshots::open(vec![state], &storage, (0, 1), Origin::Savepoint).unwrap();
+        let restored = RestoredSnapshots::open(vec![state], &storage, (0, 1), RestoreOrigin::Savepoint).unwrap();
         let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
         let wanted = StateShape::of(kind);
         let wanted = StateType { types, shape: Some(&wanted) };

@@ -10,7 +10,7 @@ use tidemill_model::key_group::KeyGroupRange;
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
 use super::super::subtask::{self, IncrementalBase, SnapshotPoint};
-use super::super::{Content, RestoredSnapshots, StatePart};
+use super::super::{RestoredSnapshots, SnapshotContent, StatePart};
 use super::*;
 use crate::engine::snapshot::StateType;
 use crate::state::rocks::tests::TestStore;
@@ -56,8 +56,12 @@ impl StoreFixture {
     ) -> (SubtaskState, IncrementalBase, u64) {
         let frozen = self.table.freeze();
         self.state.store.set_aside();
-        let parts =
-            [StatePart { id: id(), types: vec!["text".to_owned()], shape: None, content: Content::Keyed(frozen) }];
+        let parts = [StatePart {
+            id: id(),
+            types: vec!["text".to_owned()],
+            shape: None,
+            content: SnapshotContent::Keyed(frozen),
+        }];
         let runtime = super::super::waiting_runtime().unwrap();
         let mut file = CheckpointFile::new(self.storage.clone(), CheckpointId(checkpoint), "process");
         let vertex = ExecutionVertexId { vertex: JobVertexId(0), subtask: SubtaskIndex(0) };

@@ -16,16 +16,16 @@ use crossbeam_channel::bounded;
 use tidemill_model::checkpoint::{CheckpointKind, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
 
-use super::{Message, OpenCheckpoint, SnapshotWriter, Writer};
+use super::{OpenCheckpoint, SnapshotWriter, Writer, WriterCommand};
 use crate::checkpoint::file::CheckpointFile;
 use crate::checkpoint::subtask::{self, SnapshotPoint};
-use crate::checkpoint::{CheckpointedFilePrefix, Content, Error, FilePrefix, StatePart, text, waiting_runtime};
+use crate::checkpoint::{CheckpointedFilePrefix, Error, FilePrefix, SnapshotContent, StatePart, text, waiting_runtime};
 
 impl SnapshotWriter {
     /// Writes an attempt's final snapshot. Runs on the attempt's thread.
     ///
     /// # Errors
-    /// Writing fails, or `is_awaited` returns false during the copy. The attempt must then send `Message::Ended`.
+    /// Writing fails, or `is_awaited` returns false during the copy. The attempt must then send `WriterCommand::Ended`.
     pub(crate) fn write_last(
         &self,
         attempt: ExecutionAttemptId,
@@ -33,7 +33,7 @@ impl SnapshotWriter {
         is_awaited: impl Fn() -> bool,
     ) -> Result<SubtaskState, Error> {
         let files: Vec<FilePrefix> = parts.iter().filter_map(StatePart::file).cloned().collect();
-        self.tell_waiting(Message::AtEnd { attempt, parts });
+        self.tell_waiting(WriterCommand::AtEnd { attempt, parts });
         let mut texts = Vec::new();
         for (number, file) in files.iter().enumerate() {
             let name = format!("{}-text-{number}", last_name(&self.process, attempt));
@@ -41,7 +41,7 @@ impl SnapshotWriter {
             texts.push(waiting_runtime()?.block_on(copy)?);
         }
         let (reply, answer) = bounded(1);
-        self.tell_waiting(Message::Last { attempt, texts, reply });
+        self.tell_waiting(WriterCommand::Last { attempt, texts, reply });
         answer.recv().map_err(|_| Error::Start(std::io::ErrorKind::BrokenPipe.into())).flatten()
     }
 }
@@ -57,7 +57,7 @@ impl Writer {
         let aborted = Arc::clone(&self.aborted);
         let Some(pending) = self.pending(checkpoint) else { return Ok(()) };
         for (number, part) in parts.iter_mut().enumerate() {
-            if let Content::File(_, file, kept) = &mut part.content {
+            if let SnapshotContent::File(_, file, kept) = &mut part.content {
                 let copy = pending.file.beside(attempt.vertex, &format!("text-{number}"));
                 let is_awaited = || aborted.load(Ordering::Relaxed) != checkpoint.0;
                 *kept = Some(text::keep(file, copy, is_awaited).await?);
@@ -102,8 +102,11 @@ impl Writer {
     ) -> Result<SubtaskState, Error> {
         let mut parts = self.at_end.remove(&attempt).unwrap_or_default();
         let kept = parts.iter_mut().filter_map(|part| match &mut part.content {
-            Content::File(_, _, kept) => Some(kept),
-            Content::Keyed(_) | Content::Value(_) | Content::Pieces(..) | Content::InFlight(_) => None,
+            SnapshotContent::File(_, _, kept) => Some(kept),
+            SnapshotContent::Keyed(_)
+            | SnapshotContent::Value(_)
+            | SnapshotContent::Pieces(..)
+            | SnapshotContent::InFlight(_) => None,
         });
         kept.zip(texts).for_each(|(kept, text)| *kept = Some(text));
         let name = last_name(&self.process, attempt);
@@ -118,8 +121,11 @@ impl StatePart {
     /// Returns the staged file that this state names, if any.
     fn file(&self) -> Option<&FilePrefix> {
         match &self.content {
-            Content::File(_, file, _) => Some(file),
-            Content::Keyed(_) | Content::Value(_) | Content::Pieces(..) | Content::InFlight(_) => None,
+            SnapshotContent::File(_, file, _) => Some(file),
+            SnapshotContent::Keyed(_)
+            | SnapshotContent::Value(_)
+            | SnapshotContent::Pieces(..)
+            | SnapshotContent::InFlight(_) => None,
         }
     }
 }

@@ -6,7 +6,7 @@ use tidemill_model::id::{AttemptNumber, ExecutionVertexId, JobVertexId, SubtaskI
 use tidemill_storage::CheckpointStorage;
 
 use super::*;
-use crate::checkpoint::{Content, FilePrefix};
+use crate::checkpoint::{FilePrefix, SnapshotContent};
 use crate::engine::snapshot::StateId;
 use crate::record::Data;
 use crate::state::ClonedValueSnapshot;
@@ -14,7 +14,7 @@ use crate::state::ClonedValueSnapshot;
 /// A subtask and its queued messages for the writer.
 struct Subtask {
     attempt: ExecutionAttemptId,
-    messages: Vec<Message>,
+    messages: Vec<WriterCommand>,
 }
 
 impl Subtask {
@@ -34,18 +34,18 @@ impl Subtask {
         let attempt = self.attempt;
         let checkpoint = CheckpointId(id);
         let kind = CheckpointKind::Periodic;
-        self.messages.push(Message::Trigger { checkpoint, kind, attempts: vec![attempt] });
+        self.messages.push(WriterCommand::Trigger { checkpoint, kind, attempts: vec![attempt] });
         let parts = vec![StatePart {
             id: StateId { operator: "source".to_owned(), name: "position".to_owned() },
             types: vec!["u64".to_owned()],
             shape: None,
-            content: Content::Value(Box::new(ClonedValueSnapshot(state))),
+            content: SnapshotContent::Value(Box::new(ClonedValueSnapshot(state))),
         }];
-        self.messages.push(Message::Snapshot { attempt, checkpoint, parts });
+        self.messages.push(WriterCommand::Snapshot { attempt, checkpoint, parts });
         self
     }
 
-    fn hears(mut self, message: Message) -> Self {
+    fn hears(mut self, message: WriterCommand) -> Self {
         self.messages.push(message);
         self
     }
@@ -100,12 +100,13 @@ fn superseded_checkpoints_are_not_written() {
 #[test]
 fn aborted_checkpoints_queued_snapshot_is_not_written() {
     let subtask = Subtask::new().checkpoint(1).checkpoint(2);
-    assert_eq!(subtask.hears(Message::Aborted(CheckpointId(1))).acknowledged(5), [2]);
+    assert_eq!(subtask.hears(WriterCommand::Aborted(CheckpointId(1))).acknowledged(5), [2]);
 }
 
 #[test]
 fn ended_checkpoints_free_their_concurrency_slot() {
-    let subtask = Subtask::new().checkpoint(1).checkpoint(2).hears(Message::Aborted(CheckpointId(2))).checkpoint(3);
+    let subtask =
+        Subtask::new().checkpoint(1).checkpoint(2).hears(WriterCommand::Aborted(CheckpointId(2))).checkpoint(3);
     assert_eq!(subtask.acknowledged(2), [1, 3]);
 }
 
@@ -122,9 +123,9 @@ fn encoding_panic_fails_only_that_checkpoint() {
 fn final_snapshot_panic_is_reported_to_the_subtask() {
     let (reply, answer) = bounded(1);
     let mut subtask = Subtask::new().checkpoint_of(1, UnencodableValue);
-    let Some(Message::Snapshot { attempt, parts, .. }) = subtask.messages.pop() else { panic!("no snapshot") };
-    let subtask = subtask.hears(Message::AtEnd { attempt, parts });
-    assert!(subtask.hears(Message::Last { attempt, texts: Vec::new(), reply }).reports(1).is_empty());
+    let Some(WriterCommand::Snapshot { attempt, parts, .. }) = subtask.messages.pop() else { panic!("no snapshot") };
+    let subtask = subtask.hears(WriterCommand::AtEnd { attempt, parts });
+    assert!(subtask.hears(WriterCommand::Last { attempt, texts: Vec::new(), reply }).reports(1).is_empty());
     assert!(matches!(answer.recv(), Ok(Err(error)) if error.kind() == FailureKind::Panic));
 }
 
@@ -135,7 +136,7 @@ fn staged(path: &std::path::Path, length: u64) -> Vec<StatePart> {
         id: StateId { operator: "sink".to_owned(), name: "files".to_owned() },
         types: vec!["u64".to_owned()],
         shape: None,
-        content: Content::File(Box::new(ClonedValueSnapshot(length)), file, None),
+        content: SnapshotContent::File(Box::new(ClonedValueSnapshot(length)), file, None),
     }]
 }
 
@@ -143,10 +144,10 @@ fn staged(path: &std::path::Path, length: u64) -> Vec<StatePart> {
 fn periodic_checkpoints_do_not_copy_a_finished_sinks_files() {
     let subtask = Subtask::new();
     let attempt = subtask.attempt;
-    let trigger = |id, kind| Message::Trigger { checkpoint: CheckpointId(id), kind, attempts: vec![attempt] };
+    let trigger = |id, kind| WriterCommand::Trigger { checkpoint: CheckpointId(id), kind, attempts: vec![attempt] };
     // The file does not exist, so any read would fail.
     let parts = staged("/nowhere".as_ref(), 1 << 40);
-    let subtask = subtask.hears(trigger(1, CheckpointKind::Periodic)).hears(Message::AtEnd { attempt, parts });
+    let subtask = subtask.hears(trigger(1, CheckpointKind::Periodic)).hears(WriterCommand::AtEnd { attempt, parts });
     let subtask = subtask.hears(trigger(2, CheckpointKind::Periodic)).hears(trigger(3, CheckpointKind::Savepoint));
     assert_eq!(subtask.acknowledged(3), [1, 2], "a savepoint has the text");
 }

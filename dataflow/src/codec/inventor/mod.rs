@@ -8,7 +8,7 @@ use serde::de::Error as _;
 
 use self::parts::{ElementAccess, SampleFieldAccess, VariantChoice};
 use super::texts::{SampleStrings, lengths};
-use crate::erased::{ErasedSeed, ErasedVisitor, Error, Format, Item, RequestedKind};
+use crate::erased::{ErasedDeserializer, ErasedSeed, ErasedVisitor, Error, Item, RequestedKind};
 
 /// Styles in trial order. Distinct numbers come first, to detect swapped fields. Later styles suit types that validate
 /// values.
@@ -281,7 +281,7 @@ impl<'a> SampleGenerator<'a> {
     }
 }
 
-impl Format<'static> for SampleGenerator<'_> {
+impl ErasedDeserializer<'static> for SampleGenerator<'_> {
     fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         let has_no_room = matches!(
             wanted,

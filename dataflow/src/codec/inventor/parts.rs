@@ -2,7 +2,8 @@
 
 use super::SampleGenerator;
 use crate::erased::{
-    Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
+    ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Item,
+    RequestedKind,
 };
 
 /// The elements of a list, or the keys and values of a map.
@@ -27,7 +28,7 @@ impl ErasedSeqAccess<'static> for ElementAccess<'_, '_> {
     }
 }
 
-impl Entries<'static> for ElementAccess<'_, '_> {
+impl ErasedMapAccess<'static> for ElementAccess<'_, '_> {
     fn next_key(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<bool, Error> {
         ErasedSeqAccess::next(self, seed)
     }
@@ -48,14 +49,14 @@ pub(super) struct SampleFieldAccess<'a, 'b> {
     pub(super) next: usize,
 }
 
-impl Entries<'static> for SampleFieldAccess<'_, '_> {
+impl ErasedMapAccess<'static> for SampleFieldAccess<'_, '_> {
     fn next_key(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<bool, Error> {
         while let Some(name) = self.names.get(self.next) {
             self.next += 1;
             let mut path = self.inventor.path.clone();
             path.push(self.next);
             if !self.inventor.doubled.contains(&path) {
-                seed.read(&mut Name(name))?;
+                seed.read(&mut IdentifierDeserializer(name))?;
                 self.inventor.named = Some(path);
                 return Ok(true);
             }
@@ -83,7 +84,7 @@ pub(super) struct VariantChoice<'a, 'b> {
 
 impl ErasedEnumAccess<'static> for VariantChoice<'_, '_> {
     fn name(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
-        seed.read(&mut Name(self.name))
+        seed.read(&mut IdentifierDeserializer(self.name))
     }
 
     fn unit(&mut self) -> Result<(), Error> {
@@ -100,9 +101,9 @@ impl ErasedEnumAccess<'static> for VariantChoice<'_, '_> {
 }
 
 /// The name of a field or variant.
-struct Name(&'static str);
+struct IdentifierDeserializer(&'static str);
 
-impl Format<'static> for Name {
+impl ErasedDeserializer<'static> for IdentifierDeserializer {
     fn read(&mut self, _wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         into.visit(Item::Str(self.0))
     }

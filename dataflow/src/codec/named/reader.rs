@@ -9,17 +9,18 @@ use serde::de::{Error as _, Expected, Unexpected};
 
 use super::tokens::{Reader, Token};
 use crate::erased::{
-    Entries, ErasedEnumAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Format, Item, RequestedKind,
+    ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Item,
+    RequestedKind,
 };
 
 impl<'de> Reader<'de> {
     /// Passes an enum variant to the visitor.
     fn choose(&mut self, token: Token<'de>, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error> {
         let (name, content) = match token {
-            Token::Word(name) | Token::Text(name) => (name, Content::Nothing),
-            Token::Variant(name) => (name, Content::Value),
+            Token::Word(name) | Token::Text(name) => (name, VariantPayload::Nothing),
+            Token::Variant(name) => (name, VariantPayload::Value),
             Token::Map if self.key()? => match self.token()? {
-                Token::Text(name) | Token::Word(name) => (name, Content::Value),
+                Token::Text(name) | Token::Word(name) => (name, VariantPayload::Value),
                 _ => return Err(Error::custom("the name of a variant is not text")),
             },
             _ => return Err(unexpected(token, into)),
@@ -101,7 +102,7 @@ fn number<'a, 'de>(wanted: RequestedKind, token: Token<'de>) -> Item<'a, 'de> {
     }
 }
 
-impl<'de> Format<'de> for Reader<'de> {
+impl<'de> ErasedDeserializer<'de> for Reader<'de> {
     fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'de>) -> Result<(), Error> {
         match wanted {
             RequestedKind::NewtypeStruct(_) => return into.visit(Item::Newtype(self)),
@@ -126,7 +127,7 @@ impl<'de> Format<'de> for Reader<'de> {
             (_, Token::Text(text) | Token::Word(text)) if wanted.is_bytes() => into.visit(Item::Bytes(text.as_bytes())),
             (_, Token::Text(text) | Token::Word(text)) => into.visit(Item::Str(text)),
             (_, Token::Bytes(bytes)) if wanted.is_bytes() => into.visit(Item::Bytes(bytes)),
-            (_, Token::Bytes(bytes)) => into.visit(Item::Seq(&mut Numbers(bytes))),
+            (_, Token::Bytes(bytes)) => into.visit(Item::Seq(&mut ByteSeqAccess(bytes))),
             (_, Token::List) => {
                 let mut list = ElementAccess { reader: self, has_ended: false };
                 into.visit(Item::Seq(&mut list))?;
@@ -171,7 +172,7 @@ impl<'de> ErasedSeqAccess<'de> for ElementAccess<'_, 'de> {
     }
 }
 
-impl<'de> Entries<'de> for ElementAccess<'_, 'de> {
+impl<'de> ErasedMapAccess<'de> for ElementAccess<'_, 'de> {
     fn next_key(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         self.has_ended = self.has_ended || !self.reader.key()?;
         if !self.has_ended {
@@ -190,9 +191,9 @@ impl<'de> Entries<'de> for ElementAccess<'_, 'de> {
 }
 
 /// Bytes as a list of numbers.
-struct Numbers<'de>(&'de [u8]);
+struct ByteSeqAccess<'de>(&'de [u8]);
 
-impl<'de> ErasedSeqAccess<'de> for Numbers<'de> {
+impl<'de> ErasedSeqAccess<'de> for ByteSeqAccess<'de> {
     fn next(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         let Some((byte, left)) = self.0.split_first() else { return Ok(false) };
         self.0 = left;
@@ -211,7 +212,7 @@ struct NamedVariant<'a, 'de> {
     name: Option<&'de str>,
 }
 
-impl<'de> Entries<'de> for NamedVariant<'_, 'de> {
+impl<'de> ErasedMapAccess<'de> for NamedVariant<'_, 'de> {
     fn next_key(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
         let Some(name) = self.name.take() else { return Ok(false) };
         seed.read(&mut Reader::of(Token::Text(name)))?;
@@ -229,7 +230,7 @@ impl<'de> Entries<'de> for NamedVariant<'_, 'de> {
 
 /// Whether a value follows the variant name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Content {
+enum VariantPayload {
     Nothing,
     Value,
 }
@@ -237,14 +238,14 @@ enum Content {
 struct VariantChoice<'a, 'de> {
     reader: &'a mut Reader<'de>,
     name: &'de str,
-    content: Content,
+    content: VariantPayload,
 }
 
 impl VariantChoice<'_, '_> {
     fn check(&self) -> Result<(), Error> {
         match self.content {
-            Content::Value => Ok(()),
-            Content::Nothing => Err(Error::custom(format!("variant {:?} comes without its content", self.name))),
+            VariantPayload::Value => Ok(()),
+            VariantPayload::Nothing => Err(Error::custom(format!("variant {:?} comes without its content", self.name))),
         }
     }
 }
@@ -255,7 +256,7 @@ impl<'de> ErasedEnumAccess<'de> for VariantChoice<'_, 'de> {
     }
 
     fn unit(&mut self) -> Result<(), Error> {
-        if self.content == Content::Nothing {
+        if self.content == VariantPayload::Nothing {
             return Ok(());
         }
         match self.reader.token()? {

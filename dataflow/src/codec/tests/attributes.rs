@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::types::Colour;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Two {
+pub(super) struct TwoFields {
     pub(super) a: u8,
     pub(super) b: u8,
 }
@@ -19,13 +19,13 @@ pub(super) struct Two {
 pub(super) enum Event {
     Click { user: String, page: Option<String> },
     Purchase { user: String, cents: u64 },
-    Pair(Two),
+    Pair(TwoFields),
     End,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "t", content = "c")]
-pub(super) enum Adjacent {
+pub(super) enum AdjacentlyTagged {
     Number(u64),
     Word(String),
     Two(u8, u8),
@@ -45,10 +45,10 @@ pub(super) enum Untagged {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Flat {
+pub(super) struct FlattenedFields {
     pub(super) number: u64,
     #[serde(flatten)]
-    pub(super) two: Two,
+    pub(super) two: TwoFields,
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,
 }
@@ -67,7 +67,7 @@ pub(super) struct Tagged {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Sparse {
+pub(super) struct OmittedFields {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) a: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -83,7 +83,7 @@ pub(super) struct SparsePair(
 
 /// Read-only and write-only fields, as web services mark them.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Crossed {
+pub(super) struct OneWayFields {
     pub(super) user: u64,
     #[serde(skip_serializing, default)]
     pub(super) card: u64,
@@ -108,7 +108,7 @@ pub(super) struct ReadOnly {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Named {
+pub(super) struct RenamedFields {
     #[serde(alias = "amount", alias = "zum")]
     pub(super) total: u64,
     pub(super) first_name: String,
@@ -117,14 +117,14 @@ pub(super) struct Named {
 /// Written for one service, and read from another.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all(serialize = "camelCase", deserialize = "snake_case"))]
-pub(super) struct Translated {
+pub(super) struct AsymmetricRenames {
     pub(super) first_name: Option<String>,
     pub(super) last_name: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Defaulted {
+pub(super) struct SkippedField {
     pub(super) number: u64,
     #[serde(skip)]
     pub(super) hidden: u64,
@@ -169,7 +169,7 @@ mod seconds {
 
 /// A list serialized without a length.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Evens {
+pub(super) struct UnknownLengthList {
     #[serde(serialize_with = "evens")]
     pub(super) numbers: Vec<u64>,
 }
@@ -181,7 +181,7 @@ fn evens<S: Serializer>(numbers: &[u64], serializer: S) -> Result<S::Ok, S::Erro
 /// More variants than bitcode supports.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[rustfmt::skip]
-pub(super) enum Many {
+pub(super) enum ManyVariants {
     V0, V1, V2, V3, V4, V5, V6, V7, V8, V9, V10, V11, V12, V13, V14, V15, V16, V17, V18, V19, V20, V21, V22, V23,
     V24, V25, V26, V27, V28, V29, V30, V31, V32, V33, V34, V35, V36, V37, V38, V39, V40, V41, V42, V43, V44, V45,
     V46, V47, V48, V49, V50, V51, V52, V53, V54, V55, V56, V57, V58, V59, V60, V61, V62, V63, V64, V65, V66, V67,

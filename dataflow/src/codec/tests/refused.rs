@@ -15,7 +15,7 @@ struct Secret {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-enum Wide {
+enum I128Enum {
     Number(i128),
 }
 
@@ -29,9 +29,9 @@ fn undecodable_type_is_detected_without_a_value() {
 
 /// Deserializes odd numbers but refuses to serialize them.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
-struct Even(u64);
+struct EvenOnlyNumber(u64);
 
-impl Serialize for Even {
+impl Serialize for EvenOnlyNumber {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.0 % 2 == 1 { Err(serde::ser::Error::custom("it is odd")) } else { self.0.serialize(serializer) }
     }
@@ -39,16 +39,16 @@ impl Serialize for Even {
 
 #[test]
 fn one_unserializable_value_does_not_affect_others() {
-    check::<Even>().unwrap();
-    assert_eq!(decode::<Even>(&encode(&vec![Even(2)]).unwrap()).unwrap(), [Even(2)]);
-    let error = encode(&vec![Even(1)]).unwrap_err().to_string();
-    assert!(error.contains("Even") && error.contains("it is odd"), "{error}");
+    check::<EvenOnlyNumber>().unwrap();
+    assert_eq!(decode::<EvenOnlyNumber>(&encode(&vec![EvenOnlyNumber(2)]).unwrap()).unwrap(), [EvenOnlyNumber(2)]);
+    let error = encode(&vec![EvenOnlyNumber(1)]).unwrap_err().to_string();
+    assert!(error.contains("EvenOnlyNumber") && error.contains("it is odd"), "{error}");
 }
 
 #[test]
 fn value_can_fail_encoding_although_its_type_passed_the_check() {
-    check::<Wide>().unwrap();
-    let error = encode(&vec![Wide::Number(1)]).unwrap_err();
+    check::<I128Enum>().unwrap();
+    let error = encode(&vec![I128Enum::Number(1)]).unwrap_err();
     assert!(matches!(error, Error::Encode { .. }), "{error}");
 }
 

@@ -26,11 +26,11 @@ pub(super) struct Newtype(pub(super) u32);
 pub(super) struct Pair(u32, String);
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) enum Plain {
+pub(super) enum PlainEnum {
     Unit,
     Newtype(Option<u8>),
     Tuple(u8, String),
-    Struct { a: u8, b: Option<Box<Plain>> },
+    Struct { a: u8, b: Option<Box<PlainEnum>> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -80,8 +80,14 @@ pub(super) fn plain(way: &mut impl TypeCheck) {
     way.go(vec![Unit]);
     way.go(vec![Newtype(3), Newtype(0)]);
     way.go(vec![Pair(1, text("a"))]);
-    let inner = Plain::Struct { a: 1, b: Some(Box::new(Plain::Unit)) };
-    way.go(vec![Plain::Unit, Plain::Newtype(Some(1)), Plain::Newtype(None), Plain::Tuple(1, text("b")), inner]);
+    let inner = PlainEnum::Struct { a: 1, b: Some(Box::new(PlainEnum::Unit)) };
+    way.go(vec![
+        PlainEnum::Unit,
+        PlainEnum::Newtype(Some(1)),
+        PlainEnum::Newtype(None),
+        PlainEnum::Tuple(1, text("b")),
+        inner,
+    ]);
     let leaf = |number| Tree { number, children: Vec::new(), next: None };
     way.go(vec![leaf(0), Tree { number: 1, children: vec![leaf(2), leaf(3)], next: Some(Box::new(leaf(4))) }]);
     let number = |number| Box::new(Expression::Number(number));
@@ -103,9 +109,9 @@ pub(super) fn plain(way: &mut impl TypeCheck) {
     way.go(vec![bytes::Bytes::from_static(b"\xff\0"), bytes::Bytes::new()]);
     way.go(vec![chrono::DateTime::UNIX_EPOCH]);
     way.go(vec![(chrono::NaiveDate::MIN, chrono::NaiveTime::MIN)]);
-    way.go(vec![Named::default(), Named { total: 3, first_name: text("a") }]);
-    way.go(vec![Translated { first_name: Some(text("a")), last_name: text("b") }]);
-    way.go(vec![Defaulted { number: 3, hidden: 0 }]);
+    way.go(vec![RenamedFields::default(), RenamedFields { total: 3, first_name: text("a") }]);
+    way.go(vec![AsymmetricRenames { first_name: Some(text("a")), last_name: text("b") }]);
+    way.go(vec![SkippedField { number: 3, hidden: 0 }]);
     way.go(vec![Email::try_from(text("someone@example.org")).unwrap()]);
     way.go(vec![Seconds { at: Duration::from_secs(3) }]);
 }
@@ -116,15 +122,15 @@ pub(super) fn described(way: &mut impl TypeCheck) {
     way.go(vec![
         click.clone(),
         Event::Purchase { user: text("b"), cents: 7 },
-        Event::Pair(Two { a: 1, b: 2 }),
+        Event::Pair(TwoFields { a: 1, b: 2 }),
         Event::End,
     ]);
     way.go(vec![
-        Adjacent::Number(1),
-        Adjacent::Word(text("a")),
-        Adjacent::Two(1, 2),
-        Adjacent::Fields { a: 1 },
-        Adjacent::End,
+        AdjacentlyTagged::Number(1),
+        AdjacentlyTagged::Word(text("a")),
+        AdjacentlyTagged::Two(1, 2),
+        AdjacentlyTagged::Fields { a: 1 },
+        AdjacentlyTagged::End,
     ]);
     way.go(vec![
         Untagged::Number(-1),
@@ -133,18 +139,22 @@ pub(super) fn described(way: &mut impl TypeCheck) {
         Untagged::Fields { a: 1 },
     ]);
     way.go(vec![Untagged::List(vec![1.5, f64::INFINITY]), Untagged::End]);
-    way.go(vec![Flat { number: 1, two: Two { a: 1, b: 2 }, rest: BTreeMap::from([(text("c"), json!([1, null]))]) }]);
+    way.go(vec![FlattenedFields {
+        number: 1,
+        two: TwoFields { a: 1, b: 2 },
+        rest: BTreeMap::from([(text("c"), json!([1, null]))]),
+    }]);
     way.go(vec![FlatEvent { id: 1, event: click }, FlatEvent { id: 2, event: Event::End }]);
     way.go(vec![Tagged { number: 1 }]);
-    way.go(vec![Sparse::default(), Sparse { a: Some(1), list: vec![1], b: 2 }]);
+    way.go(vec![OmittedFields::default(), OmittedFields { a: Some(1), list: vec![1], b: 2 }]);
     way.go(vec![SparsePair(1, None), SparsePair(2, Some(3))]);
     way.go(vec![
-        Crossed { user: 1, card: 0, amount: 7, number: 0 },
-        Crossed { user: 2, card: 0, amount: 8, number: 0 },
+        OneWayFields { user: 1, card: 0, amount: 7, number: 0 },
+        OneWayFields { user: 2, card: 0, amount: 8, number: 0 },
     ]);
     way.go(vec![WriteOnly { secret: 0, amount: 7 }]);
     way.go(vec![ReadOnly { amount: 7, number: 0 }]);
-    way.go(vec![Evens { numbers: vec![2, 4] }]);
+    way.go(vec![UnknownLengthList { numbers: vec![2, 4] }]);
     way.go(vec![
         Value::Null,
         json!(true),
@@ -163,5 +173,5 @@ pub(super) fn described(way: &mut impl TypeCheck) {
     way.go(vec![Either::Left(json!(1)), Either::Right(uuid::Uuid::from_u128(7))]);
     way.go(vec![(i128::MIN, u128::MAX, json!(1), f32::MIN, "10.0.0.1".parse::<std::net::IpAddr>().unwrap())]);
     way.go(vec![vec![(); 70_000]]);
-    way.go(vec![Many::V0, Many::V255, Many::V256]);
+    way.go(vec![ManyVariants::V0, ManyVariants::V255, ManyVariants::V256]);
 }

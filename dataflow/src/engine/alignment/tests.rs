@@ -5,7 +5,7 @@ use ControlElement::{Active, Barrier, EndOfInput, Idle, Watermark};
 
 #[test]
 fn the_gate_ends_with_its_last_channel() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(1, EndOfInput), vec![]);
     assert!(alignment.readable(0) && !alignment.readable(1));
     assert_eq!(alignment.step(0, EndOfInput), vec![EndOfInput]);
@@ -14,7 +14,7 @@ fn the_gate_ends_with_its_last_channel() {
 
 #[test]
 fn merged_watermark_is_the_minimum_and_monotonic() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Watermark(3)), vec![Watermark(3)]);
     assert_eq!(alignment.step(1, Watermark(3)), vec![]);
@@ -24,7 +24,7 @@ fn merged_watermark_is_the_minimum_and_monotonic() {
 
 #[test]
 fn a_channel_lags_while_it_holds_the_watermark_behind_another_channel() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     for (channel, time, lagging) in [(0, 5, None), (1, 3, Some(1)), (1, 5, None), (1, 9, Some(0)), (0, 9, None)] {
         alignment.step(channel, Watermark(time));
         assert_eq!((0..2).find(|channel| alignment.lags(*channel)), lagging);
@@ -35,7 +35,7 @@ fn a_channel_lags_while_it_holds_the_watermark_behind_another_channel() {
 
 #[test]
 fn a_channel_waits_behind_its_barrier_until_all_have_it() {
-    let mut alignment = Alignment::new(3, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(3, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     assert!(!alignment.readable(0) && alignment.readable(1));
     assert_eq!(alignment.step(1, Barrier(1)), vec![]);
@@ -45,7 +45,7 @@ fn a_channel_waits_behind_its_barrier_until_all_have_it() {
 
 #[test]
 fn with_at_least_once_no_channel_waits() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::AtLeastOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::AtLeastOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     assert!(alignment.readable(0) && alignment.readable(1));
     assert_eq!(alignment.step(1, Barrier(1)), vec![Barrier(1)]);
@@ -53,7 +53,7 @@ fn with_at_least_once_no_channel_waits() {
 
 #[test]
 fn a_newer_barrier_ends_the_wait_for_an_older_one() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     assert_eq!(alignment.step(1, Barrier(2)), vec![]);
     assert!(alignment.readable(0) && !alignment.readable(1));
@@ -62,7 +62,7 @@ fn a_newer_barrier_ends_the_wait_for_an_older_one() {
 
 #[test]
 fn aborted_checkpoint_unblocks_channels_and_ignores_barriers() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     alignment.abort(1);
     assert!(alignment.readable(0) && alignment.readable(1));
@@ -75,7 +75,7 @@ fn aborted_checkpoint_unblocks_channels_and_ignores_barriers() {
 
 #[test]
 fn idle_channel_neither_holds_nor_lowers_the_watermark() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Idle), vec![Watermark(5)]);
     assert_eq!(alignment.step(0, Watermark(7)), vec![Watermark(7)]);
@@ -87,7 +87,7 @@ fn idle_channel_neither_holds_nor_lowers_the_watermark() {
 
 #[test]
 fn a_gate_is_idle_when_all_its_channels_are() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Watermark(3)), vec![Watermark(3)]);
     assert_eq!(alignment.step(1, Idle), vec![Watermark(5)]);
@@ -100,7 +100,7 @@ fn a_gate_is_idle_when_all_its_channels_are() {
 
 #[test]
 fn ended_input_emits_no_final_watermark_while_another_is_idle() {
-    let mut alignment = Alignment::new(3, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(3, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Idle), vec![]);
     assert_eq!(alignment.step(2, Idle), vec![Watermark(5)]);
@@ -117,7 +117,7 @@ fn ended_input_emits_no_final_watermark_while_another_is_idle() {
 
 #[test]
 fn unaligned_snapshot_starts_at_its_deadline() {
-    let mut alignment = Alignment::new(3, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(3, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(4)), vec![]);
     alignment.expect(4, 100);
     assert_eq!((alignment.overtakes_at(), alignment.overtake(99)), (Some(100), None));
@@ -138,7 +138,7 @@ fn unaligned_snapshot_starts_at_its_deadline() {
 
 #[test]
 fn checkpoint_aligned_before_its_timeout_stays_aligned() {
-    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 100);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     assert_eq!(alignment.step(1, Barrier(1)), vec![Barrier(1)]);
@@ -150,7 +150,7 @@ fn checkpoint_aligned_before_its_timeout_stays_aligned() {
 
 #[test]
 fn repeated_announcement_does_not_extend_the_alignment_timeout() {
-    let mut alignment = Alignment::new(1, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(1, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 100);
     alignment.expect(1, 200);
     assert_eq!(alignment.overtakes_at(), Some(100));
@@ -161,7 +161,7 @@ fn repeated_announcement_does_not_extend_the_alignment_timeout() {
 #[test]
 fn aborted_checkpoint_has_no_in_flight_data() {
     let overtaking = || {
-        let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+        let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
         alignment.expect(1, 0);
         assert_eq!(alignment.overtake(0), Some(1));
         alignment
@@ -189,7 +189,7 @@ fn aborted_checkpoint_has_no_in_flight_data() {
 
 #[test]
 fn ended_input_takes_no_unaligned_snapshot() {
-    let mut alignment = Alignment::new(1, CheckpointingMode::ExactlyOnce);
+    let mut alignment = GateAlignment::new(1, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 0);
     assert_eq!(alignment.step(0, EndOfInput), vec![EndOfInput]);
     assert_eq!(alignment.overtake(0), None);
@@ -198,7 +198,7 @@ fn ended_input_takes_no_unaligned_snapshot() {
 /// Model of a gate: elements in transit, queued elements and the snapshot of checkpoint 1.
 #[derive(Clone)]
 struct GateModel {
-    alignment: Alignment,
+    alignment: GateAlignment,
     under_way: [Vec<Element>; 2],
     waiting: [Vec<Element>; 2],
     processed: Vec<u32>,
@@ -303,7 +303,7 @@ fn snapshot_has_each_pre_barrier_record_once_in_any_order() {
     use Element::{Control as Said, Record};
     let barrier = [Record(0), Said(Barrier(1)), Record(10)];
     for end in [Barrier(1), EndOfInput] {
-        let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+        let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
         alignment.expect(1, 0);
         let small = GateModel {
             alignment,
@@ -322,7 +322,7 @@ fn snapshot_has_each_pre_barrier_record_once_in_any_order() {
 fn highest_watermark_is_emitted_before_the_final_one() {
     let end = Watermark(END_OF_TIME);
     for (first, last) in [((0, 100), (1, 50)), ((1, 50), (0, 100))] {
-        let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+        let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
         let mut said = Vec::new();
         for (channel, time) in [first, last] {
             for control in [Watermark(time), end, EndOfInput] {
@@ -331,7 +331,7 @@ fn highest_watermark_is_emitted_before_the_final_one() {
         }
         assert_eq!(said[said.len() - 3..], [Watermark(100), end, EndOfInput], "{said:?}");
     }
-    let mut restored = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut restored = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     restored.reach_time(100);
     assert_eq!(restored.step(0, end), vec![]);
     assert_eq!(restored.step(1, Watermark(50)), vec![Watermark(50)]);
@@ -341,7 +341,7 @@ fn highest_watermark_is_emitted_before_the_final_one() {
 #[test]
 fn idle_channel_holds_the_watermark_while_new_splits_are_assigned() {
     let round = |number| ControlElement::Round(crate::record::DiscoveryRound { source: 0, number });
-    let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut gate = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     for channel in 0..2 {
         gate.step(channel, round(0));
         gate.step(channel, ControlElement::Idle);
@@ -355,7 +355,7 @@ fn idle_channel_holds_the_watermark_while_new_splits_are_assigned() {
 
 #[test]
 fn final_watermark_waits_for_a_bounded_untimed_input() {
-    let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut gate = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     gate.expect_end();
     assert_eq!(gate.step(0, ControlElement::Watermark(END_OF_TIME)), []);
     assert_eq!(gate.step(1, ControlElement::Ending), [ControlElement::Ending]);
@@ -363,7 +363,7 @@ fn final_watermark_waits_for_a_bounded_untimed_input() {
 
 #[test]
 fn input_holds_the_watermark_if_none_of_its_channels_has_a_split() {
-    let mut gate = Alignment::new(4, CheckpointingMode::ExactlyOnce);
+    let mut gate = GateAlignment::new(4, CheckpointingMode::ExactlyOnce);
     gate.set_edges([0, 0, 1, 1]);
     let steps =
         [(1, ControlElement::Vacant), (2, ControlElement::Vacant), (3, ControlElement::Vacant), (0, Watermark(9))];
@@ -374,7 +374,7 @@ fn input_holds_the_watermark_if_none_of_its_channels_has_a_split() {
 
 #[test]
 fn idle_channel_holds_the_watermark_while_its_source_is_finishing() {
-    let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    let mut gate = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     let steps =
         [(0, Watermark(1)), (1, Watermark(1)), (0, Idle), (1, Idle), (1, ControlElement::Ending), (1, Watermark(9))];
     assert_eq!(steps.map(|(channel, control)| gate.step(channel, control)).concat(), [Watermark(1), Idle, Active]);
@@ -384,7 +384,7 @@ fn idle_channel_holds_the_watermark_while_its_source_is_finishing() {
 fn incremental_watermark_merge_matches_a_full_recomputation() {
     for seed in 0..3000 {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let mut alignment = Alignment::new(4, CheckpointingMode::AtLeastOnce);
+        let mut alignment = GateAlignment::new(4, CheckpointingMode::AtLeastOnce);
         alignment.set_edges([0, 0, rng.u32(0..2), 1]);
         if rng.bool() {
             alignment.expect_end();

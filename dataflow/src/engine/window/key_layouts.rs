@@ -12,20 +12,20 @@ use super::{AddOutcome, FiredWindowContents, TimeDomain, TimeWindow, TimerSink, 
 
 /// State of a key with open windows of earlier layouts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct KeyLayouts<A> {
+pub(super) struct PanesByLayout<A> {
     /// Panes of the current layout.
     now: KeyPanes<A>,
     /// Panes of earlier layouts, oldest first. Invariant: none is empty.
-    earlier: Vec<Earlier<A>>,
+    earlier: Vec<EarlierLayoutPanes<A>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Earlier<A> {
+struct EarlierLayoutPanes<A> {
     windows: Aligned,
     panes: KeyPanes<A>,
 }
 
-impl<A> KeyLayouts<A> {
+impl<A> PanesByLayout<A> {
     pub(super) fn new(now: KeyPanes<A>) -> Self {
         Self { now, earlier: Vec::new() }
     }
@@ -50,7 +50,7 @@ impl<A> KeyLayouts<A> {
     }
 }
 
-impl<A: Clone> KeyLayouts<A> {
+impl<A: Clone> PanesByLayout<A> {
     /// Switches from `before` to `layout`. Earlier windows merge into new windows that contain them.
     pub(super) fn change(
         &mut self,
@@ -59,7 +59,7 @@ impl<A: Clone> KeyLayouts<A> {
         watermark: i64,
         merge: &mut dyn FnMut(&mut A, A),
     ) {
-        self.earlier.push(Earlier { windows: before, panes: std::mem::take(&mut self.now) });
+        self.earlier.push(EarlierLayoutPanes { windows: before, panes: std::mem::take(&mut self.now) });
         self.settle(layout, watermark, merge);
     }
 
@@ -85,7 +85,7 @@ impl<A: Clone> KeyLayouts<A> {
         }
         self.earlier.extend(by_layout.into_iter().map(|((size, offset), panes)| {
             let windows = Aligned { size, slide: size, offset };
-            Earlier { windows, panes: KeyPanes::new(&layout.of_windows(windows), panes, passed) }
+            EarlierLayoutPanes { windows, panes: KeyPanes::new(&layout.of_windows(windows), panes, passed) }
         }));
     }
 
@@ -144,7 +144,7 @@ impl<A: Clone> KeyLayouts<A> {
         self.now.on_timer(layout, time, &mut MergingWindowCallbacks { host, layout, earlier: &self.earlier, fired });
         for index in (0..self.earlier.len()).rev() {
             let (earlier, rest) = self.earlier.split_at_mut(index);
-            let Earlier { windows, panes } = &mut rest[0];
+            let EarlierLayoutPanes { windows, panes } = &mut rest[0];
             panes.on_timer(
                 &layout.of_windows(*windows),
                 time,
@@ -159,7 +159,7 @@ impl<A: Clone> KeyLayouts<A> {
 struct MergingWindowCallbacks<'a, A, H> {
     host: &'a mut H,
     layout: &'a PaneLayout,
-    earlier: &'a [Earlier<A>],
+    earlier: &'a [EarlierLayoutPanes<A>],
     /// Windows already fired in this call.
     fired: &'a mut Vec<TimeWindow>,
 }
@@ -192,7 +192,7 @@ impl<T, A: Clone, H: WindowCallbacks<T, A>> WindowCallbacks<T, A> for MergingWin
         }
         self.fired.push(window);
         let host = &mut *self.host;
-        let parts = self.earlier.iter().filter_map(|Earlier { windows, panes }| {
+        let parts = self.earlier.iter().filter_map(|EarlierLayoutPanes { windows, panes }| {
             let layout = self.layout.of_windows(*windows);
             panes.of_window(&layout, layout.find(window)?, &mut |into, from| host.merge(into, from))
         });

@@ -4,19 +4,19 @@ use serde::{Deserialize, Serialize};
 
 use super::panes::PaneLayout;
 use super::time_window::clamp;
-use super::timer::Armed;
+use super::timer::EarliestTimer;
 use super::{AddOutcome, FiredWindowContents, TimeDomain, TimeWindow, WindowCallbacks};
-use crate::engine::long_list::LongList;
+use crate::engine::long_list::ChunkedList;
 
 /// State of one key. A window merges its panes when it fires.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct KeyPanes<A> {
     /// Invariant: starts are sorted and unique.
-    panes: LongList<Pane<A>>,
+    panes: ChunkedList<Pane<A>>,
     /// The next window's end.
-    fire: Armed,
+    fire: EarliestTimer,
     /// Expiry of the first pane. Unset if the pane expires when its last window ends.
-    forget: Armed,
+    forget: EarliestTimer,
     /// Event time reached by this key. Survives the watermark's reset on restart.
     passed: i64,
 }
@@ -31,7 +31,7 @@ struct Pane<A> {
 
 impl<A> Default for KeyPanes<A> {
     fn default() -> Self {
-        Self { panes: LongList::default(), fire: Armed::NONE, forget: Armed::NONE, passed: i64::MIN }
+        Self { panes: ChunkedList::default(), fire: EarliestTimer::NONE, forget: EarliestTimer::NONE, passed: i64::MIN }
     }
 }
 
@@ -47,8 +47,8 @@ impl<A> KeyPanes<A> {
     /// Computes the next firing and expiry times.
     fn arm(&mut self, layout: &PaneLayout, passed: i64) {
         let next = self.panes.iter().filter_map(|pane| layout.first_window_after(layout.start(pane.start), passed));
-        self.fire = Armed::at(next.min().map(|window| layout.window_fires(window)));
-        self.forget = Armed::at(self.first_forgotten(layout));
+        self.fire = EarliestTimer::at(next.min().map(|window| layout.window_fires(window)));
+        self.forget = EarliestTimer::at(self.first_forgotten(layout));
     }
 
     pub(super) fn passed(&self) -> i64 {
@@ -69,7 +69,7 @@ impl<A> KeyPanes<A> {
 
     /// Returns the pending timers.
     pub(super) fn armed(&self) -> impl Iterator<Item = i64> {
-        [self.fire, self.forget].into_iter().filter_map(Armed::time)
+        [self.fire, self.forget].into_iter().filter_map(EarliestTimer::time)
     }
 
     /// Returns whether the panes align with `layout`.

@@ -1,10 +1,10 @@
 //! Merging of one key's session windows.
 
-use super::key_windows::KeyEntries;
+use super::key_windows::KeyWindowEntries;
 use super::windowing::WindowDefinition;
 use super::{AddOutcome, CurrentTimes, TimeDomain, TimeWindow, WindowCallbacks};
 
-impl<A> KeyEntries<A> {
+impl<A> KeyWindowEntries<A> {
     /// Adds a value to its session, merging overlapping sessions.
     pub(super) fn add_to_session<T>(
         &mut self,

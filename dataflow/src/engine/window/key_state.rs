@@ -2,37 +2,37 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::key_layouts::KeyLayouts;
+use super::key_layouts::PanesByLayout;
 use super::key_panes::KeyPanes;
-use super::key_windows::KeyEntries;
+use super::key_windows::KeyWindowEntries;
 use super::open_sessions::OpenSessions;
 use super::panes::PaneLayout;
 
 /// Window state of one key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct KeyWindows<A> {
-    pub(super) form: Form<A>,
+    pub(super) form: KeyWindowStorage<A>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) enum Form<A> {
+pub(super) enum KeyWindowStorage<A> {
     Nothing,
     Panes(KeyPanes<A>),
-    Entries(KeyEntries<A>),
+    Entries(KeyWindowEntries<A>),
     /// Panes of the current and earlier window layouts.
-    PanesOfChangedWindows(Box<KeyLayouts<A>>),
+    PanesOfChangedWindows(Box<PanesByLayout<A>>),
 }
 
-impl<A> Form<A> {
+impl<A> KeyWindowStorage<A> {
     /// Returns the simplest form of panes.
-    pub(super) fn of_layouts(mut state: KeyLayouts<A>) -> Self {
+    pub(super) fn of_layouts(mut state: PanesByLayout<A>) -> Self {
         state.take_only().map_or_else(|| Self::PanesOfChangedWindows(Box::new(state)), Self::Panes)
     }
 
     /// Returns the panes, or else the form itself.
-    pub(super) fn into_layouts(self) -> Result<KeyLayouts<A>, Self> {
+    pub(super) fn into_layouts(self) -> Result<PanesByLayout<A>, Self> {
         match self {
-            Self::Panes(state) => Ok(KeyLayouts::new(state)),
+            Self::Panes(state) => Ok(PanesByLayout::new(state)),
             Self::PanesOfChangedWindows(state) => Ok(*state),
             Self::Nothing | Self::Entries(_) => Err(self),
         }
@@ -42,19 +42,22 @@ impl<A> Form<A> {
 impl<A> KeyWindows<A> {
     /// Builds the state from non-empty, sorted panes at event time `passed`.
     pub(crate) fn of_panes(layout: &PaneLayout, panes: Vec<(i64, A)>, passed: i64) -> Self {
-        Self { form: Form::Panes(KeyPanes::new(layout, panes, passed)) }
+        Self { form: KeyWindowStorage::Panes(KeyPanes::new(layout, panes, passed)) }
     }
 
     /// Returns the panes if they are the entire state and no window ended after `passed`.
     pub(crate) fn as_panes(&self, passed: i64) -> Option<impl Iterator<Item = (i64, &A)>> {
         match &self.form {
-            Form::Panes(state) if state.passed() <= passed => Some(state.panes()),
-            Form::Panes(_) | Form::Nothing | Form::PanesOfChangedWindows(_) | Form::Entries(_) => None,
+            KeyWindowStorage::Panes(state) if state.passed() <= passed => Some(state.panes()),
+            KeyWindowStorage::Panes(_)
+            | KeyWindowStorage::Nothing
+            | KeyWindowStorage::PanesOfChangedWindows(_)
+            | KeyWindowStorage::Entries(_) => None,
         }
     }
 
     pub(crate) fn into_panes(self) -> impl Iterator<Item = (i64, A)> {
-        let panes = if let Form::Panes(state) = self.form { Some(state.into_panes()) } else { None };
+        let panes = if let KeyWindowStorage::Panes(state) = self.form { Some(state.into_panes()) } else { None };
         panes.into_iter().flatten()
     }
 
@@ -63,26 +66,26 @@ impl<A> KeyWindows<A> {
     where
         A: Clone,
     {
-        Self { form: Form::Entries(KeyEntries::of_sessions(sessions, passed)) }
+        Self { form: KeyWindowStorage::Entries(KeyWindowEntries::of_sessions(sessions, passed)) }
     }
 
     /// Checks that [`into_sessions`](Self::into_sessions) loses nothing at this watermark.
     pub(crate) fn are_open_sessions(&self, watermark: i64) -> bool {
-        matches!(&self.form, Form::Entries(state) if state.are_all_open(watermark))
+        matches!(&self.form, KeyWindowStorage::Entries(state) if state.are_all_open(watermark))
     }
 
     pub(crate) fn into_sessions(self) -> Option<OpenSessions<A>> {
-        if let Form::Entries(state) = self.form { Some(state.into_sessions()) } else { None }
+        if let KeyWindowStorage::Entries(state) = self.form { Some(state.into_sessions()) } else { None }
     }
 
     /// Returns whether the key's state can be discarded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         match &self.form {
-            Form::Nothing => true,
-            Form::Panes(state) => state.is_empty(),
-            Form::PanesOfChangedWindows(state) => state.is_empty(),
-            Form::Entries(state) => state.is_empty(),
+            KeyWindowStorage::Nothing => true,
+            KeyWindowStorage::Panes(state) => state.is_empty(),
+            KeyWindowStorage::PanesOfChangedWindows(state) => state.is_empty(),
+            KeyWindowStorage::Entries(state) => state.is_empty(),
         }
     }
 }
@@ -91,16 +94,16 @@ impl<A> KeyWindows<A> {
 impl<A> KeyWindows<A> {
     pub(super) fn check_invariants(&self, sessions: bool) {
         match &self.form {
-            Form::Nothing => {}
-            Form::Panes(state) => state.check_invariants(),
-            Form::PanesOfChangedWindows(_) => {}
-            Form::Entries(state) => state.check_invariants(sessions),
+            KeyWindowStorage::Nothing => {}
+            KeyWindowStorage::Panes(state) => state.check_invariants(),
+            KeyWindowStorage::PanesOfChangedWindows(_) => {}
+            KeyWindowStorage::Entries(state) => state.check_invariants(sessions),
         }
     }
 }
 
 impl<A> Default for KeyWindows<A> {
     fn default() -> Self {
-        Self { form: Form::Nothing }
+        Self { form: KeyWindowStorage::Nothing }
     }
 }

@@ -5,14 +5,14 @@ use std::collections::{BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use super::assigner::Kind;
-use super::timer::Armed;
+use super::timer::EarliestTimer;
 use super::trigger_state::TriggerState;
 use super::windowing::WindowDefinition;
 use super::{
     AddOutcome, CurrentTimes, FiredWindowContents, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult,
     WindowCallbacks,
 };
-use crate::engine::long_list::LongList;
+use crate::engine::long_list::ChunkedList;
 
 /// With more windows than this, a key's timers find their windows through an index.
 const VISITED_MAX: usize = if cfg!(test) { 2 } else { 16 };
@@ -39,11 +39,11 @@ impl TimerIndex {
 const DOMAINS: [TimeDomain; 2] = [TimeDomain::Event, TimeDomain::Processing];
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct KeyEntries<A> {
+pub(super) struct KeyWindowEntries<A> {
     /// Invariant: windows are sorted and unique, and sessions do not overlap.
-    pub(super) entries: LongList<Entry<A>>,
-    event: Armed,
-    processing: Armed,
+    pub(super) entries: ChunkedList<Entry<A>>,
+    event: EarliestTimer,
+    processing: EarliestTimer,
     /// Event time reached by this key. Survives the watermark's reset on restart.
     passed: i64,
     #[serde(skip)]
@@ -58,19 +58,19 @@ pub(super) struct Entry<A> {
     pub(super) trigger: TriggerState,
 }
 
-impl<A> Default for KeyEntries<A> {
+impl<A> Default for KeyWindowEntries<A> {
     fn default() -> Self {
         Self {
-            entries: LongList::default(),
-            event: Armed::NONE,
-            processing: Armed::NONE,
+            entries: ChunkedList::default(),
+            event: EarliestTimer::NONE,
+            processing: EarliestTimer::NONE,
             passed: i64::MIN,
             index: TimerIndex::default(),
         }
     }
 }
 
-impl<A> KeyEntries<A> {
+impl<A> KeyWindowEntries<A> {
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -84,7 +84,7 @@ impl<A> KeyEntries<A> {
             |Session { window, contents }| Entry { window, contents: Some(contents), trigger: TriggerState::Empty };
         let mut entries = Vec::with_capacity(sessions.0.len());
         entries.extend(sessions.iter().cloned().map(entry));
-        let event = Armed::at(entries.first().map(|first| first.window.max_timestamp()));
+        let event = EarliestTimer::at(entries.first().map(|first| first.window.max_timestamp()));
         Self { entries: entries.into(), event, passed, ..Self::default() }
     }
 
@@ -339,7 +339,7 @@ impl<A> KeyEntries<A> {
     fn wait_anew<T>(&mut self, windowing: &WindowDefinition<T>) {
         let next = |domain| {
             let timers = self.entries.iter().filter_map(|entry| entry.next_timer(windowing, domain, self.passed));
-            Armed::at(timers.min())
+            EarliestTimer::at(timers.min())
         };
         self.index.0 = None;
         self.event = next(TimeDomain::Event);

@@ -1,7 +1,7 @@
 //! The sessions of one key, where each fires once at its end: no trigger state, and usually no allocation.
 
 use super::TimeWindow;
-use crate::engine::few::Few;
+use crate::engine::few::SmallDeque;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Session<A> {
@@ -14,7 +14,7 @@ pub(crate) struct Session<A> {
 /// The caller sets a timer at the last timestamp of each new session. A session that grows retains that timer until it
 /// is due, so a record that extends a session sets none.
 #[derive(Debug, Clone)]
-pub(crate) struct OpenSessions<A>(pub(super) Few<Session<A>>);
+pub(crate) struct OpenSessions<A>(pub(super) SmallDeque<Session<A>>);
 
 pub(crate) enum SessionTimerOutcome<A> {
     /// The session has ended and was removed.
@@ -28,7 +28,7 @@ pub(crate) enum SessionTimerOutcome<A> {
 impl<A> OpenSessions<A> {
     #[inline(always)]
     pub(crate) fn new(first: Session<A>) -> Self {
-        Self(Few::One(first))
+        Self(SmallDeque::One(first))
     }
 
     #[inline(always)]
@@ -39,7 +39,7 @@ impl<A> OpenSessions<A> {
     /// Returns the first and last session if they are heap-allocated.
     #[inline(always)]
     pub(crate) fn spilled(&self) -> Option<[&Session<A>; 2]> {
-        if let Few::Many(all) = &self.0 { Some([all.get(0)?, all.get(all.len() - 1)?]) } else { None }
+        if let SmallDeque::Many(all) = &self.0 { Some([all.get(0)?, all.get(all.len() - 1)?]) } else { None }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Session<A>> {

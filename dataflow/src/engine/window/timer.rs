@@ -31,9 +31,9 @@ pub trait TimerSink {
 /// One timer suffices, because each firing sets the next. A record registers a timer only for an earlier time, so a
 /// growing session registers none. `i64::MIN` is reserved for "unset".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Armed(i64);
+pub(super) struct EarliestTimer(i64);
 
-impl Armed {
+impl EarliestTimer {
     pub(super) const NONE: Self = Self(i64::MIN);
 
     /// Creates a timer that the caller must register.

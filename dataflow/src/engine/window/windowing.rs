@@ -4,10 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::assigner::{Assigner, Kind};
-use super::key_layouts::KeyLayouts;
+use super::key_layouts::PanesByLayout;
 use super::key_panes::KeyPanes;
-use super::key_state::{Form, KeyWindows};
-use super::key_windows::KeyEntries;
+use super::key_state::{KeyWindowStorage, KeyWindows};
+use super::key_windows::KeyWindowEntries;
 use super::panes::PaneLayout;
 use super::{AddOutcome, AnyTrigger, CurrentTimes, Error, TimeDomain, TimeWindow, WindowCallbacks, WindowLayout};
 
@@ -131,13 +131,13 @@ impl<T: Clone> WindowDefinition<T> {
         if time == i64::MIN {
             return AddOutcome::NoTimestamp(value);
         }
-        if matches!(keys.form, Form::Nothing) {
-            keys.form = Form::Panes(KeyPanes::default());
+        if matches!(keys.form, KeyWindowStorage::Nothing) {
+            keys.form = KeyWindowStorage::Panes(KeyPanes::default());
         }
         match &mut keys.form {
-            Form::Panes(state) => state.add(panes, value, time, now.watermark, host),
-            Form::PanesOfChangedWindows(state) => state.add(panes, value, time, now.watermark, host),
-            Form::Entries(_) | Form::Nothing => AddOutcome::Foreign(value),
+            KeyWindowStorage::Panes(state) => state.add(panes, value, time, now.watermark, host),
+            KeyWindowStorage::PanesOfChangedWindows(state) => state.add(panes, value, time, now.watermark, host),
+            KeyWindowStorage::Entries(_) | KeyWindowStorage::Nothing => AddOutcome::Foreign(value),
         }
     }
 
@@ -151,17 +151,22 @@ impl<T: Clone> WindowDefinition<T> {
         host: &mut impl WindowCallbacks<T, A>,
     ) {
         match (&self.panes, &mut keys.form) {
-            (Some(panes), Form::Panes(state)) if panes.domain == domain => state.on_timer(panes, time, host),
-            (Some(panes), Form::PanesOfChangedWindows(state)) if panes.domain == domain => {
+            (Some(panes), KeyWindowStorage::Panes(state)) if panes.domain == domain => {
+                state.on_timer(panes, time, host)
+            }
+            (Some(panes), KeyWindowStorage::PanesOfChangedWindows(state)) if panes.domain == domain => {
                 state.on_timer(panes, time, host);
                 if let Some(only) = state.take_only() {
-                    keys.form = Form::Panes(only);
+                    keys.form = KeyWindowStorage::Panes(only);
                 }
             }
-            (None, Form::Entries(state)) => state.on_timer(self, (domain, time), now, host),
-            (Some(_), Form::Panes(_) | Form::PanesOfChangedWindows(_) | Form::Entries(_))
-            | (None, Form::Panes(_) | Form::PanesOfChangedWindows(_))
-            | (_, Form::Nothing) => {}
+            (None, KeyWindowStorage::Entries(state)) => state.on_timer(self, (domain, time), now, host),
+            (
+                Some(_),
+                KeyWindowStorage::Panes(_) | KeyWindowStorage::PanesOfChangedWindows(_) | KeyWindowStorage::Entries(_),
+            )
+            | (None, KeyWindowStorage::Panes(_) | KeyWindowStorage::PanesOfChangedWindows(_))
+            | (_, KeyWindowStorage::Nothing) => {}
         }
     }
 
@@ -180,32 +185,38 @@ impl<T: Clone> WindowDefinition<T> {
             Kind::Session { .. } | Kind::Global | Kind::Custom => None,
         };
         let passed = if self.domain() == TimeDomain::Event { now.watermark } else { i64::MIN };
-        keys.form = match (std::mem::replace(&mut keys.form, Form::Nothing).into_layouts(), old, &self.panes) {
-            (Ok(mut state), Some(old), Some(panes)) if old.windows() != panes.windows() => {
-                state.change(old.windows(), panes, now.watermark, merge);
-                Form::of_layouts(state)
-            }
-            (Ok(state), Some(mut old), None) => {
-                old.discarded = self.discarded;
-                Form::Entries(KeyEntries::of_windows(self, state.windows(&old, passed, merge), now, merge))
-            }
-            (Ok(state), ..) => Form::of_layouts(state),
-            (Err(Form::Entries(state)), _, Some(panes)) => {
-                Form::of_layouts(KeyLayouts::of_windows(state.into_windows(), panes, passed, merge))
-            }
-            (Err(Form::Entries(mut state)), _, None) => {
-                if let (Kind::Session { gap: Some(old) }, Kind::Session { gap: Some(new) }) =
-                    (before.assigner.kind, self.kind())
-                    && old != new
-                {
-                    state.change_gap(self, new - old, now, merge);
-                } else if before.trigger != self.layout().trigger {
-                    state.change_trigger(self, now);
+        keys.form =
+            match (std::mem::replace(&mut keys.form, KeyWindowStorage::Nothing).into_layouts(), old, &self.panes) {
+                (Ok(mut state), Some(old), Some(panes)) if old.windows() != panes.windows() => {
+                    state.change(old.windows(), panes, now.watermark, merge);
+                    KeyWindowStorage::of_layouts(state)
                 }
-                Form::Entries(state)
-            }
-            (Err(form), ..) => form,
-        };
+                (Ok(state), Some(mut old), None) => {
+                    old.discarded = self.discarded;
+                    KeyWindowStorage::Entries(KeyWindowEntries::of_windows(
+                        self,
+                        state.windows(&old, passed, merge),
+                        now,
+                        merge,
+                    ))
+                }
+                (Ok(state), ..) => KeyWindowStorage::of_layouts(state),
+                (Err(KeyWindowStorage::Entries(state)), _, Some(panes)) => {
+                    KeyWindowStorage::of_layouts(PanesByLayout::of_windows(state.into_windows(), panes, passed, merge))
+                }
+                (Err(KeyWindowStorage::Entries(mut state)), _, None) => {
+                    if let (Kind::Session { gap: Some(old) }, Kind::Session { gap: Some(new) }) =
+                        (before.assigner.kind, self.kind())
+                        && old != new
+                    {
+                        state.change_gap(self, new - old, now, merge);
+                    } else if before.trigger != self.layout().trigger {
+                        state.change_trigger(self, now);
+                    }
+                    KeyWindowStorage::Entries(state)
+                }
+                (Err(form), ..) => form,
+            };
     }
 
     /// Resets a key's event time, discarding windows that had ended at `watermark`.
@@ -213,14 +224,14 @@ impl<T: Clone> WindowDefinition<T> {
         if self.assigner.domain == TimeDomain::Processing {
             return;
         }
-        keys.form = match (std::mem::replace(&mut keys.form, Form::Nothing).into_layouts(), &self.panes) {
+        keys.form = match (std::mem::replace(&mut keys.form, KeyWindowStorage::Nothing).into_layouts(), &self.panes) {
             (Ok(mut state), panes) => {
                 panes.iter().for_each(|panes| state.begin_anew(panes, watermark, merge));
-                Form::of_layouts(state)
+                KeyWindowStorage::of_layouts(state)
             }
-            (Err(Form::Entries(mut state)), _) => {
+            (Err(KeyWindowStorage::Entries(mut state)), _) => {
                 state.begin_anew(self, watermark);
-                Form::Entries(state)
+                KeyWindowStorage::Entries(state)
             }
             (Err(form), _) => form,
         };
@@ -230,10 +241,12 @@ impl<T: Clone> WindowDefinition<T> {
     #[must_use]
     pub fn fits<A>(&self, keys: &KeyWindows<A>) -> bool {
         match &keys.form {
-            Form::Nothing => true,
-            Form::Panes(state) => self.panes.as_ref().is_some_and(|panes| state.fits(panes)),
-            Form::PanesOfChangedWindows(state) => self.panes.as_ref().is_some_and(|panes| state.fits(panes)),
-            Form::Entries(_) => self.panes.is_none(),
+            KeyWindowStorage::Nothing => true,
+            KeyWindowStorage::Panes(state) => self.panes.as_ref().is_some_and(|panes| state.fits(panes)),
+            KeyWindowStorage::PanesOfChangedWindows(state) => {
+                self.panes.as_ref().is_some_and(|panes| state.fits(panes))
+            }
+            KeyWindowStorage::Entries(_) => self.panes.is_none(),
         }
     }
 
@@ -241,10 +254,12 @@ impl<T: Clone> WindowDefinition<T> {
     #[must_use]
     pub fn armed<A>(&self, keys: &KeyWindows<A>) -> Vec<(TimeDomain, i64)> {
         match &keys.form {
-            Form::Nothing => Vec::new(),
-            Form::Panes(state) => state.armed().map(|time| (self.assigner.domain, time)).collect(),
-            Form::PanesOfChangedWindows(state) => state.armed().map(|time| (self.assigner.domain, time)).collect(),
-            Form::Entries(state) => state.armed().collect(),
+            KeyWindowStorage::Nothing => Vec::new(),
+            KeyWindowStorage::Panes(state) => state.armed().map(|time| (self.assigner.domain, time)).collect(),
+            KeyWindowStorage::PanesOfChangedWindows(state) => {
+                state.armed().map(|time| (self.assigner.domain, time)).collect()
+            }
+            KeyWindowStorage::Entries(state) => state.armed().collect(),
         }
     }
 
@@ -263,12 +278,14 @@ impl<T: Clone> WindowDefinition<T> {
         if time == i64::MIN && self.assigner.kind != Kind::Global {
             return AddOutcome::NoTimestamp(value);
         }
-        if matches!(keys.form, Form::Nothing) {
-            keys.form = Form::Entries(KeyEntries::default());
+        if matches!(keys.form, KeyWindowStorage::Nothing) {
+            keys.form = KeyWindowStorage::Entries(KeyWindowEntries::default());
         }
         match &mut keys.form {
-            Form::Entries(state) => state.add(self, value, (time, timestamp, gap), now, host),
-            Form::Panes(_) | Form::PanesOfChangedWindows(_) | Form::Nothing => AddOutcome::Foreign(value),
+            KeyWindowStorage::Entries(state) => state.add(self, value, (time, timestamp, gap), now, host),
+            KeyWindowStorage::Panes(_) | KeyWindowStorage::PanesOfChangedWindows(_) | KeyWindowStorage::Nothing => {
+                AddOutcome::Foreign(value)
+            }
         }
     }
 }

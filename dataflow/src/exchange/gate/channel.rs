@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::element::{ChannelItem, Element, ReadPurpose};
+use super::element::{ChannelItem, ChannelReadMode, Element};
 use crate::network::wiring::ReceivingHalf;
 use crate::network::{ChannelId, WireElement};
 use crate::support::any_batch::{AnyBatch, SizeEstimate, StreamElement};
@@ -54,10 +54,10 @@ impl InputChannel {
     }
 
     /// Takes a new element without blocking. Call only when the waiting queue is empty.
-    pub(super) fn try_take(&self, turn: ReadPurpose) -> Option<ChannelItem> {
+    pub(super) fn try_take(&self, turn: ChannelReadMode) -> Option<ChannelItem> {
         let taken = self.half.try_hold();
         if let Some(Ok(element)) = &taken
-            && (turn == ReadPurpose::Come || element.control().is_some())
+            && (turn == ChannelReadMode::Come || element.control().is_some())
         {
             self.half.release();
         }

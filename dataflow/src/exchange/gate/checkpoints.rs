@@ -2,7 +2,7 @@
 
 use super::element::Element;
 use super::overtaking::UnalignedSnapshot;
-use super::{InputGate, InputTask, LATEST_TIME, ReadPurpose};
+use super::{ChannelReadMode, InputGate, InputTask, LATEST_TIME};
 use crate::push::TaskStopped;
 use crate::record::{ControlElement, END_OF_TIME};
 use crate::task::{ChainHead, TaskContext};
@@ -22,7 +22,7 @@ impl InputTask {
     /// which it processes: after a savepoint, the inputs may differ.
     pub(super) fn has_nothing_more(&mut self) -> Result<bool, TaskStopped> {
         while !self.ended() {
-            let Some((channel, taken)) = self.gate.next(ReadPurpose::Come)? else { continue };
+            let Some((channel, taken)) = self.gate.next(ChannelReadMode::Come)? else { continue };
             match taken.as_ref().ok().and_then(Element::control) {
                 Some(
                     control @ (ControlElement::Ending

@@ -26,7 +26,7 @@ pub(super) type ChannelItem = Result<Element, ChannelCloseReason>;
 
 /// Whether an element is taken for processing or read ahead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ReadPurpose {
+pub(super) enum ChannelReadMode {
     /// Taken for processing, which frees its channel capacity.
     Come,
     /// Read ahead to reach later control signals. A batch counts against the channel's capacity until it is

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidemill_model::mutant::{self, Mutant};
 
 use super::element::Element;
-use crate::checkpoint::{Content, StatePart};
+use crate::checkpoint::{SnapshotContent, StatePart};
 use crate::engine::in_flight::InFlightElements;
 use crate::network::ChannelId;
 use crate::task::TaskContext;
@@ -53,7 +53,7 @@ impl UnalignedSnapshot {
                 continue;
             }
             let id = context.in_flight_state(edge);
-            let content = Content::InFlight(in_flight.into_bytes());
+            let content = SnapshotContent::InFlight(in_flight.into_bytes());
             parts.push(StatePart { id, types: vec![record_type.to_owned()], shape: None, content });
         }
         context.leave_snapshot(checkpoint, parts);

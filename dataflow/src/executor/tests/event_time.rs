@@ -24,12 +24,12 @@ const BEFORE: usize = 2;
 
 /// A source that emits `TIMES`, each followed by a watermark. It pauses after `BEFORE` records until released.
 #[derive(Clone)]
-struct Times {
+struct PausingTimestampSource {
     next: usize,
     released: Arc<AtomicBool>,
 }
 
-impl PlainSource for Times {
+impl PlainSource for PausingTimestampSource {
     type Out = Timestamp;
     type Reader = Self;
 
@@ -42,7 +42,7 @@ impl PlainSource for Times {
     }
 }
 
-impl PlainReader<Timestamp> for Times {
+impl PlainReader<Timestamp> for PausingTimestampSource {
     type Position = usize;
 
     fn position(&self) -> usize {
@@ -68,7 +68,7 @@ fn windows(released: &Arc<AtomicBool>, fired: &Arc<Mutex<Vec<Timestamp>>>) -> Fl
     let source = builder.add_vertex(1);
     let operator = builder.add_operator(source, "Source", Vec::new());
     builder.mark_assigns_time(operator);
-    let times = FromSource::new(Times { next: 0, released: Arc::clone(released) });
+    let times = FromSource::new(PausingTimestampSource { next: 0, released: Arc::clone(released) });
     // The first window has its own key, which holds no state after the window fires.
     let key = ComputedKey::new(|time: &Timestamp| u8::from(*time >= 1_000));
     let keyed = builder.add_vertex(1);

@@ -58,12 +58,12 @@ impl PlainReader<u64> for WaitingSource {
 
 /// Counts records and calls to `finish`.
 #[derive(Clone, Default)]
-struct Count {
+struct CountingSink {
     records: Arc<AtomicU64>,
     ends: Arc<AtomicU64>,
 }
 
-impl ProcessFunction<u64> for Count {
+impl ProcessFunction<u64> for CountingSink {
     type Out = u64;
 
     fn process(&mut self, _: u64, _: &mut ProcessContext<'_>, _: &mut Collector<u64>) -> Result<(), UserError> {
@@ -83,7 +83,7 @@ enum ChainingChoice {
     No,
 }
 
-fn counting(released: &Arc<AtomicBool>, count: &Count, chained: ChainingChoice) -> Flow {
+fn counting(released: &Arc<AtomicBool>, count: &CountingSink, chained: ChainingChoice) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let vertex = builder.add_vertex(2);
     let source = builder.add_operator(vertex, "Source", Vec::new());
@@ -100,7 +100,7 @@ fn counting(released: &Arc<AtomicBool>, count: &Count, chained: ChainingChoice) 
     builder.build(RuntimeMode::Streaming).unwrap()
 }
 
-fn end<P: Pipe<Out = u64>>(builder: &mut FlowBuilder, vertex: VertexIndex, numbers: P, count: &Count) {
+fn end<P: Pipe<Out = u64>>(builder: &mut FlowBuilder, vertex: VertexIndex, numbers: P, count: &CountingSink) {
     let process = builder.add_operator(vertex, "Process", Vec::new());
     builder.set_uid(process, "process");
     let counted = Process::new(numbers, count.clone(), process);
@@ -109,11 +109,11 @@ fn end<P: Pipe<Out = u64>>(builder: &mut FlowBuilder, vertex: VertexIndex, numbe
 }
 
 /// Takes a savepoint after a job's first subtask finishes, then runs a second job from it to completion.
-fn gone_on_with(chained: ChainingChoice) -> Count {
+fn gone_on_with(chained: ChainingChoice) -> CountingSink {
     let folder = tempfile::tempdir().unwrap();
     let settings = settings(folder.path());
     let released = Arc::<AtomicBool>::default();
-    let count = Count::default();
+    let count = CountingSink::default();
     let flow = counting(&released, &count, ChainingChoice::Yes);
     let graph = flow.graph().clone();
     let first = deployment(&flow, AttemptNumber(0));

@@ -143,13 +143,13 @@ fn a_stream_whose_consumer_takes_long_is_not_idle() {
 /// A reader whose first subtask emits one record before the barrier and one after. The second subtask emits nothing
 /// and blocks, without a barrier, until released.
 #[derive(Clone, Default)]
-struct AroundBarrierReader {
+struct TwoRecordReader {
     emitted: u64,
     triggered: Arc<AtomicBool>,
     released: Arc<AtomicBool>,
 }
 
-impl PlainReader<u64> for AroundBarrierReader {
+impl PlainReader<u64> for TwoRecordReader {
     type Position = u64;
 
     fn position(&self) -> u64 {
@@ -175,7 +175,7 @@ impl PlainReader<u64> for AroundBarrierReader {
 
 #[test]
 fn a_stream_whose_records_wait_for_a_barrier_is_not_idle() {
-    let source = AroundBarrierReader::default();
+    let source = TwoRecordReader::default();
     let seen = RecordingSink::default();
     let clock = Arc::<AtomicI64>::default();
     let mut builder = FlowBuilder::new(Counters::default());

@@ -34,7 +34,7 @@ struct GatedSource {
     released: Arc<AtomicBool>,
 }
 
-struct Splits {
+struct GatedEnumerator {
     found: bool,
 }
 
@@ -46,15 +46,15 @@ struct GatedReader {
 impl Source for GatedSource {
     type Out = u64;
     type Split = u64;
-    type Enumerator = Splits;
+    type Enumerator = GatedEnumerator;
     type Reader = GatedReader;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Bounded
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<Splits, UserError> {
-        Ok(Splits { found: restored.unwrap_or(false) })
+    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<GatedEnumerator, UserError> {
+        Ok(GatedEnumerator { found: restored.unwrap_or(false) })
     }
 
     fn reader(&self, next: u64) -> Result<GatedReader, UserError> {
@@ -62,7 +62,7 @@ impl Source for GatedSource {
     }
 }
 
-impl SplitEnumerator for Splits {
+impl SplitEnumerator for GatedEnumerator {
     type Split = u64;
     type State = bool;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::mutant::{self, Mutant};
 
-use super::rolling::{PartsState, RollingParts};
+use super::rolling::{PartsState, RollingPartWriter};
 use super::staged::{self, StagedPart, StagedPosition};
 use crate::checkpoint::{FilePrefix, RestoredInProgressFile};
 use crate::engine::snapshot::StateId;
@@ -23,7 +23,7 @@ const TEXT_BYTES: usize = 128 * 1024;
 
 impl FileOutput {
     /// Opens one subtask's files and restores their state.
-    fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<Files, Failure> {
+    fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<SubtaskFiles, Failure> {
         let context = setup.context();
         let id = (context.attempt().job, context.attempt_number(), context.subtask());
         let failed = |error| failure(context, error);
@@ -35,14 +35,16 @@ impl FileOutput {
                 let mut part = output.open_part(id).map_err(failed)?;
                 part.has_heading = has_heading;
                 setup.restore_files(state, |position, earlier| go_on(&mut part, &position, earlier, context))?;
-                Ok(Files::Staged(part))
+                Ok(SubtaskFiles::Staged(part))
             }
             Self::Rolling(output) if context.takes_checkpoints() => {
                 let restored = setup.restored_values::<PartsState>(state)?;
-                let parts = RollingParts::open_transactional(output, id, restored).map_err(failed)?;
-                Ok(Files::Rolling(Box::new(parts)))
+                let parts = RollingPartWriter::open_transactional(output, id, restored).map_err(failed)?;
+                Ok(SubtaskFiles::Rolling(Box::new(parts)))
             }
-            Self::Rolling(output) => Ok(Files::Rolling(Box::new(RollingParts::open(output, id).map_err(failed)?))),
+            Self::Rolling(output) => {
+                Ok(SubtaskFiles::Rolling(Box::new(RollingPartWriter::open(output, id).map_err(failed)?)))
+            }
         }
     }
 }
@@ -79,13 +81,12 @@ fn failure(context: &TaskContext, error: staged::Error) -> Failure {
 /// Name of a file sink's state.
 pub(crate) const FILES: &str = "files";
 
-/// The files of one subtask.
-enum Files {
+enum SubtaskFiles {
     Staged(StagedPart),
-    Rolling(Box<RollingParts>),
+    Rolling(Box<RollingPartWriter>),
 }
 
-impl Files {
+impl SubtaskFiles {
     /// Sets the heading that starts each file.
     fn begin(&mut self, heading: Vec<u8>) -> Result<(), staged::Error> {
         match self {
@@ -133,7 +134,7 @@ impl Files {
         }
     }
 
-    fn rolling(&mut self) -> Option<&mut RollingParts> {
+    fn rolling(&mut self) -> Option<&mut RollingPartWriter> {
         match self {
             Self::Staged(_) => None,
             Self::Rolling(parts) => Some(parts),
@@ -164,7 +165,7 @@ impl<T, F: Clone> Clone for FileSink<T, F> {
 
 /// The open files of one subtask.
 pub struct FileWriter<T, F> {
-    files: Files,
+    files: SubtaskFiles,
     state: StateId,
     text: Vec<u8>,
     /// Buffer size that triggers a write.

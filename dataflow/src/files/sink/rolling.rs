@@ -81,7 +81,7 @@ struct OpenPart {
     due_at: Timestamp,
 }
 
-pub(super) struct RollingParts {
+pub(super) struct RollingPartWriter {
     output: RollingOutput,
     job: JobId,
     prefix: String,
@@ -94,7 +94,7 @@ pub(super) struct RollingParts {
     publishing: PublishPolicy,
 }
 
-impl RollingParts {
+impl RollingPartWriter {
     /// Opens an output that publishes each part as soon as it is complete.
     pub(super) fn open(
         output: &RollingOutput,

@@ -23,7 +23,7 @@ pub(super) fn list(
     come_and_go: bool,
     notices: &mut UploadNotices,
 ) -> Result<Vec<FoundFile>, ListError> {
-    let mut list = List { come_and_go, files: Vec::new(), uploads: Vec::new() };
+    let mut list = ListingBuilder { come_and_go, files: Vec::new(), uploads: Vec::new() };
     for path in paths {
         match list.add(path) {
             Err(error) if error.source.kind() == io::ErrorKind::NotFound && is_pattern(path) => {
@@ -46,13 +46,13 @@ fn is_pattern(path: &Path) -> bool {
     path.to_str().is_some_and(|path| path.contains(['*', '?', '[']))
 }
 
-struct List {
+struct ListingBuilder {
     come_and_go: bool,
     files: Vec<(PathBuf, Metadata)>,
     uploads: Vec<(PathBuf, Metadata)>,
 }
 
-impl List {
+impl ListingBuilder {
     /// Adds a folder's content, or else the file, pipe or device itself.
     fn add(&mut self, path: &Path) -> Result<(), ListError> {
         let with_path = |source| ListError { path: path.to_owned(), source };

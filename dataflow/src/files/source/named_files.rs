@@ -81,7 +81,7 @@ struct DiscoveredFile {
 /// The files already emitted as splits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<String>", into = "Vec<String>")]
-pub(super) struct NamedFiles {
+pub(super) struct DiscoveredFiles {
     /// A watched folder's files, by path.
     watched: BTreeMap<PathBuf, DiscoveredFile>,
     /// Start of a bounded input's next split. `None` before the first split and after the last.
@@ -90,7 +90,7 @@ pub(super) struct NamedFiles {
     pub(super) input: BTreeSet<PathBuf>,
 }
 
-impl NamedFiles {
+impl DiscoveredFiles {
     /// Judges a scan's files. A restored job may find copies of its input, with other inodes and times.
     pub(super) fn judge(&self, found: &[FoundFile], is_restored: bool) -> Vec<Novelty> {
         let marks: BTreeMap<_, _> = found.iter().map(|file| (&file.path, file.mark)).collect();
@@ -121,8 +121,8 @@ impl NamedFiles {
 /// paths only. The entry for `next` has a single number as its metadata, and those for `input` have none.
 const SEPARATOR: char = '\0';
 
-impl From<NamedFiles> for Vec<String> {
-    fn from(files: NamedFiles) -> Self {
+impl From<DiscoveredFiles> for Vec<String> {
+    fn from(files: DiscoveredFiles) -> Self {
         let text = |(path, seen): (PathBuf, DiscoveredFile)| {
             let path = any_path::to_text(&path);
             let Some(FileIdentity { inode, created, length, modified }) = seen.mark else { return path };
@@ -138,7 +138,7 @@ impl From<NamedFiles> for Vec<String> {
     }
 }
 
-impl From<Vec<String>> for NamedFiles {
+impl From<Vec<String>> for DiscoveredFiles {
     fn from(stored: Vec<String>) -> Self {
         let mut files = Self::default();
         for text in stored {
@@ -179,7 +179,7 @@ mod tests {
     }
 
     /// Returns the names of a scan's new files, and those of changed files behind `!`.
-    fn look(seen: &mut NamedFiles, found: &[FoundFile], now: u64) -> Vec<String> {
+    fn look(seen: &mut DiscoveredFiles, found: &[FoundFile], now: u64) -> Vec<String> {
         let novelties = seen.judge(found, false);
         seen.remember(found, now);
         let name = |(file, novelty): (&FoundFile, Novelty)| match novelty {
@@ -192,7 +192,7 @@ mod tests {
 
     /// Returns each scan's new files. Scans are one second apart, each after a checkpoint round trip.
     fn looks(looks: &[&[FoundFile]]) -> Vec<Vec<String>> {
-        let mut seen = NamedFiles::default();
+        let mut seen = DiscoveredFiles::default();
         let mut new = Vec::new();
         for (second, found) in (0..).zip(looks) {
             let stored = crate::record::encode(&vec![seen]).unwrap();
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn file_with_a_new_inode_counts_as_read_only_after_a_restore() {
-        let mut seen = NamedFiles::default();
+        let mut seen = DiscoveredFiles::default();
         seen.remember(&[file("a", 1, 10)], 0);
         let mut copy = file("a", 2, 10);
         copy.mark.modified += 1;
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn long_deleted_files_are_forgotten() {
-        let mut seen = NamedFiles::default();
+        let mut seen = DiscoveredFiles::default();
         seen.remember(&[file("one.log", 1, 10)], 0);
         assert!(look(&mut seen, &[], MEMORY.as_secs() - 1).is_empty() && !seen.watched.is_empty());
         assert!(look(&mut seen, &[], MEMORY.as_secs()).is_empty() && seen.watched.is_empty());
@@ -250,7 +250,7 @@ mod tests {
     fn file_names_stored_by_the_first_release_are_recognized() {
         let first: BTreeSet<PathBuf> = ["in/a".into(), "in/b".into()].into();
         let stored = crate::record::encode(&vec![first]).unwrap();
-        let mut seen: NamedFiles = crate::record::decode(&stored).unwrap().remove(0);
+        let mut seen: DiscoveredFiles = crate::record::decode(&stored).unwrap().remove(0);
         assert_eq!(look(&mut seen, &[file("in/a", 1, 1), file("in/c", 3, 3)], 9), ["in/c"]);
     }
 }

@@ -11,11 +11,11 @@ use std::{fmt, fs};
 use encoding_rs::Encoding;
 use serde::{Deserialize, Serialize};
 
-use self::plan::Plan;
+use self::plan::SplitPlanner;
 use super::folder::UploadNotices;
 use super::lines::LineOptions;
 use super::listing::{ListError, list};
-use super::named_files::{FoundFile, NamedFiles};
+use super::named_files::{DiscoveredFiles, FoundFile};
 use super::watching::{Novelty, change_refusal};
 use crate::source::{Boundedness, Discovery, SplitEnumerator};
 use crate::support::any_path;
@@ -112,7 +112,7 @@ pub struct FileEnumerator {
     manner: LineOptions,
     seen: FilesSeen,
     /// Remaining splits of a bounded input. `None` before the first scan.
-    plan: Option<Plan>,
+    plan: Option<SplitPlanner>,
     /// Whether the watched folder was unreadable in the last scan.
     is_away: bool,
     /// Whether the last scan belongs to an earlier attempt.
@@ -123,7 +123,7 @@ pub struct FileEnumerator {
 /// The enumerator's checkpointed progress. Snapshots store this type.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct FilesSeen {
-    paths: NamedFiles,
+    paths: DiscoveredFiles,
     /// When watching: whether a scan has succeeded. Otherwise: whether all splits have been emitted.
     asked: bool,
 }
@@ -164,7 +164,7 @@ impl SplitEnumerator for FileEnumerator {
             }
             let mut plan = match self.plan.take() {
                 Some(plan) => plan,
-                None => Plan::new(
+                None => SplitPlanner::new(
                     list(&self.splits.paths, false, &mut self.uploads)?,
                     self.readers,
                     self.manner,

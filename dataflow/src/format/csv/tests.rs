@@ -138,7 +138,7 @@ enum Kind {
 }
 
 #[derive(Debug, PartialEq, Deserialize)]
-struct Mixed {
+struct FlattenedRecord {
     kind: Kind,
     #[serde(flatten)]
     rest: BTreeMap<String, serde_json::Value>,
@@ -158,6 +158,6 @@ fn types_decode_like_in_the_csv_crate() {
     check::<((u8, u8), [i8; 2], Option<char>)>(None, &["1,2,3,4,x", "1,2,3,4,"]);
     check::<(Kind, f32, bool)>(None, &["Hot,1e3,true", "Cold,nan,1", "Cold,-0.5,false", "Warm,1,true"]);
     check::<BTreeMap<String, Option<i32>>>(Some("a,b"), &["1,2", ",3"]);
-    check::<Mixed>(Some("x,kind,y"), &["1,Hot,tea", "1.5,Cold,true"]);
+    check::<FlattenedRecord>(Some("x,kind,y"), &["1,Hot,tea", "1.5,Cold,true"]);
     check::<Vec<Option<String>>>(None, &["a,,b"]);
 }

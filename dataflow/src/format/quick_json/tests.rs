@@ -37,7 +37,7 @@ enum Kind {
 }
 
 #[derive(Debug, PartialEq, Deserialize)]
-struct Nothing {}
+struct EmptyStruct {}
 
 fn or_zero<'de, D: Deserializer<'de>>(reader: D) -> std::result::Result<u8, D::Error> {
     Ok(u8::deserialize(reader).unwrap_or(0))
@@ -80,7 +80,7 @@ fn mutated_json_parses_as_in_serde_json() {
         }
         let json: String = json.into_iter().collect();
         valid += usize::from(compare::<Record>(&json));
-        compare::<Nothing>(&json);
+        compare::<EmptyStruct>(&json);
         compare::<Option<serde_json::Value>>(&json);
     }
     assert!((5_000..25_000).contains(&valid), "{valid}");

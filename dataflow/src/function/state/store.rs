@@ -40,11 +40,11 @@ struct NamedState<K> {
 /// A keyed operator's states in one subtask, in registration order.
 pub(crate) struct StateStore<K> {
     states: Vec<NamedState<K>>,
-    owner: Owner,
+    owner: StateOwner,
     clock: ProcessingClock,
 }
 
-enum Owner {
+enum StateOwner {
     Operator(StateBackend, OperatorUid),
     #[cfg(test)]
     Test(KeyGroupRange, u32),
@@ -70,28 +70,28 @@ impl<K: Key> StateStore<K> {
     pub(crate) fn new(setup: &TaskSetup, uid: &OperatorUid) -> Self {
         Self {
             states: Vec::new(),
-            owner: Owner::Operator(setup.backend().clone(), uid.clone()),
+            owner: StateOwner::Operator(setup.backend().clone(), uid.clone()),
             clock: setup.context().clock(),
         }
     }
 
     #[cfg(test)]
     pub(super) fn of(range: KeyGroupRange, max_parallelism: u32, clock: ProcessingClock) -> Self {
-        Self { states: Vec::new(), owner: Owner::Test(range, max_parallelism), clock }
+        Self { states: Vec::new(), owner: StateOwner::Test(range, max_parallelism), clock }
     }
 
     #[cfg(all(test, feature = "rocksdb"))]
     pub(super) fn on_disk(test: TestStore, clock: ProcessingClock) -> Self {
-        Self { states: Vec::new(), owner: Owner::TestOnDisk(test), clock }
+        Self { states: Vec::new(), owner: StateOwner::TestOnDisk(test), clock }
     }
 
     fn tables(&self, name: &str) -> StateTableFactory<'_> {
         match &self.owner {
-            Owner::Operator(backend, uid) => StateTableFactory::Of(backend, uid.state(name)),
+            StateOwner::Operator(backend, uid) => StateTableFactory::Of(backend, uid.state(name)),
             #[cfg(test)]
-            Owner::Test(range, max_parallelism) => StateTableFactory::InMemory(range, *max_parallelism),
+            StateOwner::Test(range, max_parallelism) => StateTableFactory::InMemory(range, *max_parallelism),
             #[cfg(all(test, feature = "rocksdb"))]
-            Owner::TestOnDisk(test) => StateTableFactory::OnDisk(test, name.to_owned()),
+            StateOwner::TestOnDisk(test) => StateTableFactory::OnDisk(test, name.to_owned()),
         }
     }
 

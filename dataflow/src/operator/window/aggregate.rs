@@ -13,7 +13,7 @@ use crate::record::{self, Data, Timestamp};
 use crate::user_error::UserError;
 
 /// An incremental aggregation.
-pub trait Incremental<T>: Clone + Send + Sync + 'static {
+pub trait WindowAggregator<T>: Clone + Send + Sync + 'static {
     /// The intermediate state.
     type Accumulator: Data;
     /// The result for a window.
@@ -47,7 +47,7 @@ pub trait Incremental<T>: Clone + Send + Sync + 'static {
 #[derive(Clone)]
 pub struct ReduceAggregator<F>(pub F);
 
-impl<T: Data, F: FnMut(&mut T, T) + Clone + Send + Sync + 'static> Incremental<T> for ReduceAggregator<F> {
+impl<T: Data, F: FnMut(&mut T, T) + Clone + Send + Sync + 'static> WindowAggregator<T> for ReduceAggregator<F> {
     type Accumulator = T;
     type Out = T;
     const KIND: StateKind = StateKind::Reducing;
@@ -115,7 +115,7 @@ impl<V, F, M> FoldAggregator<V, F, M> {
     }
 }
 
-impl<T, V, F, M> Incremental<T> for FoldAggregator<V, F, M>
+impl<T, V, F, M> WindowAggregator<T> for FoldAggregator<V, F, M>
 where
     V: Data + Sync,
     F: FnMut(&mut V, T) + Clone + Send + Sync + 'static,
@@ -162,7 +162,7 @@ where
 #[derive(Clone)]
 pub struct UserAggregator<A>(pub A);
 
-impl<T, A: Aggregate<T>> Incremental<T> for UserAggregator<A> {
+impl<T, A: Aggregate<T>> WindowAggregator<T> for UserAggregator<A> {
     type Accumulator = A::Accumulator;
     type Out = A::Out;
     const KIND: StateKind = StateKind::Aggregating;
@@ -218,7 +218,7 @@ impl<A: Clone, W: Clone, O> Clone for AggregateWindow<A, W, O> {
 impl<K, T, A, W, O> WindowFunction<K, T> for AggregateWindow<A, W, O>
 where
     K: Key,
-    A: Incremental<T>,
+    A: WindowAggregator<T>,
     W: FnMut(&K, TimeWindow, A::Out) -> O + Clone + Send + Sync + 'static,
     O: Data,
 {

@@ -14,22 +14,22 @@ use crate::user_error::UserError;
 /// A window's records from two streams. Snapshots store this type.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Sides<L, R> {
-    left: Side<L>,
-    right: Side<R>,
+    left: JoinSideRecords<L>,
+    right: JoinSideRecords<R>,
 }
 
 /// The records of one stream, stored like a `Vec`. Most keys of a join have a single record, which needs no allocation.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "Vec<T>")]
-struct Side<T>(SmallVec<[T; 1]>);
+struct JoinSideRecords<T>(SmallVec<[T; 1]>);
 
-impl<T> From<Vec<T>> for Side<T> {
+impl<T> From<Vec<T>> for JoinSideRecords<T> {
     fn from(records: Vec<T>) -> Self {
         Self(records.into())
     }
 }
 
-impl<T: Serialize> Serialize for Side<T> {
+impl<T: Serialize> Serialize for JoinSideRecords<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.0.as_slice().serialize(serializer)
     }
@@ -70,7 +70,7 @@ where
 
     #[inline]
     fn first(&mut self, record: Either<L, R>, time: Timestamp) -> Sides<L, R> {
-        let mut sides = Sides { left: Side(SmallVec::new()), right: Side(SmallVec::new()) };
+        let mut sides = Sides { left: JoinSideRecords(SmallVec::new()), right: JoinSideRecords(SmallVec::new()) };
         <Self as WindowFunction<K, Either<L, R>>>::add(self, &mut sides, record, time);
         sides
     }

@@ -27,7 +27,7 @@ use crate::sink::Subtask;
 use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
-pub use aggregate::{AggregateWindow, FoldAggregator, Incremental, NoMerge, ReduceAggregator, UserAggregator};
+pub use aggregate::{AggregateWindow, FoldAggregator, NoMerge, ReduceAggregator, UserAggregator, WindowAggregator};
 pub use elements::ProcessWindow;
 pub use evicting::{EvictingWindow, Eviction, NoEvictor};
 pub use joined::{CoGroupWindow, Sides};

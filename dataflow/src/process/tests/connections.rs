@@ -73,7 +73,7 @@ fn a_connection_that_comes_before_the_deployment_waits_for_it() {
     let flow = greatest(2, None);
     let (_agent, (control, connections)) = Agent::new(1, spec(flow.graph()));
     let role = ExecutorRole::new(control, connections).expect("a start");
-    let service = service::Service::new(role.start, Arc::clone(&flow));
+    let service = service::ExecutorService::new(role.start, Arc::clone(&flow));
     let (dialler, accepted) = dialled();
     service.accept(handshake(), accepted);
     let addresses = ["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()];

@@ -14,7 +14,7 @@ use crate::user_error::{UserError, failure_kind, permanent};
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
 #[derive(Debug)]
-pub(super) struct Retry {
+pub(super) struct RetryPolicy {
     pub(super) timeout: Duration,
     pub(super) retry_for: Duration,
     pub(super) skips_refused: bool,
@@ -22,7 +22,7 @@ pub(super) struct Retry {
     pub(super) outage: OutageReport,
 }
 
-impl Retry {
+impl RetryPolicy {
     /// Delivers a batch, and returns the number of skipped items. A clone of `unused` replaces a sink that failed.
     pub(super) async fn deliver<T, F: BatchSink<T>>(
         self,

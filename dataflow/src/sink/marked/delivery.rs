@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use tidemill_failpoint::FailPoint;
 use tidemill_model::execution::FailureKind;
 
-use crate::checkpoint::Piece;
+use crate::checkpoint::StagedPiece;
 use crate::support::mailbox::TaskWaker;
 use crate::support::spawn::{TaskKind, spawn};
 use crate::user_error::{UserError, failure_kind, panic_message};
@@ -17,7 +17,7 @@ pub(super) type WriteMarked = Box<dyn FnMut(&[u8], u64) -> Result<Option<u64>, U
 
 /// How far the thread has come.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Progress {
+pub(super) struct DeliveryProgress {
     /// The destination's newest mark, or 0.
     pub(super) written: u64,
     /// The sink's bookmark after that write.
@@ -29,7 +29,7 @@ pub(super) struct Progress {
 #[derive(Default)]
 struct DeliveryQueue {
     /// Unwritten transactions. The task's pacing bounds their number.
-    transactions: VecDeque<Vec<Piece>>,
+    transactions: VecDeque<Vec<StagedPiece>>,
     written: u64,
     bookmark: Option<u64>,
     failure: Option<(FailureKind, String)>,
@@ -54,15 +54,18 @@ impl DeliveryThread {
         Ok(courier)
     }
 
-    pub(super) fn send(&self, transactions: Vec<Vec<Piece>>) {
+    pub(super) fn send(&self, transactions: Vec<Vec<StagedPiece>>) {
         self.0.lock().transactions.extend(transactions);
         self.0.changed.notify_one();
     }
 
-    pub(super) fn progress(&self) -> Result<Progress, (FailureKind, String)> {
+    pub(super) fn progress(&self) -> Result<DeliveryProgress, (FailureKind, String)> {
         let orders = self.0.lock();
         let DeliveryQueue { written, bookmark, .. } = *orders;
-        orders.failure.clone().map_or(Ok(Progress { written, bookmark, waiting: orders.transactions.len() }), Err)
+        orders
+            .failure
+            .clone()
+            .map_or(Ok(DeliveryProgress { written, bookmark, waiting: orders.transactions.len() }), Err)
     }
 }
 
@@ -79,7 +82,7 @@ impl DeliveryState {
     }
 
     /// Waits for a transaction. Returns `None` once the task has ended.
-    fn next(&self) -> Option<Vec<Piece>> {
+    fn next(&self) -> Option<Vec<StagedPiece>> {
         let orders = self.changed.wait_while(self.lock(), |orders| !orders.is_closed && orders.transactions.is_empty());
         let orders = orders.unwrap_or_else(PoisonError::into_inner);
         orders.transactions.front().filter(|_| !orders.is_closed).cloned()
@@ -105,14 +108,14 @@ impl DeliveryState {
 }
 
 /// Writes pieces in one transaction, and returns its mark and bookmark.
-fn deliver(write: &mut WriteMarked, pieces: &[Piece]) -> Result<(u64, Option<u64>), UserError> {
-    let read = |piece: &Piece| {
+fn deliver(write: &mut WriteMarked, pieces: &[StagedPiece]) -> Result<(u64, Option<u64>), UserError> {
+    let read = |piece: &StagedPiece| {
         piece.read().map_err(|error| format!("cannot read staged records from the local disk: {error}"))
     };
     let staged = if let [only] = pieces {
         read(only)?
     } else {
-        let mut staged = Vec::with_capacity(pieces.iter().map(Piece::length).sum());
+        let mut staged = Vec::with_capacity(pieces.iter().map(StagedPiece::length).sum());
         for piece in pieces {
             staged.extend_from_slice(&read(piece)?);
         }

@@ -6,7 +6,7 @@ use super::SplitTask;
 use super::open_split::OpenSplit;
 use crate::push::{Push, TaskStopped, blame};
 use crate::record::{ControlElement, END_OF_TIME, PendingSplits, Timestamp};
-use crate::source::{Source, SplitReader, SplitStatus, Times};
+use crate::source::{Source, SplitReader, SplitStatus, SplitTimeAssigner};
 
 /// Name of the state that holds the highest event time reached.
 pub(super) const LATEST_TIME: &str = "$latest-time";
@@ -17,7 +17,7 @@ pub(super) const SPLIT_WATERMARKS: &str = "$split-watermarks";
 /// Name of the state that tells that the stored splits are out of their order.
 pub(super) const MIXED: &str = "$mixed-splits";
 
-impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
+impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     /// Returns whether splits are read sequentially, which lets downstream operators track event time per split.
     pub(super) fn reads_one_by_one(&self) -> bool {
         self.source.open_splits_max() <= 1

@@ -6,11 +6,11 @@ use super::SplitTask;
 use crate::figures::SourceMetrics;
 use crate::push::{Push, blame};
 use crate::record::Timestamp;
-use crate::source::{Source, SplitReader, Times};
+use crate::source::{Source, SplitReader, SplitTimeAssigner};
 
 const NAME_CHARS_MAX: usize = 200;
 
-impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
+impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     #[cold]
     pub(super) fn publish_figures(&self) {
         let backlogs = self.open.iter().map(|split| blame(&self.operator, || split.reader.backlog()));

@@ -14,7 +14,7 @@ use crate::user_error::UserError;
 /// - Entries handed over by [`freeze`](Self::freeze) are visible after [`settle`](Self::settle).
 /// - Writes after `freeze` do not appear in the frozen state.
 /// - Failures are deferred to [`check`](Self::check). Until then, reads find nothing.
-pub(crate) trait Disk<K, V>: 'static {
+pub(crate) trait CacheBackingStore<K, V>: 'static {
     /// Calls `found` with the entries and encoded size of each stored hash. `hashes` must be ascending.
     fn read(&mut self, hashes: &[KeyHash], found: &mut dyn FnMut(KeyHash, Vec<(K, V)>, usize));
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidemill_model::key::KeyHash;
 
-use super::{Group, KeyGroupTables, TableOwnership};
+use super::{KeyGroupTable, KeyGroupTables, TableOwnership};
 use crate::state::table::Table;
 
 /// The table removed from a group.
@@ -45,7 +45,11 @@ impl<K, V> KeyGroupTables<K, V> {
     /// Returns the only group's table; `None` if there are several groups or a snapshot shares the table.
     #[inline]
     pub(in crate::state) fn only_table(&mut self) -> Option<&mut Table<K, V>> {
-        if let [Group { table: TableOwnership::Own(table), .. }] = &mut self.groups[..] { Some(table) } else { None }
+        if let [KeyGroupTable { table: TableOwnership::Own(table), .. }] = &mut self.groups[..] {
+            Some(table)
+        } else {
+            None
+        }
     }
 
     /// Estimates a group's number of keys.
@@ -61,7 +65,7 @@ impl<K, V> KeyGroupTables<K, V> {
 impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     /// Returns a group's table for reading, after merging its overlay.
     pub(in crate::state) fn look(&mut self, index: usize) -> &Table<K, V> {
-        let group: &mut Group<K, V> = &mut self.groups[index];
+        let group: &mut KeyGroupTable<K, V> = &mut self.groups[index];
         if let TableOwnership::Changed(_) = group.table {
             group.whole();
         }

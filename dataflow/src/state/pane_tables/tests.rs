@@ -10,9 +10,9 @@ use crate::state::sections;
 
 /// A window's emitted sums by key.
 #[derive(Default)]
-struct Sums(BTreeMap<u64, u64>);
+struct EmittedSums(BTreeMap<u64, u64>);
 
-impl PaneCallbacks<u64, u64> for Sums {
+impl PaneCallbacks<u64, u64> for EmittedSums {
     type Error = Infallible;
 
     fn merge(&mut self, into: &mut u64, from: u64) {
@@ -82,7 +82,7 @@ fn windows_combine_their_panes_during_snapshots() {
             while let Some(window) =
                 tables.panes().iter().find_map(|pane| layout.first_window_after(layout.start(pane.start), passed))
             {
-                let mut sums = Sums::default();
+                let mut sums = EmittedSums::default();
                 let Ok(()) = tables.fire(window, &mut sums);
                 let mut expected = BTreeMap::<u64, u64>::new();
                 for (time, key, value) in &records {

@@ -15,7 +15,7 @@ use super::store::{BATCH_BYTES, FAMILY, RocksStore, write};
 use crate::codec::{self, EncodingPurpose, TypeEncoding};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data, not_encoded};
-use crate::state::cache::Disk;
+use crate::state::cache::CacheBackingStore;
 use crate::state::dirty_entries::DirtyEntries;
 use crate::state::frozen::encode_entries;
 use crate::state::kept::carrier_of;
@@ -63,7 +63,7 @@ impl<K: Key, V: Data> RocksTable<K, V> {
     }
 }
 
-impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
+impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
     fn read(&mut self, hashes: &[KeyHash], found: &mut dyn FnMut(KeyHash, Vec<(K, V)>, usize)) {
         let store = Rc::clone(&self.store);
         let Some(family) = store.opened.db.cf_handle(FAMILY) else {

@@ -330,9 +330,9 @@ static ENCODED: AtomicUsize = AtomicUsize::new(0);
 /// A string that counts its serializations.
 #[derive(Clone, Deserialize)]
 #[serde(transparent)]
-struct Counted(String);
+struct SerializationCounter(String);
 
-impl Serialize for Counted {
+impl Serialize for SerializationCounter {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         ENCODED.fetch_add(1, Ordering::Relaxed);
         self.0.serialize(serializer)
@@ -343,12 +343,15 @@ impl Serialize for Counted {
 fn a_key_that_outgrows_the_memory_is_not_written_with_every_batch() {
     const BATCHES: u32 = 1_000;
     let test = TestStore::of_groups(GROUPS);
-    let mut table = test.table::<u64, Counted>("texts");
+    let mut table = test.table::<u64, SerializationCounter>("texts");
     for batch in 1..=u64::from(BATCHES) {
         let keys = [0, batch];
         table.prepare(&keys.map(|key| key.key_hash()));
         for key in keys {
-            table.get_or_insert_with(key.key_hash(), &key, || Counted(String::new())).0.push_str(&"x".repeat(1024));
+            table
+                .get_or_insert_with(key.key_hash(), &key, || SerializationCounter(String::new()))
+                .0
+                .push_str(&"x".repeat(1024));
         }
         table.settle().unwrap();
     }

@@ -9,7 +9,7 @@ use tidemill_model::id::CheckpointId;
 
 use super::TaskContext;
 use crate::checkpoint::{
-    CheckpointNotifications, Content, Error, FilePrefix, Message, Piece, StatePart, TaskCheckpoints,
+    CheckpointNotifications, Error, FilePrefix, SnapshotContent, StagedPiece, StatePart, TaskCheckpoints, WriterCommand,
 };
 use crate::engine::snapshot::{StateId, StateType};
 use crate::id::OperatorIndex;
@@ -35,7 +35,7 @@ impl OperatorUid {
 }
 
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct CheckpointProgress {
     /// Whether there may be unread notifications.
     looked_for: Cell<bool>,
     /// Latest checkpoint whose barrier passed through the chain.
@@ -48,7 +48,7 @@ pub(super) struct Progress {
     parts: RefCell<Vec<StatePart>>,
 }
 
-impl Progress {
+impl CheckpointProgress {
     /// Flags that there may be unread notifications.
     pub(super) fn look(&self) {
         self.looked_for.set(true);
@@ -149,24 +149,29 @@ impl TaskContext {
         StateType { types, shape }: StateType<'_>,
         frozen: Box<dyn KeyedStateSnapshot>,
     ) {
-        self.keep(StatePart { id, types: owned(types), shape: shape.cloned(), content: Content::Keyed(frozen) });
+        self.keep(StatePart {
+            id,
+            types: owned(types),
+            shape: shape.cloned(),
+            content: SnapshotContent::Keyed(frozen),
+        });
     }
 
     /// Adds a non-keyed value to the current barrier's snapshot, or to the final snapshot.
     pub(crate) fn keep_value<T: Data>(&self, id: StateId, value: T) {
-        let content = Content::Value(Box::new(ClonedValueSnapshot(value)));
+        let content = SnapshotContent::Value(Box::new(ClonedValueSnapshot(value)));
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
     /// Adds a value that names a file of the job, and that file's prefix, to the current snapshot.
     pub(crate) fn keep_file<T: Data>(&self, id: StateId, value: T, text: FilePrefix) {
-        let content = Content::File(Box::new(ClonedValueSnapshot(value)), text, None);
+        let content = SnapshotContent::File(Box::new(ClonedValueSnapshot(value)), text, None);
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
     /// Adds a value and staged pieces to the current snapshot.
-    pub(crate) fn keep_pieces<T: Data>(&self, id: StateId, value: T, pieces: Vec<Piece>) {
-        let content = Content::Pieces(Box::new(ClonedValueSnapshot(value)), pieces);
+    pub(crate) fn keep_pieces<T: Data>(&self, id: StateId, value: T, pieces: Vec<StagedPiece>) {
+        let content = SnapshotContent::Pieces(Box::new(ClonedValueSnapshot(value)), pieces);
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
@@ -206,7 +211,7 @@ impl TaskContext {
     /// Submits a snapshot to the writer. Declines the checkpoint if the writer's queue is full.
     pub(crate) fn leave_snapshot(&self, checkpoint: u64, parts: Vec<StatePart>) {
         let Some(checkpoints) = self.checkpoints() else { return };
-        let message = Message::Snapshot { attempt: self.attempt(), checkpoint: CheckpointId(checkpoint), parts };
+        let message = WriterCommand::Snapshot { attempt: self.attempt(), checkpoint: CheckpointId(checkpoint), parts };
         if checkpoints.writer.tell(message).is_err() {
             self.decline(checkpoint, "the snapshot writer's queue is full; take checkpoints less often".to_owned());
         }
@@ -235,7 +240,7 @@ impl TaskContext {
     /// Tells the writer that the subtask failed or was cancelled.
     pub(crate) fn leave_checkpoints(&self) {
         if let Some(checkpoints) = self.checkpoints() {
-            checkpoints.writer.tell_waiting(Message::Ended(self.attempt()));
+            checkpoints.writer.tell_waiting(WriterCommand::Ended(self.attempt()));
         }
     }
 

@@ -129,14 +129,19 @@ fn custom_trigger_is_notified_of_window_cleanup() {
 
 #[test]
 fn a_trigger_that_cannot_merge_is_refused_for_sessions() {
-    struct Plain;
-    impl Trigger<i64> for Plain {
+    struct NonMergingTrigger;
+    impl Trigger<i64> for NonMergingTrigger {
         fn on_element(&self, _: &i64, _: i64, _: TimeWindow, _: &mut TriggerContext<'_>) -> TriggerResult {
             TriggerResult::Fire
         }
     }
     let windowing = |assigner| {
-        WindowDefinition::new(assigner, Some(AnyTrigger::Custom(Arc::new(Plain)).purging()), 0, PaneSharing::Panes)
+        WindowDefinition::new(
+            assigner,
+            Some(AnyTrigger::Custom(Arc::new(NonMergingTrigger)).purging()),
+            0,
+            PaneSharing::Panes,
+        )
     };
     assert_eq!(
         windowing(Assigner::dynamic_session()).unwrap_err(),

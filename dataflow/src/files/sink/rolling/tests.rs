@@ -35,9 +35,9 @@ fn commit(output: &RollingOutput, job: JobId, state: &PartsState) -> Result<(), 
     state.prepared.iter().try_for_each(|parts| output.publish(job, parts, PublishPoint::End))
 }
 
-fn parts(output: &RollingOutput, attempt: u32) -> RollingParts {
+fn parts(output: &RollingOutput, attempt: u32) -> RollingPartWriter {
     let job = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();
-    RollingParts::open(output, (job, AttemptNumber(attempt), SubtaskIndex(3))).unwrap()
+    RollingPartWriter::open(output, (job, AttemptNumber(attempt), SubtaskIndex(3))).unwrap()
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn checkpoints_publish_parts_and_unknown_parts_are_removed() {
     let job = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();
     let open = |attempt, restored| {
         let id = (job, AttemptNumber(attempt), SubtaskIndex(3));
-        RollingParts::open_transactional(&output, id, restored).unwrap()
+        RollingPartWriter::open_transactional(&output, id, restored).unwrap()
     };
     let visible = || {
         let parts = names(folder.path()).into_iter().filter(|name| name.starts_with("part-"));
@@ -117,9 +117,9 @@ fn checkpoints_publish_parts_and_unknown_parts_are_removed() {
 }
 
 /// Writes and prepares one part. Returns the writer and its state at checkpoint 1.
-fn prepare(output: &RollingOutput, job: JobId, subtask: u32) -> (RollingParts, PartsState) {
+fn prepare(output: &RollingOutput, job: JobId, subtask: u32) -> (RollingPartWriter, PartsState) {
     let id = (job, AttemptNumber(0), SubtaskIndex(subtask));
-    let mut parts = RollingParts::open_transactional(output, id, Vec::new()).unwrap();
+    let mut parts = RollingPartWriter::open_transactional(output, id, Vec::new()).unwrap();
     parts.write(b"text\n", 0).unwrap();
     parts.prepare(Some(1)).unwrap();
     let checkpoint = parts.state().unwrap();
@@ -137,7 +137,7 @@ fn removing_published_parts_fails_no_commit_or_restore() {
     commit(&output, job(1), &checkpoint).unwrap();
     let restored = vec![checkpoint.clone()];
     let mut second =
-        RollingParts::open_transactional(&output, (job(1), AttemptNumber(1), SubtaskIndex(3)), restored).unwrap();
+        RollingPartWriter::open_transactional(&output, (job(1), AttemptNumber(1), SubtaskIndex(3)), restored).unwrap();
     second.write(b"next\n", 0).unwrap();
     second.prepare(Some(2)).unwrap();
     second.commit(2).unwrap();
@@ -146,7 +146,8 @@ fn removing_published_parts_fails_no_commit_or_restore() {
     assert_eq!(all_names(&output.folder), ["part-3-1"]);
     // Restoring from the finished job's savepoint works even without the folder.
     fs::remove_dir_all(&output.folder).unwrap();
-    RollingParts::open_transactional(&output, (job(2), AttemptNumber(0), SubtaskIndex(3)), vec![checkpoint]).unwrap();
+    RollingPartWriter::open_transactional(&output, (job(2), AttemptNumber(0), SubtaskIndex(3)), vec![checkpoint])
+        .unwrap();
 }
 
 #[test]
@@ -170,7 +171,7 @@ fn parts_on_another_machine_are_not_assumed_published() {
         let refused = commit(machine, job(1), &state).unwrap_err();
         assert!(matches!(refused, Error::OtherFolder { .. }) && refused.kind().recoverable(), "{refused}");
         let id = (job(1), AttemptNumber(1), SubtaskIndex(0));
-        let refused = RollingParts::open_transactional(machine, id, vec![state]).err().unwrap();
+        let refused = RollingPartWriter::open_transactional(machine, id, vec![state]).err().unwrap();
         assert!(matches!(refused, Error::OtherFolder { .. }), "{refused}");
         assert_eq!(machine.folder.exists(), has_folder, "nothing begins there");
     }
@@ -199,7 +200,7 @@ fn jobs_sharing_a_folder_publish_each_part_once() {
     let output = output(folder.path(), Duration::from_secs(10));
     let open = |number| {
         let id = (job(number), AttemptNumber(0), SubtaskIndex(3));
-        RollingParts::open_transactional(&output, id, Vec::new()).unwrap()
+        RollingPartWriter::open_transactional(&output, id, Vec::new()).unwrap()
     };
     let mut jobs = [1, 2, 3].map(open);
     for (parts, text) in jobs.iter_mut().zip(["of one\n", "of two\n", "of three\n"]) {
@@ -221,7 +222,7 @@ fn sinks_sharing_a_folder_keep_each_others_parts() {
         .map(|index| RollingOutput { output: OutputIndex(index), ..output(folder.path(), Duration::from_secs(10)) });
     let open = |output, attempt, restored| {
         let id = (job(1), AttemptNumber(attempt), SubtaskIndex(3));
-        RollingParts::open_transactional(output, id, restored).unwrap()
+        RollingPartWriter::open_transactional(output, id, restored).unwrap()
     };
     let mut sinks = outputs.each_ref().map(|output| open(output, 0, Vec::new()));
     for (parts, text) in sinks.iter_mut().zip(["of one\n", "of two\n"]) {
@@ -246,7 +247,7 @@ fn no_part_is_renamed_before_it_is_on_the_disk() {
     let output = output(&folder.path().join("out"), Duration::from_secs(10));
     let job = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();
     let mut parts =
-        RollingParts::open_transactional(&output, (job, AttemptNumber(0), SubtaskIndex(3)), Vec::new()).unwrap();
+        RollingPartWriter::open_transactional(&output, (job, AttemptNumber(0), SubtaskIndex(3)), Vec::new()).unwrap();
     parts.write(b"x", 0).unwrap();
     parts.prepare(Some(1)).unwrap();
     parts.commit(1).unwrap();
@@ -260,7 +261,7 @@ fn no_part_is_renamed_before_it_is_on_the_disk() {
         sync folder out
     "]]
     .assert_eq(&record::take(folder.path()));
-    let mut at_once = RollingParts::open(&output, (job, AttemptNumber(1), SubtaskIndex(3))).unwrap();
+    let mut at_once = RollingPartWriter::open(&output, (job, AttemptNumber(1), SubtaskIndex(3))).unwrap();
     at_once.write(b"whole\n", 0).unwrap();
     expect![[r"
         sync file out/.part-3-1.tidemill-0190f3a1b2c37d4e8f00112233445566-0-1

@@ -14,14 +14,14 @@ use crate::files::source::lines::{Line, LineOptions, Lines};
 use crate::files::source::named_files::{FilePosition, FoundFile};
 
 /// The splits not yet emitted.
-pub(super) struct Plan {
+pub(super) struct SplitPlanner {
     splits: VecDeque<FileSplit>,
     manner: LineOptions,
     /// A scanner for the file being cut, positioned at the next split.
     ahead: Option<Lines>,
 }
 
-impl Plan {
+impl SplitPlanner {
     /// Plans splits for `readers` readers, resuming at `from` if given.
     pub(super) fn new(
         files: Vec<FoundFile>,
@@ -118,12 +118,12 @@ mod tests {
     const QUOTED: LineOptions =
         LineOptions { encoding: None, bytes_max: 1 << 20, quoting: Some(Quoting { delimiter: ',' }) };
 
-    fn plan(path: &Path, from: Option<FilePosition>) -> Plan {
-        Plan::new(list(&[path.to_owned()], false, &mut Default::default()).unwrap(), 4, QUOTED, from).unwrap()
+    fn plan(path: &Path, from: Option<FilePosition>) -> SplitPlanner {
+        SplitPlanner::new(list(&[path.to_owned()], false, &mut Default::default()).unwrap(), 4, QUOTED, from).unwrap()
     }
 
     /// Returns the remaining splits, grouped by call to `next`.
-    fn rest(mut plan: Plan) -> Vec<Vec<FileSplit>> {
+    fn rest(mut plan: SplitPlanner) -> Vec<Vec<FileSplit>> {
         let next = || plan.place().map(|_| plan.next().unwrap());
         std::iter::from_fn(next).collect()
     }
