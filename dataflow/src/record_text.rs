@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_record_is_cut_between_two_letters() {
+    fn long_record_text_is_truncated_at_a_character_boundary() {
         let text = record_text(&"\u{e9}".repeat(10_000));
         assert!(text.starts_with("\"\u{e9}") && text.ends_with("\u{e9}..."), "{text}");
         assert!(text.len() <= TEXT_BYTES_MAX + 3);

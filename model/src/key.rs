@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbouring_fields_of_a_tuple_do_not_run_together() {
+    fn key_bytes_preserve_the_boundaries_between_tuple_fields() {
         let left = ("ab".to_owned(), "c".to_owned()).key_hash();
         let right = ("a".to_owned(), "bc".to_owned()).key_hash();
         assert_ne!(left, right);

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_and_the_mapping_of_groups_agree() {
+    fn key_group_ranges_agree_with_the_group_to_subtask_mapping() {
         for max_parallelism in [1, 7, 128, 1000] {
             for parallelism in (1..=max_parallelism).step_by(3) {
                 for group in (0..max_parallelism).map(KeyGroup) {

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_up_to_their_limit_and_start_again_after_a_quiet_time() {
+    fn restart_delay_grows_to_its_limit_and_resets_after_a_quiet_period() {
         let strategy = RestartStrategy::ExponentialDelay {
             initial: SECOND,
             max: SECOND * 4,
@@ -192,14 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn jitter_stays_within_its_share_and_differs_between_jobs() {
+    fn restart_jitter_is_bounded_and_differs_between_jobs() {
         let pauses: Vec<Duration> = (0..100).map(|seed| spread(SECOND, 100, seed)).collect();
         assert!(pauses.iter().all(|pause| (Duration::from_millis(900)..=Duration::from_millis(1100)).contains(pause)));
         assert!(pauses.windows(2).any(|pair| pair[0] != pair[1]));
     }
 
     #[test]
-    fn endless_growth_does_not_overflow() {
+    fn exponential_restart_delay_does_not_overflow() {
         let failures = vec![1; 1000];
         let RestartDecision::After(pause) = after(&RestartStrategy::default(), &failures, 1) else {
             panic!("the default never gives up");

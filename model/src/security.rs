@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_cannot_imitate_a_member_a_path_or_an_option() {
+    fn user_name_cannot_look_like_a_server_a_path_or_a_flag() {
         assert_eq!(check_name("ann.lee@example.org"), Ok(()));
         for name in ["", "coordinator:c1", "a/b", "-a", "@a", "a\n", "аnn", &"a".repeat(65)] {
             assert!(check_name(name).is_err(), "{name:?}");

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prepared_socket_probes_its_peer_and_retransmits_every_second() {
+    fn data_socket_uses_keepalive_and_retransmits_every_second() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let stream = TcpStream::connect(listener.local_addr().expect("bound")).expect("listens");
         let known = getsockopt(&stream, RetransmissionPauseMax);

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_and_a_repetition_are_noticed() {
+    fn skipped_and_repeated_sequence_numbers_are_errors() {
         let mut consumer = ReceiverCredits::new(CHANNEL);
         assert_eq!(consumer.receive(1, false), Err(Error::Sequence { channel: CHANNEL, expected: 0, found: 1 }));
         assert_eq!(consumer.receive(0, false), Ok(()));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_follows_the_end_of_input() {
+    fn elements_after_the_end_of_input_are_refused() {
         let mut producer = SenderCredits::new(CHANNEL);
         let mut consumer = ReceiverCredits::new(CHANNEL);
         assert_eq!(producer.send(true), Ok(0));

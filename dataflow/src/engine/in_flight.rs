@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn only_records_and_watermarks_are_kept() {
+    fn in_flight_data_holds_only_records_and_watermarks() {
         let mut in_flight = InFlightElements::default();
         in_flight.push(channel(0), WireElement::EndOfInput).unwrap();
         assert_eq!(InFlightElements::decode(&in_flight.into_bytes()), Err(Error::Unexpected));

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_found_by_their_times_with_both_bounds() {
+    fn time_range_lookup_includes_both_bounds() {
         let mut buffer = Buffer(SmallDeque::Empty);
         for (time, record) in [(5, 'a'), (1, 'b'), (9, 'c'), (5, 'd'), (i64::MAX, 'e')] {
             buffer.insert(time, record);

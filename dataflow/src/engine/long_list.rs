@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_list_behaves_like_a_vector() {
+    fn chunked_list_behaves_like_a_vector() {
         let (mut list, mut plain, mut chance) = (ChunkedList::default(), Vec::new(), 1_u64);
         for step in 0..20_000_u64 {
             chance = chance.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_due_exactly_at_its_time() {
+    fn rate_limit_admits_a_record_exactly_at_its_due_time() {
         for (per_second, parallelism) in [(1, 1), (3, 2), (1_000_000, 7), (7, 1000)] {
             let pace = SourceRateLimit::new(per_second, parallelism);
             for number in [0u64, 1, 2, 10, 12_345] {

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn restored_range_may_have_another_end() {
+    fn sequence_can_be_restored_with_a_different_end() {
         for end in [0, 3, 20, 50] {
             for parallelism in [1, 2, 3] {
                 let mut shares: Vec<_> = (0..2).map(|of| Share::new(0..20, of, 2)).collect();

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn handle_ranges_are_bounds_checked() {
+    fn byte_ranges_within_a_state_handle_are_bounds_checked() {
         let location = |offset, length| Location { handle: 1, offset, length, checksum: 7 };
         let inline = StateHandle::Inline(vec![1, 2, 3]);
         assert_eq!(location(1, 2).within(&inline), Some(StateHandle::Inline(vec![2, 3])));

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_byte_belongs_to_one_range() {
+    fn every_byte_of_a_file_belongs_to_one_split() {
         for lengths in [vec![], vec![0], vec![10], vec![3, 0, 7, 1], vec![1_000_003, 5, 4096, 4097]] {
             for readers in 1..6 {
                 let mut next: Vec<u64> = vec![0; lengths.len()];

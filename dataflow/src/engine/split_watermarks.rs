@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn highest_split_watermark_precedes_the_end() {
+    fn highest_split_watermark_is_emitted_before_the_end_of_input() {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         watermarks.set_pending(true, false);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_split_that_ends_early_keeps_its_watermark() {
+    fn watermark_of_an_already_closed_split_is_still_emitted() {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         assert_eq!([watermarks.advance(1, 7), watermarks.close(1)], [[]; 2]);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_split_holds_no_other_back() {
+    fn idle_split_does_not_hold_back_the_watermark() {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         watermarks.open(2);

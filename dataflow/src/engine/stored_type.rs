@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_unchanged() {
+    fn unpinned_type_names_are_stored_unchanged() {
         let similar = ["shop::PartsState", "shop::tidemill_dataflow::Share", "tidemill_dataflow::a::Shares"];
         for name in similar.into_iter().chain(["", "()", "value with time to live", "läden::main::{{closure}}::Größe"])
         {

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_of_many_chunks_keep_their_order_across_levels() {
+    fn large_timer_buckets_stay_ordered_across_wheel_levels() {
         let mut wheel = TimerWheel::default();
         let count = 3 * CHUNK as u64;
         for hash in (0..count).map(KeyHash) {

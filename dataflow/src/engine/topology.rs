@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edge_has_the_channels_that_its_partitioning_joins() {
+    fn partitioning_determines_the_channels_of_an_edge() {
         assert_eq!(channels(&topology(Partitioning::Rescale)), [(0, 0), (1, 1), (2, 1)]);
         assert_eq!(channels(&topology(Partitioning::Broadcast)), [(0, 0), (0, 1), (1, 0), (1, 1), (2, 0), (2, 1)]);
     }

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_a_watermark_holds_back_all_that_have_one() {
+    fn source_without_a_watermark_pauses_the_rest_of_its_group() {
         let (mut group, first, second) = group_of_two();
         assert_eq!(group.advance(first, i64::MIN + 1), []);
         assert_eq!(group.pace(first, 1), ReadPermission::Go);

@@ -149,7 +149,7 @@ fn dropping_the_executor_cancels_its_tasks() {
 }
 
 #[test]
-fn a_repeated_deployment_starts_nothing_but_reports_again() {
+fn duplicate_deployment_only_repeats_the_state_reports() {
     let folder = tempfile::tempdir().unwrap();
     let flow = numbers_to_file(100, &folder.path().join("out"), false);
     let deployment = deployment(&flow, AttemptNumber(0));

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_survives_its_line() {
+    fn record_round_trips_through_a_json_line() {
         let ann = Person { name: "A\n\"n".into(), age: 3 };
         let mut text = Vec::new();
         JsonLines.write(&ann, &mut text).unwrap();

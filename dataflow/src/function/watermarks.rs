@@ -81,14 +81,14 @@ mod tests {
     }
 
     #[test]
-    fn record_count_watermarks_are_opt_in_and_respect_out_of_orderness() {
+    fn watermarks_every_n_records_are_opt_in_and_respect_the_bound() {
         let times = [10, 20, 15, 30, 25, 25, 40];
         assert_eq!(early(Some(3), &times), [14, 24]);
         assert!(early(None, &times).is_empty());
     }
 
     #[test]
-    fn record_count_watermarks_stop_once_disorder_exceeds_the_bound() {
+    fn watermarks_every_n_records_stop_once_disorder_exceeds_the_bound() {
         assert_eq!(early(Some(2), &[10, 20, 30, 24, 40, 50, 60]), [14]);
         assert!(early(Some(2), &[i64::MAX, i64::MIN + 1, i64::MAX, i64::MAX]).is_empty());
     }

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn extra_capacity_is_granted_singly_and_taken_back() {
+    fn extra_channel_capacity_is_temporary_and_does_not_accumulate() {
         let (sender, receiver) = channel();
         assert_eq!((fill(&sender), take_early(&receiver)), (ROOM_MAX, ROOM_MAX));
         for _ in 0..3 {

@@ -207,7 +207,7 @@ impl Agent {
 }
 
 #[test]
-fn an_executor_runs_a_job_from_ready_to_its_finalization() {
+fn executor_runs_a_job_from_startup_to_output_commit() {
     let flow = greatest(2, Some(1_000));
     let (agent, served) = Agent::with_thread(0, &flow);
     let deployment = deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0);
@@ -259,7 +259,7 @@ fn executor_without_tasks_can_abort_output() {
 }
 
 #[test]
-fn commands_that_are_for_another_executor_end_it() {
+fn executor_exits_on_commands_meant_for_another_executor() {
     let flow = greatest(1, Some(1));
     let good = deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0);
     let error = |commands: Vec<Command>| {
@@ -330,7 +330,7 @@ fn graph_mismatch_shows_both_graphs() {
 }
 
 #[test]
-fn an_end_with_too_many_collected_records_becomes_a_failure() {
+fn finished_attempt_with_an_oversized_collect_result_fails() {
     let (agent, executor) = UnixStream::pair().expect("sockets");
     let socket = ControlSocket::new(executor);
     let flow = greatest(1, Some(1));

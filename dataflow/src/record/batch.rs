@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_divided_with_its_times() {
+    fn splitting_a_batch_keeps_timestamps_with_their_records() {
         let mut batch = Batch::new(vec!['a', 'b', 'c'], vec![1, 2, 3]);
         assert_eq!(batch.split_off(1), Batch::new(vec!['b', 'c'], vec![2, 3]));
         assert_eq!(batch, Batch::new(vec!['a'], vec![1]));

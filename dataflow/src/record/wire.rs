@@ -98,7 +98,7 @@ mod tests {
     const HOW: (TypeEncoding, EncodingPurpose) = (TypeEncoding::Position, EncodingPurpose::Sent);
 
     #[test]
-    fn a_batch_survives_its_wire_form() {
+    fn batch_round_trips_through_the_wire_format() {
         let records = vec![("word".to_owned(), 7u64), (String::new(), u64::MAX)];
         assert_eq!(decode::<(String, u64)>(&encode(&records).unwrap()).unwrap(), records);
         assert_eq!(decode::<u8>(&encode(&Vec::<u8>::new()).unwrap()).unwrap(), Vec::<u8>::new());

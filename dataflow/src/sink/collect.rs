@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_result_is_an_error() {
+    fn damaged_collect_result_is_an_error() {
         let mut bytes = BytesMut::new();
         let batch = encode(&vec![1u64, 2]).unwrap();
         bytes.put_u32_le(u32::try_from(batch.len()).unwrap());

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_grows_keeps_its_contents_and_spares_its_neighbours() {
+    fn reallocation_preserves_the_block_and_its_neighbours() {
         for size in [100, BLOCK_BYTES_MIN + 3, 5 * PAGE_BYTES / 2, 4 * PAGE_BYTES] {
             let mut blocks: Vec<VecIn<u8, HugePages>> =
                 (0..8).map(|_| VecIn::with_capacity_in(size, HugePages)).collect();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn emptied_slabs_are_reused_or_make_way_for_other_sizes() {
+    fn empty_slabs_are_reused_or_freed_for_other_block_sizes() {
         let bytes = SLAB_BYTES / 2;
         let mut pool = Pool::new();
         let blocks: Vec<_> = (0..12).map(|_| pool.take(bytes).unwrap()).collect();

@@ -214,14 +214,14 @@ mod tests {
     }
 
     #[test]
-    fn too_many_records_push_out_the_oldest_slice() {
+    fn oldest_time_slice_is_evicted_at_the_record_limit() {
         let mut slices = filled(std::iter::repeat_n(64, LIMITS.records).chain([0]));
         assert_eq!(std::iter::from_fn(|| slices.pop_excess()).count(), 1);
         assert!(!covers(&mut slices, 63) && covers(&mut slices, 64));
     }
 
     #[test]
-    fn sparse_streams_and_wide_joins_use_no_slices() {
+    fn sparse_streams_and_long_join_intervals_use_no_time_slices() {
         let mut slices = filled((0..).step_by(1_000).take(SLICES_MAX + 1));
         assert_eq!(std::iter::from_fn(|| slices.pop_excess()).count(), SLICES_MAX + 1);
         assert!(!covers(&mut slices, END_OF_TIME));

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn every_addition_is_taken_exactly_once() {
+    fn each_counter_increment_is_reported_exactly_once() {
         let counters = Counters::default();
         let here = attempt(0, 0);
         let program = counters.counter("words");

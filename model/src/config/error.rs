@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn distances_count_edits() {
+    fn edit_distance_counts_character_edits() {
         assert_eq!(edit_distance("", "abc"), 3);
         assert_eq!(edit_distance("abc", "abc"), 0);
         assert_eq!(edit_distance("kitten", "sitting"), 3);

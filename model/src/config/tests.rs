@@ -32,7 +32,7 @@ fn every_key_is_declared_once_and_has_a_scope() {
 }
 
 #[test]
-fn without_anything_given_the_defaults_hold() {
+fn empty_configuration_has_the_default_values() {
     let job = parse(Scope::Job, &[], &[]).expect("nothing is required");
     assert_eq!(job.scope(), Scope::Job);
     assert_eq!(job.job_settings(), JobSettings::default());
@@ -123,7 +123,7 @@ fn a_key_that_a_file_gives_twice_is_refused() {
 }
 
 #[test]
-fn ports_that_the_system_chooses_do_not_collide() {
+fn port_zero_may_be_given_for_several_options() {
     let zero = ["taskmanager.data.port=0", "taskmanager.http.port=0"];
     assert!(parse(Scope::TaskManager, &[("taskmanager.dir", "/t")], &zero).is_ok());
 }

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_ports_texts_and_choices_keep_their_bounds() {
+    fn out_of_range_counts_ports_texts_and_choices_are_refused() {
         let count = Kind::Count { min: 1, max: 10 };
         assert_eq!(parsed(count, "10").as_deref(), Some("10"));
         assert!(["0", "11", "x", "", "+1", "99999999999999999999"].iter().all(|text| parsed(count, text).is_none()));

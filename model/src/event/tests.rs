@@ -73,7 +73,7 @@ fn records_are_read_back_as_they_were_written() {
 }
 
 #[test]
-fn half_a_line_is_an_error_that_shows_it() {
+fn parse_error_quotes_a_truncated_event_line() {
     let error = EventRecord::parse("{\"mono_ns\":1,").expect_err("half a line");
     assert!(error.to_string().starts_with("cannot parse event \"{\\\"mono_ns\\\":1,\""), "{error}");
 }

@@ -73,7 +73,7 @@ fn any_graph_change_alters_the_fingerprint() {
 }
 
 #[test]
-fn defects_are_named() {
+fn validation_reports_each_kind_of_invalid_graph() {
     assert_eq!(JobGraph::default().validate(), Err(Error::Empty));
     let mut bad = graph();
     bad.edges.push(edge(1, 0, Partitioning::Hash));
@@ -109,7 +109,7 @@ fn a_job_needs_the_largest_parallelism_of_each_slot_sharing_group() {
 }
 
 #[test]
-fn the_requirements_of_many_groups_stay_readable() {
+fn slot_requirements_of_many_groups_print_briefly() {
     let requirements = SlotRequirements((0..11).map(|number| (sharing(&format!("g{number:02}")), 2)).collect());
     expect![[
         r#"22 slots (2 for "g00", 2 for "g01", 2 for "g02", 2 for "g03", 2 for "g04", 2 for "g05", 2 for "g06", 2 for "g07", 6 for 3 more groups)"#

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_file_has_a_name() {
+    fn state_file_with_an_empty_path_is_refused() {
         let handle = pb::StateHandle { handle: Some(Handle::File(pb::StateFile::default())) };
         assert_eq!(StateHandle::try_from(handle), Err(Error::Empty { field: "StateFile.path" }));
     }

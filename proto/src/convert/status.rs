@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_message_is_the_users_fault() {
+    fn malformed_message_is_classified_as_a_user_error() {
         let refusal = Status::from(crate::convert::Error::Missing { field: "JobSpec.graph" });
         assert_eq!(error_detail(&refusal).map(|detail| detail.kind()), Some(ErrorKind::User));
         assert!(refusal.message().contains("JobSpec.graph"), "{}", refusal.message());

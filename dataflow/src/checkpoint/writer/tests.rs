@@ -104,7 +104,7 @@ fn aborted_checkpoints_queued_snapshot_is_not_written() {
 }
 
 #[test]
-fn ended_checkpoints_free_their_concurrency_slot() {
+fn ended_checkpoints_no_longer_count_toward_the_concurrency_limit() {
     let subtask =
         Subtask::new().checkpoint(1).checkpoint(2).hears(WriterCommand::Aborted(CheckpointId(2))).checkpoint(3);
     assert_eq!(subtask.acknowledged(2), [1, 3]);

@@ -23,7 +23,7 @@ fn merged_watermark_is_the_minimum_and_monotonic() {
 }
 
 #[test]
-fn a_channel_lags_while_it_holds_the_watermark_behind_another_channel() {
+fn channel_with_the_strictly_lowest_watermark_counts_as_lagging() {
     let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     for (channel, time, lagging) in [(0, 5, None), (1, 3, Some(1)), (1, 5, None), (1, 9, Some(0)), (0, 9, None)] {
         alignment.step(channel, Watermark(time));
@@ -34,7 +34,7 @@ fn a_channel_lags_while_it_holds_the_watermark_behind_another_channel() {
 }
 
 #[test]
-fn a_channel_waits_behind_its_barrier_until_all_have_it() {
+fn channel_is_blocked_until_all_channels_deliver_the_barrier() {
     let mut alignment = GateAlignment::new(3, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     assert!(!alignment.readable(0) && alignment.readable(1));
@@ -44,7 +44,7 @@ fn a_channel_waits_behind_its_barrier_until_all_have_it() {
 }
 
 #[test]
-fn with_at_least_once_no_channel_waits() {
+fn at_least_once_barriers_block_no_channel() {
     let mut alignment = GateAlignment::new(2, CheckpointingMode::AtLeastOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     assert!(alignment.readable(0) && alignment.readable(1));
@@ -149,7 +149,7 @@ fn checkpoint_aligned_before_its_timeout_stays_aligned() {
 }
 
 #[test]
-fn repeated_announcement_does_not_extend_the_alignment_timeout() {
+fn repeated_trigger_does_not_extend_the_alignment_timeout() {
     let mut alignment = GateAlignment::new(1, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 100);
     alignment.expect(1, 200);
@@ -362,7 +362,7 @@ fn final_watermark_waits_for_a_bounded_untimed_input() {
 }
 
 #[test]
-fn input_holds_the_watermark_if_none_of_its_channels_has_a_split() {
+fn input_without_any_splits_holds_back_the_watermark() {
     let mut gate = GateAlignment::new(4, CheckpointingMode::ExactlyOnce);
     gate.set_edges([0, 0, 1, 1]);
     let steps =

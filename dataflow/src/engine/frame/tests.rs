@@ -74,7 +74,7 @@ fn the_bytes_of_a_frame_never_change_within_a_version() {
 }
 
 #[test]
-fn frames_survive_any_cut_of_the_stream() {
+fn frames_decode_regardless_of_read_boundaries() {
     let stream: Vec<u8> = examples().iter().flat_map(bytes).collect();
     for piece in 1..=stream.len() {
         assert_eq!(decode(&stream, piece), (examples(), Ok(())), "pieces of {piece} bytes");
@@ -146,7 +146,7 @@ fn frame_length_is_checked_before_allocating() {
 }
 
 #[test]
-fn unknown_frame_version_and_kind_are_named() {
+fn error_reports_an_unknown_frame_version_or_kind() {
     let sealed = |edit: fn(&mut [u8; HEADER_BYTES]), payload: &[u8]| {
         let header = Header { kind: kind::END_OF_INPUT, channel: CHANNEL, sequence: 0 };
         let mut header = header.encode(payload).expect("small");

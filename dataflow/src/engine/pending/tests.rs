@@ -91,7 +91,7 @@ fn watermarks_behind_a_slow_call_are_coalesced() {
 
 /// Checks random histories for lost results, misplaced control elements and reordering.
 #[test]
-fn random_histories_keep_their_order() {
+fn randomly_completed_calls_respect_the_output_order() {
     for seed in 0..200u64 {
         let order = if seed % 2 == 0 { Order::Ordered } else { Order::Unordered };
         let mut state = seed;

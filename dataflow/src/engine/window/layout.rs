@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn window_layouts_describe_themselves() {
+    fn window_layouts_have_readable_descriptions() {
         let table = [
             (layout(Assigner::tumbling(60_000, 0).unwrap(), None, 0), "windows of 60s, in event time"),
             (
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_size_slide_offset_and_trigger_may_change() {
+    fn restore_allows_new_window_parameters_but_not_a_new_window_kind() {
         let tumbling = || Assigner::tumbling(60, 0).unwrap();
         let plain = layout(tumbling(), None, 0);
         let by_count = layout(tumbling(), Some(AnyTrigger::Count(3)), 0);

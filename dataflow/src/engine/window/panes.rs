@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn pane_belongs_to_the_windows_of_its_times() {
+    fn pane_belongs_to_every_window_that_covers_it() {
         let edges = [i64::MIN + 1, i64::MIN + 9, -1000, i64::MAX - 40, i64::MAX - 12];
         for (size, slide, offset) in [(10, 10, 3), (10, 5, 2), (6, 4, 1), (7, 3, 2), (3, 10, 4), (12, 3, 0), (1, 1, 0)]
         {

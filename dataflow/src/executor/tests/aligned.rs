@@ -109,7 +109,7 @@ fn wait_for_records(executor: &Executor, enough: impl Fn(u64) -> bool) {
 const RECORDS: u64 = 1 + 110;
 
 #[test]
-fn a_source_that_waits_for_another_one_is_cancelled() {
+fn source_paused_by_watermark_alignment_can_be_cancelled() {
     let flow = slow_and_fast();
     let deployment = deployment(&flow, AttemptNumber(0));
     let fast = readers(&flow, &deployment, "Fast");

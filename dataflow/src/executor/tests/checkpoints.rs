@@ -272,7 +272,7 @@ fn missing_rocksdb_feature_is_explained() {
 }
 
 #[test]
-fn with_at_least_once_nothing_is_lost() {
+fn at_least_once_restore_loses_no_records() {
     let job = job(CheckpointingMode::AtLeastOnce, None);
     let Outcome { published, restarts, .. } = with_failures(&job);
     assert_eq!(restarts, job.restarts(), "no attempt came to the end before the last one");

@@ -321,7 +321,7 @@ impl ProcessFunction<Timestamp> for SlowFunction {
 }
 
 #[test]
-fn a_split_that_waits_for_its_turn_is_not_idle() {
+fn split_waiting_to_be_read_is_not_idle() {
     let source = RoundRobinSource::default();
     let slow = SlowFunction::default();
     let slow = SlowFunction { enough: Arc::clone(&source.enough), ..slow };

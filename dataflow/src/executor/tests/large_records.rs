@@ -71,7 +71,7 @@ fn run(flow: Flow) -> Result<u64, Failure> {
 }
 
 #[test]
-fn records_that_are_too_many_for_a_frame_travel_in_several() {
+fn batch_larger_than_a_frame_is_sent_in_several_frames() {
     assert_eq!(run(strings(5, 15 * MIB)), Ok(5));
 }
 

@@ -85,7 +85,7 @@ impl SplitReader for GatedSplitReader {
 }
 
 #[test]
-fn checkpoints_bring_a_reader_no_more_splits_than_it_has_room_for() {
+fn checkpoints_do_not_assign_splits_beyond_a_readers_capacity() {
     let folder = tempfile::tempdir().unwrap();
     let source = GatedSplitSource::default();
     let mut builder = FlowBuilder::new(Counters::default());

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_and_lists_name_each_file_once() {
+    fn overlapping_patterns_and_paths_list_each_file_once() {
         let folder = folder(&["2026-01/a.csv", "2026-01/b.txt", "2026-02/a.csv", "_a.csv", ".a.csv", "x[1].csv"]);
         assert_eq!(names(folder.path(), &["2026-*/*.csv"]), ["2026-01/a.csv", "2026-02/a.csv"]);
         assert_eq!(names(folder.path(), &["2026-02", "2026-??/a.*"]), ["2026-02/a.csv", "2026-01/a.csv"]);

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watched_folder_names_each_file_once() {
+    fn watched_folder_discovers_each_file_once() {
         let folder = tempfile::tempdir().unwrap();
         let interval = Duration::from_secs(7);
         let mut enumerator = watched(folder.path().to_owned(), interval);

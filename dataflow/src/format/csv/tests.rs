@@ -60,7 +60,7 @@ fn a_header_names_fields_in_any_order_and_in_errors() {
 }
 
 #[test]
-fn without_a_header_fields_go_by_their_place() {
+fn without_a_header_fields_are_matched_by_position() {
     let format = CsvLines::default();
     assert_eq!(read(&format, "Bo,4"), Ok(vec![Person { name: "Bo".into(), age: Some(4) }]));
     assert_eq!(read(&format, "a,1\nb,2"), Ok(vec![("a".to_owned(), 1u8), ("b".to_owned(), 2)]));

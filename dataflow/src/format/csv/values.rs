@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_become_those_of_iso_8601() {
+    fn dates_are_converted_to_iso_8601() {
         let cases = [
             ("18.12.2026", "%d.%m.%Y", "2026-12-18"),
             ("1.2.2026", "%d.%m.%Y", "2026-02-01"),

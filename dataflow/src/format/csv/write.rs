@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn every_primitive_is_a_field() {
+    fn each_primitive_is_written_as_one_csv_field() {
         assert_eq!(csv(("word", 17u64)), "word,17\n");
         assert_eq!(csv((0u8, i64::MIN, u64::MAX, i128::MIN)), format!("0,{},{},{}\n", i64::MIN, u64::MAX, i128::MIN));
         assert_eq!(csv((true, 'x', 1.5f32, ())), "true,x,1.5,\n");

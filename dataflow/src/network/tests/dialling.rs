@@ -40,7 +40,7 @@ fn dialler_waits_for_a_peer_that_is_not_ready() {
 }
 
 #[test]
-fn a_peer_that_is_gone_is_given_up() {
+fn dialler_gives_up_on_an_unreachable_peer() {
     let error = dialled(vec![Answer::NotYet]).expect_err("the peer stopped listening");
     assert!(matches!(error, Error::GaveUp { .. }), "{error}");
 }

@@ -42,7 +42,7 @@ fn events(mode: RuntimeMode, times: &[i64]) -> Vec<TestEvent<i64>> {
 }
 
 #[test]
-fn no_record_is_late_in_batch_mode_whatever_the_generator_answers() {
+fn batch_mode_has_no_late_records_with_any_watermark_generator() {
     let late = Record(2_000, Some(2_000));
     let early = Record(500, Some(500));
     let end = [Watermark(END_OF_TIME), EndOfInput];

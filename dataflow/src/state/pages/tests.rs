@@ -81,7 +81,7 @@ impl StoreFixture {
 }
 
 #[test]
-fn maps_in_pages_behave_as_on_the_heap() {
+fn paged_map_state_behaves_like_heap_map_state() {
     for expires in [false, true] {
         let mut random = fastrand::Rng::with_seed(1);
         StoreFixture::new(expires).compare(MapStateEntries::<u64, i32, String>::new, |both, value| {
@@ -108,7 +108,7 @@ fn maps_in_pages_behave_as_on_the_heap() {
 }
 
 #[test]
-fn lists_in_pages_behave_as_on_the_heap() {
+fn paged_list_state_behaves_like_heap_list_state() {
     for expires in [false, true] {
         let mut random = fastrand::Rng::with_seed(2);
         StoreFixture::new(expires).compare(ListTable::<u64, String>::new, |both, value| {

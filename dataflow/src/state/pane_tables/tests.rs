@@ -109,7 +109,7 @@ fn windows_combine_their_panes_during_snapshots() {
 }
 
 #[test]
-fn large_pane_snapshots_as_ordinary_per_key_window_state() {
+fn snapshot_stores_a_large_pane_as_per_key_window_state() {
     let keys = 0..2 * PaneTables::<u64, u64>::SMALL_KEYS as u64;
     let mut tables = tables(10, 10, 0);
     keys.clone().for_each(|key| add(&mut tables, 13, key, key + 1));

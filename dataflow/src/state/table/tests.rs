@@ -96,6 +96,6 @@ fn retain_removes_all_rejected_keys_at_any_budget() {
 }
 
 #[test]
-fn a_slot_of_two_integers_and_a_key_is_half_a_cache_line() {
+fn entry_with_a_key_and_two_integers_takes_half_a_cache_line() {
     assert_eq!(size_of::<Option<Entry<u64, (u64, u64)>>>(), 32);
 }

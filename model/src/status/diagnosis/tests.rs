@@ -111,7 +111,7 @@ fn the_busy_operator_of_a_chain_is_named() {
 }
 
 #[test]
-fn a_hot_key_is_named_unless_hidden() {
+fn diagnosis_shows_a_hot_key_unless_keys_are_hidden() {
     let mut job = job();
     let hot = |key: &str, subtask, permille| HotKey { key: key.to_owned(), subtask, permille };
     edit(&mut job, 0, &[0, 1], |it| it.hot_keys = vec![hot("7", 1, 800), hot("8", 0, 200)]);
@@ -224,7 +224,7 @@ fn coarse_timestamps_and_a_pause_of_all_inputs_are_healthy() {
 }
 
 #[test]
-fn late_records_and_second_timestamps_are_diagnosed() {
+fn late_records_and_timestamps_in_seconds_are_diagnosed() {
     let mut job = job();
     edit(&mut job, 2, &[0, 1], |it| (it.recent.late_records, it.inputs) = (400, vec![input(0, 1_800_000_000, 0)]));
     assert_eq!(diagnose(&job), []);
@@ -235,7 +235,7 @@ fn late_records_and_second_timestamps_are_diagnosed() {
 }
 
 #[test]
-fn a_restart_loop_is_named_until_it_ends() {
+fn restart_loop_is_diagnosed_until_it_ends() {
     let mut job = job();
     let cause = Failure { kind: FailureKind::Io, vertex: None, operator: None, message: "full".to_owned() };
     let failure = |seconds: u64| HistoryEntry {

@@ -119,7 +119,7 @@ fn an_unspecified_failure_kind_is_refused() {
 }
 
 #[test]
-fn a_report_without_its_parts_is_refused() {
+fn attempt_report_with_missing_fields_is_refused() {
     let whole = pb::AttemptReport::from(AttemptReport { attempt: attempt(0), state: ExecutionState::Running });
     let refused = |message| AttemptReport::try_from(message).expect_err("a malformed message");
     let no_attempt = refused(pb::AttemptReport { attempt: None, ..whole.clone() });

@@ -123,7 +123,7 @@ fn windows_at_the_edges_of_time_fire_and_expire() {
 }
 
 #[test]
-fn state_of_another_kind_of_windows_is_not_touched() {
+fn session_windows_leave_tumbling_window_state_unchanged() {
     let mut tumbling = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     tumbling.add(1, 1);
     let session = WindowDefinition::new(Assigner::session(10).unwrap(), None, 0, PaneSharing::Panes).unwrap();
@@ -138,7 +138,7 @@ fn state_of_another_kind_of_windows_is_not_touched() {
 }
 
 #[test]
-fn fast_path_serves_windows_without_merging() {
+fn pane_fast_path_applies_if_no_contents_need_merging() {
     let fast = |size, slide, sharing| {
         let windowing =
             WindowDefinition::<i64>::new(Assigner::sliding(size, slide, 0).unwrap(), None, 0, sharing).unwrap();

@@ -53,7 +53,7 @@ fn the_first_record_of_a_window_fires_it_when_it_is_late_but_allowed() {
 }
 
 #[test]
-fn record_counts_in_its_unexpired_windows() {
+fn partly_late_record_is_added_to_its_unexpired_windows() {
     for mut driver in drivers(10, 5, 0) {
         driver.add(1, 6);
         driver.watermark(9);
@@ -116,7 +116,7 @@ fn reset_watermark_revives_no_expired_window() {
 }
 
 #[test]
-fn an_update_after_a_restart_is_emitted_at_once() {
+fn fired_window_refires_at_once_for_a_record_after_a_restart() {
     for mut driver in drivers(10, 10, 20) {
         driver.add(1, 2);
         driver.watermark(9);

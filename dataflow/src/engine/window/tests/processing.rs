@@ -91,7 +91,7 @@ fn timer_of_the_other_time_domain_is_ignored() {
 }
 
 #[test]
-fn continuous_processing_trigger_fires_old_event_windows() {
+fn continuous_processing_time_trigger_fires_past_event_time_windows() {
     let trigger = AnyTrigger::ContinuousProcessingTime(100);
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
     driver.processing_time(100_050);

@@ -69,7 +69,7 @@ fn a_session_that_grows_sets_one_timer_at_a_time() {
 }
 
 #[test]
-fn a_late_record_counts_when_the_session_that_it_joins_is_not_late() {
+fn late_record_is_accepted_if_it_merges_into_a_live_session() {
     let mut driver = driver(10, 0);
     driver.add(1, 5);
     driver.add(2, 14);
@@ -82,7 +82,7 @@ fn a_late_record_counts_when_the_session_that_it_joins_is_not_late() {
 }
 
 #[test]
-fn a_session_that_has_fired_and_is_kept_fires_again_when_it_grows() {
+fn fired_session_fires_again_when_extended_within_the_lateness() {
     let mut driver = driver(10, 20);
     driver.add(1, 0);
     driver.watermark(12);

@@ -21,7 +21,7 @@ fn delta(threshold: f64) -> AnyTrigger<i64> {
 }
 
 #[test]
-fn count_windows_are_chunks_of_the_stream() {
+fn count_windows_partition_the_stream_into_equal_chunks() {
     for seed in 0..50 {
         let mut numbers = SplitMix64(seed);
         let count = numbers.between(1, 9);
@@ -38,7 +38,7 @@ fn count_windows_are_chunks_of_the_stream() {
 }
 
 #[test]
-fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
+fn sliding_count_window_contains_the_records_its_evictor_retains() {
     struct EvictingWindowCallbacks {
         evictor: AnyEvictor<i64>,
         fired: Vec<Vec<i64>>,
@@ -131,7 +131,7 @@ fn window_sets_one_timer_and_its_final_firing_copies_nothing() {
 }
 
 #[test]
-fn a_purged_session_keeps_its_extent() {
+fn purged_session_keeps_its_start_and_end() {
     let mut driver = with(Assigner::session(10).unwrap(), AnyTrigger::Count(2).purging(), 0);
     for (value, time) in [(1, 0), (2, 5), (3, 12), (4, 20)] {
         driver.add(value, time);
@@ -185,7 +185,7 @@ fn merged_sessions_keep_the_earliest_trigger_time() {
 }
 
 #[test]
-fn ended_session_inherits_the_merged_trigger_time() {
+fn merging_into_an_ended_session_keeps_the_next_trigger_time() {
     let mut driver = with(Assigner::session(10).unwrap(), AnyTrigger::ContinuousEventTime(4), 100);
     driver.add(1, 0);
     driver.watermark(9);

@@ -41,7 +41,7 @@ fn parts(output: &RollingOutput, attempt: u32) -> RollingPartWriter {
 }
 
 #[test]
-fn a_part_appears_when_it_is_large_or_old_enough_and_at_the_end() {
+fn part_file_is_published_by_size_by_age_and_at_the_end() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(&folder.path().join("out"), Duration::from_millis(10));
     let mut parts = parts(&output, 0);

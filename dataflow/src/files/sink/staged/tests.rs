@@ -78,7 +78,7 @@ fn overwrite_replaces_files_and_folders_idempotently() {
 }
 
 #[test]
-fn commit_interrupted_after_the_swap_is_not_undone() {
+fn commit_interrupted_after_replacing_the_output_is_not_undone() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), true);
     // A folder replaces a folder: the state after the exchange, before the old content is removed.
@@ -104,7 +104,7 @@ fn commit_interrupted_after_the_swap_is_not_undone() {
 }
 
 #[test]
-fn commit_publishes_only_the_named_attempts() {
+fn commit_publishes_only_the_parts_of_the_given_attempts() {
     for overwrite in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let output = output(folder.path(), overwrite);
@@ -180,7 +180,7 @@ fn a_commit_that_was_interrupted_anywhere_is_completed_by_a_retry() {
 }
 
 #[test]
-fn a_part_of_another_attempt_does_not_stand_in_for_the_named_one() {
+fn commit_does_not_substitute_another_attempts_part_file() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), false);
     stage(&output, job(1), FIRST, &["a0", "b0"]);
@@ -219,7 +219,7 @@ fn commit_with_missing_parts_reports_their_count() {
 }
 
 #[test]
-fn an_abort_is_harmless_when_there_is_nothing() {
+fn abort_without_staged_output_succeeds() {
     let folder = tempfile::tempdir().unwrap();
     let output = StagedOutput { path: folder.path().join("no/such/out"), overwrite: false };
     output.abort(job(1)).unwrap();
@@ -230,7 +230,7 @@ fn an_abort_is_harmless_when_there_is_nothing() {
 }
 
 #[test]
-fn a_path_without_a_name_is_refused() {
+fn output_path_without_a_file_name_is_refused() {
     let output = StagedOutput { path: "..".into(), overwrite: true };
     assert!(output.abort(job(1)).unwrap_err().to_string().contains("no file name"));
 }
@@ -267,7 +267,7 @@ fn restart_without_checkpoints_removes_earlier_attempts() {
 }
 
 #[test]
-fn a_name_as_long_as_the_file_system_takes_is_written() {
+fn output_name_of_the_maximum_length_is_accepted() {
     for parts in [&["a"][..], &["a", "b"]] {
         let folder = tempfile::tempdir().unwrap();
         let name = "n".repeat(255);

@@ -55,7 +55,7 @@ fn reading_resumes_at_its_position() {
 }
 
 #[test]
-fn a_line_that_is_too_long_does_not_spoil_the_next() {
+fn line_after_an_oversized_line_is_read_intact() {
     check(
         "abcdefgh\nij\nklmnopqr",
         LineOptions { bytes_max: 4, ..PLAIN },

@@ -91,7 +91,7 @@ fn held(store: &mut StateStore<u64>) -> usize {
 }
 
 #[test]
-fn a_name_is_taken_once_and_its_schema_is_recorded() {
+fn state_name_is_registered_once_with_its_schema() {
     let (mut store, _) = store();
     let mut registry = StateRegistry::new(&mut store);
     registry.map::<u8, String>(descriptor(Some(ten()))).unwrap();
