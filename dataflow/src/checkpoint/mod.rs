@@ -77,8 +77,8 @@ pub(crate) enum Error {
     )]
     KeyGroups { operator: String, old: u32, new: u32 },
     #[error(
-        "cannot restore {state}: {reason}; an unaligned checkpoint is restored by the program that took it, with the \
-         same parallelism: take the savepoint from an aligned one"
+        "cannot restore {state}: {reason}; an unaligned checkpoint needs the same program and parallelism; \
+         restore from a savepoint of an aligned checkpoint"
     )]
     InFlight { state: StateName, reason: String },
     #[error(

@@ -141,7 +141,7 @@ pub enum Error {
         found: u16,
     },
     /// A payload that does not fit the kind.
-    #[error("cannot decode frame: kind {kind} with a payload of {length} bytes")]
+    #[error("cannot decode frame: a payload of {length} bytes is invalid for frame kind {kind}")]
     Payload {
         /// The kind.
         kind: u8,

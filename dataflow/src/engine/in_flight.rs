@@ -16,7 +16,7 @@ pub enum Error {
     #[error(transparent)]
     Frame(#[from] frame::Error),
     /// An element is missing, or came twice.
-    #[error("cannot read in-flight data on channel {channel}: element {found} follows, expected {expected}")]
+    #[error("cannot read in-flight data on channel {channel}: found sequence number {found}, expected {expected}")]
     Sequence {
         /// The channel.
         channel: ChannelId,

@@ -146,7 +146,7 @@ fn call_user(uid: &str, step: &str, commit: impl FnOnce() -> Result<(), UserErro
 
 fn unnamed(path: &Path, named: usize, subtasks: usize) -> Failure {
     let message = format!(
-        "cannot publish {}: the leader named attempts of {named} of its {subtasks} subtasks; coordinators and task \
+        "cannot publish {}: the leader's commit covers only {named} of {subtasks} subtasks; coordinators and task \
          managers need compatible releases",
         path.display()
     );

@@ -61,7 +61,7 @@ pub trait LineDecoder<T> {
 fn text(line: &[u8]) -> Result<&str, BadLine> {
     simdutf8::basic::from_utf8(line).or_else(|_| str::from_utf8(line)).map_err(|error| {
         let at = error.valid_up_to();
-        let hint = if line.contains(&0) { "is it UTF-16 without a mark?" } else { "is it in another encoding?" };
-        BadLine::new(None, format!("byte {at} of the line is not UTF-8; {hint} Files::encoding() names one"))
+        let hint = if line.contains(&0) { "is it UTF-16 without a BOM?" } else { "is it in another encoding?" };
+        BadLine::new(None, format!("byte {at} of the line is not UTF-8; {hint} Files::encoding() sets the encoding"))
     })
 }

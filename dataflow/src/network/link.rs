@@ -101,7 +101,7 @@ impl PeerLink {
 
     pub(super) fn open_outbound(&self, channel: ChannelId) -> Result<Receiver<()>, ConnectionLost> {
         if !self.topology.has(channel, self.this, self.peer.id) {
-            return Err(self.failure(format!("the job has no channel {channel} to it")));
+            return Err(self.failure(format!("the job has no channel {channel} to this peer")));
         }
         let mut state = self.lock();
         if let Connection::Lost(lost) = &state.connection {
@@ -122,7 +122,7 @@ impl PeerLink {
     /// Opens a channel from the peer, delivering any elements that have already arrived.
     pub(super) fn open_inbound(&self, channel: ChannelId) -> Result<Receiver<Received>, ConnectionLost> {
         if !self.topology.has(channel, self.peer.id, self.this) {
-            return Err(self.failure(format!("the job has no channel {channel} from it")));
+            return Err(self.failure(format!("the job has no channel {channel} from this peer")));
         }
         let mut state = self.lock();
         // A channel that received elements opens even on a lost link: it is complete or ends with its own error.

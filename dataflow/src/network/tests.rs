@@ -330,9 +330,9 @@ fn channels_that_the_job_does_not_have_are_refused() {
     let [first, _] = &pair.networks;
     let reason = |result: Result<RemoteSender, ConnectionLost>| result.expect_err("no such channel").reason;
     let open = |peer: u32, channel: ChannelId| reason(first.sender(task_manager(peer), channel));
-    assert_eq!(open(1, channel(0, 0)), "the job has no channel e0[0->0] to it");
-    assert_eq!(open(1, channel(0, 9)), "the job has no channel e0[0->9] to it");
-    assert_eq!(open(1, ChannelId { edge: 1, ..channel(0, 1) }), "the job has no channel e1[0->1] to it");
+    assert_eq!(open(1, channel(0, 0)), "the job has no channel e0[0->0] to this peer");
+    assert_eq!(open(1, channel(0, 9)), "the job has no channel e0[0->9] to this peer");
+    assert_eq!(open(1, ChannelId { edge: 1, ..channel(0, 1) }), "the job has no channel e1[0->1] to this peer");
     assert_eq!(open(7, channel(0, 1)), "the schedule does not name this task manager");
     let _once = first.sender(task_manager(1), channel(0, 1)).expect("a channel");
     assert_eq!(open(1, channel(0, 1)), "channel e0[0->1] is open already");

@@ -79,9 +79,8 @@ impl ControlSocket {
 /// Builds the failure report for an attempt whose collected records exceed the message limit.
 fn too_large(event: pb::ExecutorEvent, length: usize, limit: usize) -> Result<pb::ExecutorEvent, Error> {
     use pb::executor_event::Event as Pb;
-    let message = format!(
-        "collect() gathered {length} bytes in one subtask, at most {limit} can be handed over; write to a file sink"
-    );
+    let message =
+        format!("collect() gathered {length} bytes in one subtask, but the limit is {limit}; write to a file sink");
     let Some(Pb::Attempt(changed)) = event.event else { return Err(Error::Protocol { reason: message }) };
     let Some(report) = changed.report else { return Err(Error::Protocol { reason: message }) };
     let attempt = AttemptReport::try_from(report)?.attempt;

@@ -117,17 +117,18 @@ impl ExecutorService {
     pub(super) fn deploy(&self, deployment: &JobDeployment, events: &Sender<ExecutorEvent>) -> Result<(), Error> {
         // Take the number from `start`: the schedule also has other regions, with their own numbers and processes.
         let first = deployment.start.first().map(|attempt| attempt.attempt);
-        let attempt = first.ok_or_else(|| Error::Protocol { reason: "a deployment of no attempts".into() })?;
+        let attempt = first.ok_or_else(|| Error::Protocol { reason: "the deployment has no attempts".into() })?;
         if deployment.start.iter().any(|other| other.attempt != attempt) {
-            return Err(Error::Protocol { reason: "a deployment of several attempt numbers".into() });
+            return Err(Error::Protocol { reason: "the deployment mixes several attempt numbers".into() });
         }
         if deployment.job != self.start.spec.id {
-            return Err(Error::Protocol { reason: format!("a deployment of job {}", deployment.job) });
+            return Err(Error::Protocol { reason: format!("the deployment is for another job, {}", deployment.job) });
         }
         let mut deployed = self.deployed();
         let deployed = deployed.get_or_insert_with(|| self.first_deployment(attempt, deployment, events));
         if deployed.attempt != attempt {
-            let reason = format!("a deployment of attempt {attempt} in a process of attempt {}", deployed.attempt);
+            let reason =
+                format!("the deployment is for attempt {attempt}, but this executor runs {}", deployed.attempt);
             return Err(Error::Protocol { reason });
         }
         deployed.executor.deploy(deployment);

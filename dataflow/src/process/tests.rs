@@ -268,18 +268,18 @@ fn executor_exits_on_commands_meant_for_another_executor() {
         served.join().expect("no panic").expect_err("must end").to_string()
     };
     let nothing = JobDeployment { start: Vec::new(), ..good.clone() };
-    assert!(error(vec![Command::Deploy(nothing.into())]).contains("a deployment of no attempts"));
+    assert!(error(vec![Command::Deploy(nothing.into())]).contains("the deployment has no attempts"));
     let mut other_job = JobDeployment { job: id::<JobId>(9), ..good.clone() };
     other_job.start.iter_mut().for_each(|attempt| attempt.job = id::<JobId>(9));
-    assert!(error(vec![Command::Deploy(other_job.into())]).contains("a deployment of job 00000000"));
+    assert!(error(vec![Command::Deploy(other_job.into())]).contains("is for another job, 00000000"));
     let mut next = good.clone();
     next.start.iter_mut().for_each(|attempt| attempt.attempt = ATTEMPT.next());
     let mut mixed = good.clone();
     mixed.start.push(next.start[0]);
-    assert!(error(vec![Command::Deploy(mixed.into())]).contains("a deployment of several attempt numbers"));
+    assert!(error(vec![Command::Deploy(mixed.into())]).contains("the deployment mixes several attempt numbers"));
     assert_eq!(
         error(vec![Command::Deploy(good.into()), Command::Deploy(next.into())]),
-        "cannot read command of the task manager: a deployment of attempt 3 in a process of attempt 2"
+        "cannot read command of the task manager: the deployment is for attempt 3, but this executor runs 2"
     );
     let start = pb::ExecutorStart::default();
     assert_eq!(

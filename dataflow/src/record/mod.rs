@@ -138,7 +138,7 @@ pub enum Error {
         reason: String,
     },
     /// Record and timestamp counts differ.
-    #[error("cannot decode records of type {record_type}: {records} records with {times} timestamps")]
+    #[error("cannot decode records of type {record_type}: the batch has {records} records but {times} timestamps")]
     Times {
         /// The Rust type.
         record_type: &'static str,

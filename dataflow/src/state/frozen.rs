@@ -111,7 +111,11 @@ pub(crate) fn encode_entries<'a, K: Key, V: Data>(
         let bytes = form.encode_entries(&chunk)?;
         let length = u32::try_from(bytes.len()).map_err(|_| record::Error::Encode {
             record_type: std::any::type_name::<(K, V)>(),
-            reason: format!("{} values take {} bytes, at most 4 GiB can be kept together", chunk.len(), bytes.len()),
+            reason: format!(
+                "{} values take {} bytes, but a snapshot chunk holds at most 4 GiB",
+                chunk.len(),
+                bytes.len()
+            ),
         })?;
         section.extend_from_slice(&length.to_le_bytes());
         section.extend_from_slice(&bytes);

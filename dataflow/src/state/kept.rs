@@ -161,7 +161,7 @@ impl EncodedKeyGroup {
         Err(Error::Decode {
             record_type: std::any::type_name::<K>(),
             reason: format!(
-                "a key of key group {} belongs to group {} now: a key's type and hash have to stay as they were",
+                "a key stored in key group {} now hashes to group {}; the key's type and hash must not change",
                 self.group.0, group.0
             ),
         })
@@ -340,7 +340,7 @@ pub(crate) mod tests {
             decode_entries(&section, |_: u32, _: u8| ()).unwrap();
             let elsewhere = EncodedKeyGroup { group: KeyGroup((section.group.0 + 1) % 16), ..section };
             let error = decode_entries(&elsewhere, |_: u32, _: u8| ()).unwrap_err().to_string();
-            assert!(error.contains("have to stay as they were"), "{error}");
+            assert!(error.contains("must not change"), "{error}");
         }
     }
 }

@@ -55,7 +55,7 @@ fn check_job(configuration: &Configuration) -> Result<(), Error> {
     {
         let key = EXECUTION_CHECKPOINTING_INTERVAL.key();
         let value = print_duration(interval);
-        let rule = format!("{} must say where checkpoints are kept", EXECUTION_CHECKPOINTING_DIR.key());
+        let rule = format!("checkpoints need a folder; set {}", EXECUTION_CHECKPOINTING_DIR.key());
         return Err(Error::Contradiction { key, value, rule });
     }
     check_unaligned(configuration)?;

@@ -40,7 +40,8 @@ pub enum Error {
     },
     /// A one-to-one edge between vertices of different parallelism.
     #[error(
-        "invalid job graph: the forward edge {source_vertex} -> {target} joins parallelism {upstream} to {downstream}"
+        "invalid job graph: the forward edge {source_vertex} -> {target} needs equal parallelism, but has \
+         {upstream} and {downstream}"
     )]
     ForwardMismatch { source_vertex: JobVertexId, target: JobVertexId, upstream: u32, downstream: u32 },
     #[error(

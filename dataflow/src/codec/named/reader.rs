@@ -245,7 +245,9 @@ impl VariantChoice<'_, '_> {
     fn check(&self) -> Result<(), Error> {
         match self.content {
             VariantPayload::Value => Ok(()),
-            VariantPayload::Nothing => Err(Error::custom(format!("variant {:?} comes without its content", self.name))),
+            VariantPayload::Nothing => {
+                Err(Error::custom(format!("variant {:?} has no data, but needs some", self.name)))
+            }
         }
     }
 }
@@ -261,7 +263,7 @@ impl<'de> ErasedEnumAccess<'de> for VariantChoice<'_, 'de> {
         }
         match self.reader.token()? {
             Token::Unit | Token::None => Ok(()),
-            _ => Err(Error::custom(format!("variant {:?} comes with content, and takes none", self.name))),
+            _ => Err(Error::custom(format!("variant {:?} has data, but is a unit variant", self.name))),
         }
     }
 

@@ -40,7 +40,7 @@ impl UnalignedSnapshot {
             self.in_flight.entry(channel.edge).or_default().push(channel, kept).map_err(|error| error.to_string())?;
         }
         if self.in_flight.values().map(InFlightElements::len).sum::<usize>() > IN_FLIGHT_BYTES_MAX {
-            return Err(format!("more than {IN_FLIGHT_BYTES_MAX} bytes are in flight, and barriers are missing"));
+            return Err(format!("in-flight data exceeded {IN_FLIGHT_BYTES_MAX} bytes before all barriers arrived"));
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ fn is_hidden(name: &OsStr, is_folder: impl FnOnce() -> bool) -> bool {
 /// Returns the error for a folder that holds a table of the given format.
 #[must_use]
 pub fn table_refusal(format: &str) -> io::Error {
-    let reason = format!("the folder belongs to a table of {format}, which only its log describes; use a plain folder");
+    let reason = format!("the folder is a table of {format}, whose transaction log is unsupported; use a plain folder");
     io::Error::new(io::ErrorKind::InvalidInput, reason)
 }
 
@@ -143,7 +143,7 @@ impl Listing<Metadata> {
             Err(error) if is_watched && error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) if path.is_symlink() && !path.exists() => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("the link {} leads nowhere: {error}", path.display()),
+                format!("cannot follow the symbolic link {}: {error}", path.display()),
             )),
             Err(error) if error.raw_os_error().is_some() => {
                 Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())))

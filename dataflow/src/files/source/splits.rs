@@ -86,7 +86,7 @@ impl FileSplits {
         if !stored.is_empty() && stored != seen.paths.input {
             let verb = if self.watch.is_some() { "watch" } else { "read" };
             return Err(permanent(format!(
-                "cannot {verb} {:?}: the snapshot's positions are those of reading {stored:?} once; name the same input, \
+                "cannot {verb} {:?}: the snapshot is from a bounded read of {stored:?}; keep that input, \
                  or give the source another uid to read this one from its start",
                 self.paths
             )));

@@ -59,7 +59,7 @@ impl<'a> Fields<'a> {
 
     #[cold]
     fn short(&self) -> Error {
-        Error { field: None, reason: format!("there are only {} fields", self.row.len()) }
+        Error { field: None, reason: format!("the line has only {} fields", self.row.len()) }
     }
 
     /// Builds an error that quotes the last field read.

@@ -39,7 +39,7 @@ pub(super) fn names(header: &Row, shape: TypeShape) -> Result<Vec<String>, Strin
         Some(delimiter) => format!("; is the delimiter {delimiter:?}?"),
         None => "; are there rows above the header, or is there none?".to_owned(),
     };
-    Err(format!("the header has {}, and the record {}{hint}", shown(&columns), shown(fields)))
+    Err(format!("the header has {}, and the record type expects {}{hint}", shown(&columns), shown(fields)))
 }
 
 /// Formats names for an error message.
@@ -74,7 +74,7 @@ mod tests {
     fn mismatched_header_error_shows_columns_and_fields() {
         let error = of("item;count", &["item", "count"]).unwrap_err();
         assert!(
-            error.contains("has \"item;count\", and the record \"item\", \"count\"; is the delimiter ';'"),
+            error.contains("has \"item;count\", and the record type expects \"item\", \"count\"; is the delimiter ';'"),
             "{error}"
         );
         let error = of("Sales 2026", &["item"]).unwrap_err();

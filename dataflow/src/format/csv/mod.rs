@@ -162,7 +162,7 @@ impl<T: DeserializeOwned> LineDecoder<T> for CsvDecoder<T> {
             if delimiter == self.format.delimiter {
                 return Ok(LeadingLine::Nothing);
             }
-            let reason = format!("the file says that its delimiter is {delimiter:?}: call delimiter({delimiter:?})");
+            let reason = format!("the file declares the delimiter {delimiter:?}; call delimiter({delimiter:?})");
             return Err(BadLine::new(None, reason));
         }
         match self.cut(line) {

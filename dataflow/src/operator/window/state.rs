@@ -92,8 +92,8 @@ impl<K: Key, A: Data> WindowState<K, A> {
         let kept = setup.restored_values::<u64>(&runtime.state(RECORDS_KEPT))?.into_iter().min();
         if let Some((kept, wanted)) = kept.zip(window.function.records_kept()).filter(|(kept, wanted)| kept < wanted) {
             let message = format!(
-                "cannot restore the top {wanted}: the stored windows have only their top {kept}; keep that count, or \
-                 give the operator another uid"
+                "cannot restore top-{wanted} windows: the stored windows have only their top {kept} records; keep that \
+                 count, or give the operator another uid"
             );
             let operator = setup.context().operator_name(window.operator);
             return Err(setup.context().failure(FailureKind::Restore, Some(&operator), message));
@@ -156,8 +156,8 @@ impl<K: Key, A: Data> WindowState<K, A> {
         let failed = |reason| task.restore_failure(&Error::Content { state: StateName(state.clone()), reason });
         gone_on.map_err(|()| {
             failed(format!(
-                "the savepoint does not name its windows, and they match none of: {}; start the program with the \
-                 previous windows, take a savepoint, and then change them",
+                "the savepoint stores no window definition, and its state matches none of: {}; start the program with \
+                 the previous windows, take a savepoint, and then change them",
                 layout
             ))
         })?;

@@ -234,7 +234,9 @@ impl TaskContext {
         self.keep_counters();
         let parts = self.inner.checkpoints.parts.take();
         let state = checkpoints.writer.write_last(self.attempt(), parts, || self.poll().is_ok());
-        state.map_err(|error| self.fail(self.failure(error.kind(), None, format!("write the final snapshot: {error}"))))
+        state.map_err(|error| {
+            self.fail(self.failure(error.kind(), None, format!("cannot write the final snapshot: {error}")))
+        })
     }
 
     /// Tells the writer that the subtask failed or was cancelled.

@@ -18,7 +18,7 @@ impl TaskSetup {
         let known: Vec<StateId> = edges.map(|edge| self.context.in_flight_state(edge)).collect();
         for id in restored.states().filter(|id| id.name.starts_with(IN_FLIGHT)) {
             let reason = match restored.other_parallelism(id) {
-                Some(before) => format!("its {before} subtasks are {} now", self.context.parallelism()),
+                Some(before) => format!("the parallelism changed from {before} to {}", self.context.parallelism()),
                 None if known.contains(id) => continue,
                 None => "the program has no such edge any more".to_owned(),
             };

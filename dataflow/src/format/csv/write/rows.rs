@@ -52,7 +52,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for CsvRows {
     fn heading(&mut self, first: Option<&T>) -> Result<Vec<u8>, String> {
         let delimiter = self.style.delimiter;
         if matches!(delimiter, '"' | '\r' | '\n') {
-            return Err(format!("{delimiter:?} cannot stand between fields; choose another delimiter"));
+            return Err(format!("{delimiter:?} cannot be a CSV delimiter; choose another"));
         }
         let mut text = Vec::new();
         if !self.style.header {
