@@ -127,11 +127,11 @@ fn visits(env: &Environment, output: &str) {
 
 /// Emits each order that is larger than all earlier orders of its customer.
 #[derive(Clone, Default)]
-struct Records {
+struct LargestOrderFilter {
     largest: ValueState<u64>,
 }
 
-impl KeyedProcessFunction<u64, Order> for Records {
+impl KeyedProcessFunction<u64, Order> for LargestOrderFilter {
     type Out = Order;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -155,7 +155,7 @@ impl KeyedProcessFunction<u64, Order> for Records {
 
 fn records(env: &Environment, output: &str) {
     let by_customer = orders(env).key_by(|order| order.customer);
-    by_customer.process(Records::default()).uid("records").write_as_json(output).uid("output");
+    by_customer.process(LargestOrderFilter::default()).uid("records").write_as_json(output).uid("output");
 }
 
 /// Emits customers who have not ordered for ten minutes.
@@ -211,11 +211,11 @@ fn silence(env: &Environment, output: &str) {
 
 /// Subtracts the shop's latest fee from each order.
 #[derive(Clone, Default)]
-struct Net {
+struct SubtractFee {
     fee: ValueState<u64>,
 }
 
-impl KeyedCoProcessFunction<String, Order, Fee> for Net {
+impl KeyedCoProcessFunction<String, Order, Fee> for SubtractFee {
     type Out = (u64, u64);
 
     fn open(&mut self, states: &mut StateRegistry<'_, String>) -> Result<(), UserError> {
@@ -249,7 +249,7 @@ fn net(env: &Environment, output: &str) {
     let fee = |shop: &str| Fee { shop: shop.to_owned(), cents: 30 };
     let fees = env.from_collection(vec![fee("shop 0"), fee("shop 2")]).uid("fees").key_by(|fee| fee.shop.clone());
     let by_shop = orders(env).key_by(|order| order.shop.clone());
-    by_shop.connect(fees).process(Net::default()).uid("net").write_as_json(output).uid("output");
+    by_shop.connect(fees).process(SubtractFee::default()).uid("net").write_as_json(output).uid("output");
 }
 
 /// Reports the time from order to payment.

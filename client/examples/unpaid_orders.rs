@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tidemill::{DataStream, Environment, Error, Pipe, WatermarkStrategy};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Entry {
+struct OrderEvent {
     time: i64,
     order: u64,
     cents: u64,
@@ -15,8 +15,8 @@ struct Entry {
 
 /// Emits the order and the amount that was paid.
 fn paid(
-    orders: DataStream<impl Pipe<Out = Entry>>,
-    payments: DataStream<impl Pipe<Out = Entry>>,
+    orders: DataStream<impl Pipe<Out = OrderEvent>>,
+    payments: DataStream<impl Pipe<Out = OrderEvent>>,
 ) -> DataStream<impl Pipe<Out = (u64, Option<u64>)>> {
     let (orders, payments) = (orders.key_by(|order| order.order), payments.key_by(|payment| payment.order));
     let joined = orders.interval_join_within(payments, Duration::ZERO, Duration::from_secs(3600));
@@ -28,7 +28,8 @@ fn main() -> Result<(), Error> {
     let [orders, payments] = env.args() else {
         return Err(Error::Arguments("usage: unpaid_orders ORDERS PAYMENTS".to_owned()));
     };
-    let times = || WatermarkStrategy::bounded_out_of_orderness(Duration::from_secs(60), |entry: &Entry| entry.time);
+    let times =
+        || WatermarkStrategy::bounded_out_of_orderness(Duration::from_secs(60), |entry: &OrderEvent| entry.time);
     let read = |path, uid| env.read_json_lines(path).uid(uid).with_watermarks(times());
     paid(read(orders, "orders"), read(payments, "payments")).print();
     env.execute("unpaid orders").map(drop)
@@ -41,7 +42,7 @@ fn an_order_is_unpaid_after_an_hour() -> Result<(), Error> {
     let output = job.output(paid(first, second));
     for (input, time, order) in [(&payments, 3_600_000, 1), (&payments, 3_600_001, 2), (&orders, 0, 1), (&orders, 0, 2)]
     {
-        job.push(input, Entry { time, order, cents: 950 }, time)?;
+        job.push(input, OrderEvent { time, order, cents: 950 }, time)?;
     }
     job.watermark(&orders, 3_600_001)?;
     job.watermark(&payments, 3_600_001)?;

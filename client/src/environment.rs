@@ -17,15 +17,15 @@ use uuid::Uuid;
 
 use crate::arguments::Arguments;
 use crate::error::Error;
-use crate::job_handle::{AwaitedResults, Job};
+use crate::job_handle::{AwaitedResults, PreparedJob};
 use crate::notice::{dropped_checkpoints, losses, unconfirmed_input, unseen_output};
-use crate::result::{JobExecutionResult, Outcome};
-use crate::role::{Role, is_second_environment};
+use crate::result::{JobExecutionResult, ResultWithRecords};
+use crate::role::{ProgramRole, is_second_environment};
 use crate::submission::{JobOutcome, Submission};
 use crate::{EnvironmentBuilder, JobHandle, Secret, cluster_defaults, embedded, role, savepoint, submission};
 
-struct State {
-    role: Role,
+struct JobDraft {
+    role: ProgramRole,
     builder: FlowBuilder,
     runtime_mode: RuntimeMode,
     /// Whether to reset event time when starting from a savepoint.
@@ -44,7 +44,7 @@ struct EnvironmentInner {
     /// `pipeline.max-parallelism`.
     key_groups: Option<u32>,
     counters: Counters,
-    state: Mutex<State>,
+    state: Mutex<JobDraft>,
 }
 
 /// The context in which a program creates streams and executes jobs.
@@ -151,17 +151,17 @@ impl Environment {
             }
         }
         let role = if executor.is_some() {
-            Role::Executor(executor.map(Box::new))
+            ProgramRole::Executor(executor.map(Box::new))
         } else if arguments.plan {
-            Role::Plan
+            ProgramRole::Plan
         } else if arguments.coordinators.is_empty() {
-            Role::Embedded
+            ProgramRole::Embedded
         } else if is_second_environment() {
             return Err(Error::SecondEnvironment);
         } else {
             let coordinators = arguments.coordinators.clone();
             let detached = arguments.detached;
-            Role::Client {
+            ProgramRole::Client {
                 coordinators,
                 timeout: configuration.get(&CLIENT_TIMEOUT),
                 detached,
@@ -171,15 +171,18 @@ impl Environment {
         let configured = configuration.get(&PARALLELISM_DEFAULT);
         let parallelism = match (&role, arguments.parallelism) {
             (_, Some(parallelism)) => parallelism,
-            (Role::Embedded, None) if !configuration.is_given(&PARALLELISM_DEFAULT) => cores(),
-            (Role::Embedded | Role::Client { .. } | Role::Executor(_) | Role::Plan, None) => configured,
+            (ProgramRole::Embedded, None) if !configuration.is_given(&PARALLELISM_DEFAULT) => cores(),
+            (
+                ProgramRole::Embedded | ProgramRole::Client { .. } | ProgramRole::Executor(_) | ProgramRole::Plan,
+                None,
+            ) => configured,
         };
         let counters = Counters::default();
         let settings = configuration.job_settings();
         let builder = FlowBuilder::new(counters.clone());
         let runtime_mode = settings.runtime_mode;
         let ignores_watermarks = configuration.get(&EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS);
-        let state = State {
+        let state = JobDraft {
             role,
             builder,
             runtime_mode,
@@ -217,7 +220,7 @@ impl Environment {
         Secret::named(name, &self.state().role)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, JobDraft> {
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -228,7 +231,7 @@ impl Environment {
 
     /// Returns whether the jobs run in other processes than the client.
     pub(crate) fn uses_cluster(&self) -> bool {
-        matches!(self.state().role, Role::Client { .. } | Role::Executor(_))
+        matches!(self.state().role, ProgramRole::Client { .. } | ProgramRole::Executor(_))
     }
 
     pub(crate) fn counters(&self) -> &Counters {
@@ -390,12 +393,12 @@ impl Environment {
     pub fn execute(&self, name: &str) -> Result<JobExecutionResult, Error> {
         let execute_index = self.execute_index();
         let outcome = match self.prepare(name, execute_index)? {
-            Job::Embedded(spec, flow) => embedded::run(*spec, flow, None)?.into(),
-            Job::Submitted(submission) => submission::run(*submission)?.into(),
-            Job::Earlier(outcome) => outcome,
+            PreparedJob::Embedded(spec, flow) => embedded::run(*spec, flow, None)?.into(),
+            PreparedJob::Submitted(submission) => submission::run(*submission)?.into(),
+            PreparedJob::Earlier(outcome) => outcome,
         };
         // Executors replay the results of earlier jobs and must not repeat the warnings.
-        if matches!(self.state().role, Role::Client { .. } | Role::Embedded) {
+        if matches!(self.state().role, ProgramRole::Client { .. } | ProgramRole::Embedded) {
             losses(name, &outcome.result.accumulators).for_each(|warning| eprintln!("{warning}"));
         }
         self.state().results.push(outcome.result.clone());
@@ -423,7 +426,7 @@ impl Environment {
         let execute_index = self.execute_index();
         let awaited = self.state().awaited.clone();
         let handle = JobHandle::start(name, execute_index, self.prepare(name, execute_index)?, awaited)?;
-        self.state().results.push(Outcome::from(JobOutcome::Detached { job: handle.id() }).result);
+        self.state().results.push(ResultWithRecords::from(JobOutcome::Detached { job: handle.id() }).result);
         Ok(handle)
     }
 
@@ -442,20 +445,20 @@ impl Environment {
     /// Sets each vertex's number of key groups. Executors copy the numbers from the graph that the client submitted.
     pub(crate) fn with_key_groups(&self, mut flow: Flow) -> Result<Flow, Error> {
         match &self.state().role {
-            Role::Executor(Some(role)) => {
+            ProgramRole::Executor(Some(role)) => {
                 let submitted = &role.spec().graph;
                 flow.set_key_groups(|vertex| Some(submitted.vertex(vertex.id)?.max_parallelism))?;
             }
-            Role::Embedded | Role::Client { .. } => {
+            ProgramRole::Embedded | ProgramRole::Client { .. } => {
                 savepoint::set_key_groups(&mut flow, self.inner.key_groups, self.inner.settings.savepoint.as_ref())?;
             }
-            Role::Executor(None) | Role::Plan => {}
+            ProgramRole::Executor(None) | ProgramRole::Plan => {}
         }
         Ok(flow)
     }
 
     /// Turns the data flow into a job. An executor runs its own job here, and does not return.
-    fn prepare(&self, name: &str, execute_index: u32) -> Result<Job, Error> {
+    fn prepare(&self, name: &str, execute_index: u32) -> Result<PreparedJob, Error> {
         let flow = self.take_flow()?;
         let checkpointing = self.inner.settings.checkpointing.clone().filter(|_| flow.mode() != RuntimeMode::Batch);
         let settings = JobSettings { runtime_mode: flow.mode(), checkpointing, ..self.inner.settings.clone() };
@@ -463,7 +466,7 @@ impl Environment {
             return Err(Error::NoRocksDb);
         }
         let mut state = self.state();
-        if matches!(state.role, Role::Client { .. } | Role::Embedded) {
+        if matches!(state.role, ProgramRole::Client { .. } | ProgramRole::Embedded) {
             if settings.checkpointing.is_some() {
                 flow.check_uids()?;
             }
@@ -472,18 +475,18 @@ impl Environment {
             warnings.chain(unseen_output(name, &flow)).for_each(|warning| eprintln!("{warning}"));
         }
         if let Some(checkpointing) = &settings.checkpointing
-            && matches!(state.role, Role::Client { .. })
+            && matches!(state.role, ProgramRole::Client { .. })
         {
             // Coordinators check the storage itself. This checks that the job's executors support the URL, too.
             CheckpointStorage::check_url(&checkpointing.directory)?;
         }
         match &mut state.role {
-            Role::Plan => {
+            ProgramRole::Plan => {
                 print!("{}", flow.graph());
                 std::process::exit(0)
             }
-            Role::Executor(role) => role::run_as_executor(role, execute_index, flow).map(Job::Earlier),
-            Role::Client { coordinators, timeout, detached, key } => {
+            ProgramRole::Executor(role) => role::run_as_executor(role, execute_index, flow).map(PreparedJob::Earlier),
+            ProgramRole::Client { coordinators, timeout, detached, key } => {
                 let submission = Submission {
                     defaults: self.inner.defaults.clone(),
                     coordinators: coordinators.clone(),
@@ -496,13 +499,13 @@ impl Environment {
                     key: key.clone(),
                     earlier_results: state.awaited.fill(&state.results),
                 };
-                Ok(Job::Submitted(Box::new(submission)))
+                Ok(PreparedJob::Submitted(Box::new(submission)))
             }
-            Role::Embedded => {
+            ProgramRole::Embedded => {
                 let id = JobId(Uuid::now_v7());
                 let graph = flow.graph().clone();
                 let spec = JobSpec { id, name: name.to_owned(), graph, program: Program::InProcess, settings };
-                Ok(Job::Embedded(Box::new(spec), flow))
+                Ok(PreparedJob::Embedded(Box::new(spec), flow))
             }
         }
     }

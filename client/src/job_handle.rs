@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::embedded::{self, JobHandleChannels};
 use crate::job_client::{JobClient, SavepointError};
 use crate::notice::losses;
-use crate::result::Outcome;
+use crate::result::ResultWithRecords;
 use crate::submission::{self, JobOutcome, Submission, on_runtime};
 use crate::{Error, JobExecutionResult};
 
@@ -41,11 +41,11 @@ impl AwaitedResults {
 }
 
 /// A job that is ready to start.
-pub(crate) enum Job {
+pub(crate) enum PreparedJob {
     Embedded(Box<JobSpec>, Arc<Flow>),
     Submitted(Box<Submission>),
     /// In an executor: a job before its own.
-    Earlier(Outcome),
+    Earlier(ResultWithRecords),
 }
 
 /// A job of [`Environment::execute_async`](crate::Environment::execute_async). All methods block.
@@ -64,7 +64,7 @@ enum JobLocation {
     Embedded(EmbeddedJob),
     /// The coordinators, and the timeout of a call.
     Cluster(Vec<String>, Duration),
-    Earlier(Outcome),
+    Earlier(ResultWithRecords),
 }
 
 struct EmbeddedJob {
@@ -124,14 +124,19 @@ fn client(coordinators: &[String], timeout: Duration) -> JobClient {
 }
 
 impl JobHandle {
-    pub(crate) fn start(name: &str, execute_index: u32, job: Job, awaited: AwaitedResults) -> Result<Self, Error> {
+    pub(crate) fn start(
+        name: &str,
+        execute_index: u32,
+        job: PreparedJob,
+        awaited: AwaitedResults,
+    ) -> Result<Self, Error> {
         let (id, place) = match job {
-            Job::Embedded(spec, flow) => (spec.id, JobLocation::Embedded(EmbeddedJob::start(*spec, flow)?)),
-            Job::Submitted(submission) => {
+            PreparedJob::Embedded(spec, flow) => (spec.id, JobLocation::Embedded(EmbeddedJob::start(*spec, flow)?)),
+            PreparedJob::Submitted(submission) => {
                 let place = JobLocation::Cluster(submission.coordinators.clone(), submission.timeout);
                 (submission::start(*submission)?, place)
             }
-            Job::Earlier(outcome) => (outcome.result.job, JobLocation::Earlier(outcome)),
+            PreparedJob::Earlier(outcome) => (outcome.result.job, JobLocation::Earlier(outcome)),
         };
         Ok(Self { id, name: name.to_owned(), execute_index, place, awaited })
     }
@@ -171,7 +176,7 @@ impl JobHandle {
     /// # Errors
     /// The job failed, was cancelled or was stopped at a savepoint, or the cluster is unreachable.
     pub fn wait(self) -> Result<JobExecutionResult, Error> {
-        let outcome: Outcome = match self.place {
+        let outcome: ResultWithRecords = match self.place {
             JobLocation::Embedded(mut job) => {
                 job.join();
                 job.outcome.take().ok_or(Error::JobCanceled { job: self.id })??.into()

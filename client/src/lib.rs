@@ -124,10 +124,9 @@ pub use tidemill_model::key::{Key, KeyBytes};
 #[doc = include_str!("../../README.md")]
 struct ReadmeDocTests;
 
-/// Doc tests for the programming guide.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/programs.md")]
-struct Programs;
+struct ProgrammingGuideDocTests;
 
 /// Doc tests for the guide to watching jobs.
 #[cfg(doctest)]

@@ -16,13 +16,13 @@ use crate::submission::JobOutcome;
 
 /// A job's result, from an embedded or remote cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Outcome {
+pub(crate) struct ResultWithRecords {
     pub(crate) result: JobResult,
     /// `None` if the client detached or another process submitted the job.
     pub(crate) collected: Option<Vec<CollectedRecords>>,
 }
 
-impl From<JobOutcome> for Outcome {
+impl From<JobOutcome> for ResultWithRecords {
     fn from(outcome: JobOutcome) -> Self {
         match outcome {
             JobOutcome::Finished { result, collected } => {
@@ -64,11 +64,11 @@ impl From<JobOutcome> for Outcome {
 #[derive(Debug, Clone)]
 pub struct JobExecutionResult {
     execute_index: u32,
-    outcome: Outcome,
+    outcome: ResultWithRecords,
 }
 
 impl JobExecutionResult {
-    pub(crate) fn new(execute_index: u32, outcome: Outcome) -> Self {
+    pub(crate) fn new(execute_index: u32, outcome: ResultWithRecords) -> Self {
         Self { execute_index, outcome }
     }
 

@@ -11,7 +11,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::Program;
 
 use crate::error::Error;
-use crate::result::Outcome;
+use crate::result::ResultWithRecords;
 
 /// Number of attempts to create an environment in this process.
 ///
@@ -19,7 +19,7 @@ use crate::result::Outcome;
 /// therefore have only one environment, too.
 static ENVIRONMENTS: AtomicU32 = AtomicU32::new(0);
 
-pub(crate) enum Role {
+pub(crate) enum ProgramRole {
     /// Runs its jobs in an embedded cluster.
     Embedded,
     /// Submits its jobs.
@@ -30,7 +30,7 @@ pub(crate) enum Role {
     Plan,
 }
 
-impl Role {
+impl ProgramRole {
     /// Reports an invalid flow to the task manager, if this process is an executor.
     pub(crate) fn refuse(&mut self, error: &Error) {
         self.refuse_with(error.to_string());
@@ -78,7 +78,7 @@ pub(crate) fn run_as_executor(
     role: &mut Option<Box<ExecutorRole>>,
     execute_index: u32,
     flow: Arc<Flow>,
-) -> Result<Outcome, Error> {
+) -> Result<ResultWithRecords, Error> {
     let earlier = role.as_ref().and_then(|role| match &role.spec().program {
         Program::Artifact(program) if execute_index < program.execute_index => {
             usize::try_from(execute_index).ok().and_then(|index| program.earlier_results.get(index).cloned())
@@ -88,7 +88,7 @@ pub(crate) fn run_as_executor(
     match (earlier, role.take()) {
         (Some(result), kept) => {
             *role = kept;
-            Ok(Outcome { result, collected: None })
+            Ok(ResultWithRecords { result, collected: None })
         }
         (None, Some(role)) => role.run(flow),
         (None, None) => Err(Error::Arguments("the process's role was already detected".to_owned())),

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 
 use tidemill_model::security::{SECRET_BYTES_MAX, SecretValue};
 
-use crate::role::Role;
+use crate::role::ProgramRole;
 
 /// A handle to a password or key, from [`Environment::secret`](crate::Environment::secret) or [`Secret::file`].
 ///
 /// Move the handle into a function, and call [`reveal`](Self::reveal) where that function runs. `Debug` hides the value.
 #[derive(Debug, Clone)]
-pub struct Secret(Source);
+pub struct Secret(SecretSource);
 
 #[derive(Debug, Clone)]
-enum Source {
+enum SecretSource {
     Stored { name: String, value: Result<SecretValue, &'static str> },
     Variable(String),
     File(PathBuf),
@@ -31,24 +31,24 @@ pub struct SecretError {
 impl Secret {
     /// Refers to a file on each task manager, such as a mounted Kubernetes secret. A final line break is ignored.
     pub fn file(path: impl Into<PathBuf>) -> Self {
-        Self(Source::File(path.into()))
+        Self(SecretSource::File(path.into()))
     }
 
-    pub(crate) fn named(name: &str, role: &Role) -> Self {
+    pub(crate) fn named(name: &str, role: &ProgramRole) -> Self {
         let value = match role {
-            Role::Embedded => {
+            ProgramRole::Embedded => {
                 let suffix = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_ascii_uppercase();
-                return Self(Source::Variable(format!("TIDEMILL_SECRET_{suffix}")));
+                return Self(SecretSource::Variable(format!("TIDEMILL_SECRET_{suffix}")));
             }
-            Role::Executor(Some(executor)) => executor
+            ProgramRole::Executor(Some(executor)) => executor
                 .secret(name)
                 .cloned()
                 .ok_or("the job's owner has no secret with this name; run `tidemill secret set`"),
-            Role::Executor(None) | Role::Client { .. } | Role::Plan => {
+            ProgramRole::Executor(None) | ProgramRole::Client { .. } | ProgramRole::Plan => {
                 Err("only executors can read secrets; call reveal() inside a function of the job, not in main")
             }
         };
-        Self(Source::Stored { name: name.to_owned(), value })
+        Self(SecretSource::Stored { name: name.to_owned(), value })
     }
 
     /// Returns the value.
@@ -58,14 +58,14 @@ impl Secret {
     /// Fails if the secret does not exist here, or is not UTF-8 text of at most 64 KiB.
     pub fn reveal(&self) -> Result<String, SecretError> {
         let (name, value) = match &self.0 {
-            Source::Stored { name, value } => {
+            SecretSource::Stored { name, value } => {
                 (name.clone(), value.clone().map_err(str::to_owned).and_then(|value| text(value.0)))
             }
-            Source::Variable(name) => {
+            SecretSource::Variable(name) => {
                 let unset = |_| "without a cluster, secrets come from the environment; set this variable".to_owned();
                 (name.clone(), std::env::var(name).map_err(unset))
             }
-            Source::File(path) => {
+            SecretSource::File(path) => {
                 let file =
                     std::fs::File::open(path).map_err(|error| format!("{error}; check the path and permissions"));
                 (path.display().to_string(), file.and_then(read_value))
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn secret_outside_an_executor_explains_its_source() {
-        let error = |role: Role| Secret::named("db-password", &role).reveal().unwrap_err().to_string();
-        assert!(error(Role::Embedded).contains("TIDEMILL_SECRET_DB_PASSWORD"));
-        assert!(error(Role::Plan).contains("only executors"));
+        let error = |role: ProgramRole| Secret::named("db-password", &role).reveal().unwrap_err().to_string();
+        assert!(error(ProgramRole::Embedded).contains("TIDEMILL_SECRET_DB_PASSWORD"));
+        assert!(error(ProgramRole::Plan).contains("only executors"));
     }
 }

@@ -11,15 +11,15 @@ use super::error::Error;
 use super::output::print;
 use crate::job_client::savepoint_folder;
 
-struct Operator {
+struct OperatorSummary {
     uid: String,
     name: String,
     subtasks: usize,
     key_groups: u32,
-    states: Vec<State>,
+    states: Vec<StateSummary>,
 }
 
-struct State {
+struct StateSummary {
     name: String,
     /// Number of entries; `None` if the storage format has no count.
     entries: Option<u64>,
@@ -44,7 +44,7 @@ pub(super) async fn show(path: &str, as_json: bool) -> Result<ExitCode, Error> {
                 }
             }
         }
-        operators.extend(vertex.operators.iter().map(|operator| Operator {
+        operators.extend(vertex.operators.iter().map(|operator| OperatorSummary {
             uid: operator.uid.to_string(),
             name: operator.name.clone(),
             subtasks: vertex.subtasks.len(),
@@ -64,8 +64,8 @@ fn entries(content: &ContentIndex) -> Option<u64> {
     }
 }
 
-fn state((index, entries): &(StateIndex, Option<u64>)) -> State {
-    State {
+fn state((index, entries): &(StateIndex, Option<u64>)) -> StateSummary {
+    StateSummary {
         name: index.id.name.to_string(),
         entries: *entries,
         types: index.types.iter().map(ToString::to_string).collect(),
@@ -73,13 +73,13 @@ fn state((index, entries): &(StateIndex, Option<u64>)) -> State {
     }
 }
 
-fn text(savepoint: &Savepoint, operators: &[Operator]) -> String {
+fn text(savepoint: &Savepoint, operators: &[OperatorSummary]) -> String {
     let Savepoint { job, name, checkpoint, .. } = savepoint;
     let mut text = format!("checkpoint {checkpoint} of job {job} ({name:?})\n");
-    for Operator { uid, name, subtasks, key_groups, states } in operators {
+    for OperatorSummary { uid, name, subtasks, key_groups, states } in operators {
         writeln!(text, "\noperator {uid:?} ({name}), {subtasks} subtasks, {key_groups} key groups")
             .expect("a String takes all text");
-        for State { name, entries, types, kept_as } in states {
+        for StateSummary { name, entries, types, kept_as } in states {
             let entries = entries.map_or_else(|| "entries".to_owned(), |entries| format!("{entries} entries"));
             writeln!(text, "  state {name:?}: {entries} of {}", types.join(", ")).expect("a String takes all text");
             if let Some(shape) = kept_as {
@@ -91,9 +91,12 @@ fn text(savepoint: &Savepoint, operators: &[Operator]) -> String {
 }
 
 /// Builds the `--json` output.
-fn value(savepoint: &Savepoint, operators: &[Operator]) -> String {
-    let state = |state: &State| json!({ "name": state.name, "entries": state.entries, "types": state.types, "kept_as": state.kept_as });
-    let operator = |operator: &Operator| -> Value {
+fn value(savepoint: &Savepoint, operators: &[OperatorSummary]) -> String {
+    let state = |state: &StateSummary| {
+        let StateSummary { name, entries, types, kept_as } = state;
+        json!({ "name": name, "entries": entries, "types": types, "kept_as": kept_as })
+    };
+    let operator = |operator: &OperatorSummary| -> Value {
         json!({
             "uid": operator.uid,
             "name": operator.name,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::source::Source;
+use super::source::CrateSource;
 
 /// Fallback command when the source of this release is unknown.
 const UNKNOWN: &str = "make install    (in a checkout of Tidemill)";
@@ -27,7 +27,7 @@ pub(super) const HARNESS: ServerBinary =
 
 /// Returns the commands that install `servers` into `folder`, one per line.
 pub(super) fn commands(servers: &[ServerBinary], folder: &Path) -> String {
-    let source = Source::of_this_program();
+    let source = CrateSource::of_this_program();
     let usual = usual_root();
     let command = |server: &ServerBinary| command(source.as_ref()?, *server, folder, usual.as_deref());
     let commands: Option<Vec<String>> = servers.iter().map(command).collect();
@@ -35,7 +35,7 @@ pub(super) fn commands(servers: &[ServerBinary], folder: &Path) -> String {
 }
 
 /// Returns the command for one server, or `None` if the source lacks that server.
-fn command(source: &Source, server: ServerBinary, into: &Path, usual_root: Option<&Path>) -> Option<String> {
+fn command(source: &CrateSource, server: ServerBinary, into: &Path, usual_root: Option<&Path>) -> Option<String> {
     let ServerBinary { name, folder, features } = server;
     let option = |name: &str, value: Option<&str>| {
         value.map(|value| format!(" --{name} {}", shell_word(value))).unwrap_or_default()
@@ -44,15 +44,15 @@ fn command(source: &Source, server: ServerBinary, into: &Path, usual_root: Optio
     let root = into.parent().filter(|root| is_installed && Some(*root) != usual_root);
     let root = option("root", root.and_then(Path::to_str));
     let what = match source {
-        Source::Git { url, revision } => {
+        CrateSource::Git { url, revision } => {
             format!("{}{} {name}", option("git", Some(url)), option("rev", revision.as_deref()))
         }
         // `cargo install` treats a version without an operator as exact.
-        Source::Registry { version, index } => {
+        CrateSource::Registry { version, index } => {
             let version = option("version", Some(version.trim_start_matches('=')));
             format!(" {name}{version}{}", option("index", index.as_deref()))
         }
-        Source::Folder(client) => {
+        CrateSource::Folder(client) => {
             let folder = client.parent()?.join(folder);
             let manifest = folder.join("Cargo.toml");
             if !manifest.is_file() {
@@ -87,7 +87,7 @@ mod tests {
 
     const USUAL: &str = "/home/me/.cargo";
 
-    fn both(source: &Source, into: &str) -> [Option<String>; 2] {
+    fn both(source: &CrateSource, into: &str) -> [Option<String>; 2] {
         [TASK_MANAGER, COORDINATOR].map(|server| command(source, server, into.as_ref(), Some(USUAL.as_ref())))
     }
 
@@ -98,19 +98,20 @@ mod tests {
     #[test]
     fn install_hint_uses_the_clients_git_url_or_registry() {
         let text = |text: &str| text.to_owned();
-        let git = Source::Git { url: text("https://example.com/t.git"), revision: Some(text("c0ffee")) };
+        let git = CrateSource::Git { url: text("https://example.com/t.git"), revision: Some(text("c0ffee")) };
         let expected = [
             "cargo install --git https://example.com/t.git --rev c0ffee tidemill-taskmanager",
             "cargo install --git https://example.com/t.git --rev c0ffee tidemill-coordinator --features raft",
         ];
         assert_eq!(both(&git, "/home/me/.cargo/bin"), some(expected));
-        let registry = Source::Registry { version: text("=0.1.0"), index: None };
+        let registry = CrateSource::Registry { version: text("=0.1.0"), index: None };
         let expected = [
             "cargo install tidemill-taskmanager --version 0.1.0",
             "cargo install tidemill-coordinator --version 0.1.0 --features raft",
         ];
         assert_eq!(both(&registry, "/home/me/.cargo/bin"), some(expected));
-        let private = Source::Registry { version: text("=0.1.0"), index: Some(text("sparse+https://example.com/i/")) };
+        let private =
+            CrateSource::Registry { version: text("=0.1.0"), index: Some(text("sparse+https://example.com/i/")) };
         let [task_manager, _] = both(&private, "/home/me/.cargo/bin");
         let expected = "cargo install tidemill-taskmanager --version 0.1.0 --index sparse+https://example.com/i/";
         assert_eq!(task_manager.as_deref(), Some(expected));
@@ -119,7 +120,7 @@ mod tests {
     #[test]
     fn servers_are_installed_or_built_beside_this_program() {
         let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).parent().and_then(Path::to_str).unwrap();
-        let source = Source::Folder(Path::new(checkout).join("client"));
+        let source = CrateSource::Folder(Path::new(checkout).join("client"));
         let path = shell_word(&format!("{checkout}/coordinator"));
         let [_, installed] = both(&source, "/opt/my programs/bin");
         let expected = format!("cargo install --path {path} --features raft --root '/opt/my programs'");
@@ -127,6 +128,6 @@ mod tests {
         let manifest = shell_word(&format!("{checkout}/coordinator/Cargo.toml"));
         let [_, built] = both(&source, "/t/release");
         assert_eq!(built, Some(format!("cargo build --release --manifest-path {manifest} --features raft")));
-        assert_eq!(both(&Source::Folder("/alone/tidemill".into()), "/t/debug"), [None, None]);
+        assert_eq!(both(&CrateSource::Folder("/alone/tidemill".into()), "/t/debug"), [None, None]);
     }
 }

@@ -9,7 +9,7 @@ use tidemill_model::job::JobStatus;
 
 use super::answers::{Answers, leading, several_clusters};
 use super::local_cluster::{Layout, ProcessName};
-use super::roster::Roster;
+use super::roster::ClusterProcesses;
 use crate::job_client::{
     AttemptDetails, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, JoinTokens, KeptLog, LogText,
     MemberStatus, MembershipChanged, NodeStatus, Read, TakenSavepoint, TaskManagerStatus,
@@ -118,7 +118,7 @@ fn freshness(freshness: &Freshness) -> Value {
     })
 }
 
-pub(super) fn members(roster: &Roster) -> String {
+pub(super) fn members(roster: &ClusterProcesses) -> String {
     let members = &roster.members;
     let member = |member: &MemberStatus| {
         let own = member.own.as_ref();

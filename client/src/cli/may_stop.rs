@@ -12,7 +12,7 @@ use tidemill_model::execution::ExecutionState;
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
-use super::roster::Roster;
+use super::roster::ClusterProcesses;
 use super::shared_arguments::TargetArguments;
 use super::text::visible_lines;
 use crate::clock;
@@ -80,7 +80,7 @@ async fn obstacles(client: &JobClient, name: &str) -> Result<Vec<String>, job_cl
     let active = client.list_jobs().await?.into_iter().filter(|job| !job.status.is_terminal());
     let jobs: Vec<JobDetails> =
         stream::iter(active).map(|job| client.get_job(job.id)).buffered(16).try_collect().await?;
-    let roster = Roster::read(client).await?;
+    let roster = ClusterProcesses::read(client).await?;
     let is_named = |names: [String; 2], address: &str| {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| bare_host(host));
         names.iter().any(|own| own == name) || address == name || host.eq_ignore_ascii_case(bare_host(name))
@@ -112,14 +112,14 @@ async fn obstacles(client: &JobClient, name: &str) -> Result<Vec<String>, job_cl
 }
 
 /// Finds tasks on a task manager that the leader does not list yet. The name in question could stand for it.
-fn unregistered_host(roster: &Roster, job: &JobDetails) -> Option<String> {
+fn unregistered_host(roster: &ClusterProcesses, job: &JobDetails) -> Option<String> {
     let live = job.attempts.iter().filter(|attempt| !matches!(attempt.report.state, ExecutionState::Terminal(_)));
     let mut hosts = live.filter_map(|attempt| attempt.task_manager.as_ref());
     let host = hosts.find(|host| roster.task_managers.iter().all(|known| known.name != **host))?;
     Some(format!("job {} has tasks on {host}, which has not reported to the leader", job.id))
 }
 
-fn lost_quorum(roster: &Roster, staying: &[&MemberStatus]) -> Option<String> {
+fn lost_quorum(roster: &ClusterProcesses, staying: &[&MemberStatus]) -> Option<String> {
     let is_ready = |member: &MemberStatus| {
         roster.member_release(member).is_some()
             && member.lag.is_some_and(|lag| lag <= LAG_MAX)
@@ -132,7 +132,7 @@ fn lost_quorum(roster: &Roster, staying: &[&MemberStatus]) -> Option<String> {
     (ready.len() < quorum).then(|| format!("the quorum is {quorum}, and {} would remain{causes}", ready.len()))
 }
 
-fn lost_work(roster: &Roster, worker: &TaskManagerStatus, jobs: &[JobDetails]) -> Vec<String> {
+fn lost_work(roster: &ClusterProcesses, worker: &TaskManagerStatus, jobs: &[JobDetails]) -> Vec<String> {
     let has_checkpoint = |id| jobs.iter().any(|job| job.id == id && job.latest_checkpoint.is_some());
     let unsaved = worker.jobs.iter().filter(|job| !has_checkpoint(**job));
     let mut reasons: Vec<String> =

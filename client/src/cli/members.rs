@@ -6,12 +6,13 @@ use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::member_arguments::{AddCommand, MembersCommand, RemoveCommand, ReplaceCommand, TransferLeaderCommand};
 use super::output::print;
-use super::roster::Roster;
+use super::roster::ClusterProcesses;
 use super::{json, text};
 use crate::job_client::MembershipChanged;
 
 pub(super) async fn members(before_command: Option<Vec<String>>, command: MembersCommand) -> Result<ExitCode, Error> {
-    let roster = Roster::read(&target_client(command.target, before_command)?.with_timeout(CALL_TIMEOUT)).await?;
+    let roster =
+        ClusterProcesses::read(&target_client(command.target, before_command)?.with_timeout(CALL_TIMEOUT)).await?;
     print(&if command.json { json::members(&roster) } else { text::members(&roster) })
 }
 

@@ -13,7 +13,7 @@ use std::process::{Command, ExitCode, Output};
 use clap::Args;
 
 use super::output::print;
-use super::source::Source;
+use super::source::CrateSource;
 
 /// Dependencies of the template. The new crate cannot share a name with them.
 const USED: [&str; 3] = ["mimalloc", "serde", "tidemill"];
@@ -111,8 +111,8 @@ pub(super) fn run(command: &NewCommand) -> Result<ExitCode, super::error::Error>
 
 fn create(command: &NewCommand, here: &Path) -> Result<String, Error> {
     let source = match &command.tidemill {
-        Some(given) => Source::parse(given).map_err(|reason| Error::Source { given: given.clone(), reason })?,
-        None => Source::of_this_program().ok_or(Error::Unknown)?,
+        Some(given) => CrateSource::parse(given).map_err(|reason| Error::Source { given: given.clone(), reason })?,
+        None => CrateSource::of_this_program().ok_or(Error::Unknown)?,
     };
     let path = here.join(&command.path);
     let exists = path.exists();
@@ -162,7 +162,7 @@ fn cargo(command: &mut Command, path: &Path) -> Result<String, Error> {
 }
 
 /// Writes the job template into the crate that Cargo created.
-fn fill(path: &Path, name: &str, source: &Source) -> Result<(), Error> {
+fn fill(path: &Path, name: &str, source: &CrateSource) -> Result<(), Error> {
     let manifest = path.join("Cargo.toml");
     let mut text = fs::read_to_string(&manifest).map_err(io_error("read", &manifest))?;
     text = text.replace("[dependencies]\n", &format!("[dependencies]\n{}", dependencies(source)));
@@ -186,18 +186,18 @@ fn fill(path: &Path, name: &str, source: &Source) -> Result<(), Error> {
 }
 
 /// Returns the manifest's dependency lines.
-fn dependencies(source: &Source) -> String {
+fn dependencies(source: &CrateSource) -> String {
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
     let (comment, tidemill) = match source {
-        Source::Git { url, revision: None } => ("", format!("{{ git = {} }}", quoted(url))),
-        Source::Git { url, revision: Some(revision) } => {
+        CrateSource::Git { url, revision: None } => ("", format!("{{ git = {} }}", quoted(url))),
+        CrateSource::Git { url, revision: Some(revision) } => {
             (SAME_RELEASE, format!("{{ git = {}, rev = {} }}", quoted(url), quoted(revision)))
         }
-        Source::Registry { version, index: None } => (SAME_RELEASE, quoted(version)),
-        Source::Registry { version, index: Some(index) } => {
+        CrateSource::Registry { version, index: None } => (SAME_RELEASE, quoted(version)),
+        CrateSource::Registry { version, index: Some(index) } => {
             (SAME_RELEASE, format!("{{ version = {}, registry-index = {} }}", quoted(version), quoted(index)))
         }
-        Source::Folder(folder) => (ONLY_HERE, format!("{{ path = {} }}", quoted(&folder.to_string_lossy()))),
+        CrateSource::Folder(folder) => (ONLY_HERE, format!("{{ path = {} }}", quoted(&folder.to_string_lossy()))),
     };
     format!(
         "mimalloc = \"3\"\nserde = {{ version = \"1\", features = [\"derive\"] }}\n{comment}tidemill = {tidemill}\n"
@@ -205,7 +205,7 @@ fn dependencies(source: &Source) -> String {
 }
 
 /// Formats the success message.
-fn told(path: &Path, source: &Source) -> String {
+fn told(path: &Path, source: &CrateSource) -> String {
     let path = path.display();
     format!(
         "created a job in {path}, which uses tidemill from {source}\n\n  cd {path}\n  cargo test\n  cargo run\n\nnext steps: {path}/README.md\n"

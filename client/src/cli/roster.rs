@@ -4,14 +4,14 @@ use tidemill_proto::pb;
 
 use crate::job_client::{Error, JobClient, MemberStatus, TaskManagerStatus};
 
-pub(super) struct Roster {
+pub(super) struct ClusterProcesses {
     pub(super) members: Vec<MemberStatus>,
     pub(super) task_managers: Vec<TaskManagerStatus>,
     /// `None` if all coordinators run an earlier release.
     pub(super) processes: Option<pb::ListProcessesResponse>,
 }
 
-impl Roster {
+impl ClusterProcesses {
     pub(super) async fn read(client: &JobClient) -> Result<Self, Error> {
         let status = client.leader_status().await?;
         let (members, processes) = tokio::join!(client.members_of(&status), client.processes(&status));

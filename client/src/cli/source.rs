@@ -11,7 +11,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Source of the `tidemill` crate and the server crates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum CrateSource {
     Git {
         /// URL in Cargo's syntax.
         url: String,
@@ -28,7 +28,7 @@ pub(super) enum Source {
     Folder(PathBuf),
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for CrateSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Git { url, revision: None } => write!(f, "{url}"),
@@ -40,7 +40,7 @@ impl fmt::Display for Source {
     }
 }
 
-impl Source {
+impl CrateSource {
     /// Returns this program's install source, or else the checkout it was built in. Returns `None` if neither is
     /// available.
     pub(super) fn of_this_program() -> Option<Self> {
@@ -74,7 +74,7 @@ fn install_root(program: &Path) -> Option<&Path> {
 }
 
 /// Finds this release's source in Cargo's list, whose lines read `"NAME VERSION (SOURCE)" = ["PROGRAM"]`.
-fn installed_from(list: &str) -> Option<Source> {
+fn installed_from(list: &str) -> Option<CrateSource> {
     let list: toml::Table = toml::from_str(list).ok()?;
     let source = list.get("v1")?.as_table()?.keys().find_map(|package| {
         package.strip_prefix("tidemill ")?.strip_prefix(VERSION)?.strip_prefix(" (")?.strip_suffix(')')
@@ -83,7 +83,7 @@ fn installed_from(list: &str) -> Option<Source> {
         let (url, commit) = url.split_once('#')?;
         // Drop the requested branch or tag; the resolved commit identifies the release.
         let url = url.split_once('?').map_or(url, |(url, _)| url);
-        return Some(Source::Git { url: url.to_owned(), revision: Some(commit.to_owned()) });
+        return Some(CrateSource::Git { url: url.to_owned(), revision: Some(commit.to_owned()) });
     }
     let index = match source.strip_prefix("registry+") {
         Some(PUBLIC_INDEX) => None,
@@ -91,14 +91,14 @@ fn installed_from(list: &str) -> Option<Source> {
         None if source.starts_with("sparse+") => Some(source),
         None => return None,
     };
-    Some(Source::Registry { version: format!("={VERSION}"), index: index.map(str::to_owned) })
+    Some(CrateSource::Registry { version: format!("={VERSION}"), index: index.map(str::to_owned) })
 }
 
 /// Returns the checkout as a source. Returns `None` if it is missing or in Cargo's cache, which Cargo prunes.
-fn checkout(folder: &Path) -> Option<Source> {
+fn checkout(folder: &Path) -> Option<CrateSource> {
     let names: Vec<_> = folder.components().map(Component::as_os_str).collect();
     let is_copy = names.windows(2).any(|pair| pair == ["git", "checkouts"] || pair == ["registry", "src"]);
-    (!is_copy && is_tidemill(folder)).then(|| Source::Folder(folder.to_owned()))
+    (!is_copy && is_tidemill(folder)).then(|| CrateSource::Folder(folder.to_owned()))
 }
 
 fn is_tidemill(folder: &Path) -> bool {
@@ -117,11 +117,11 @@ mod tests {
             let others = "\"ripgrep 14.0.0 (registry+https://github.com/rust-lang/crates.io-index)\" = [\"rg\"]";
             installed_from(&format!("[v1]\n{others}\n\"tidemill {VERSION} ({source})\" = [\"tidemill\"]\n"))
         };
-        let git = Source::Git { url: "https://example.com/t.git".to_owned(), revision: Some("c0ffee".to_owned()) };
+        let git = CrateSource::Git { url: "https://example.com/t.git".to_owned(), revision: Some("c0ffee".to_owned()) };
         assert_eq!(installed("git+https://example.com/t.git#c0ffee"), Some(git.clone()));
         assert_eq!(installed("git+https://example.com/t.git?branch=next#c0ffee"), Some(git));
         let registry = |index: Option<&str>| {
-            Some(Source::Registry { version: format!("={VERSION}"), index: index.map(str::to_owned) })
+            Some(CrateSource::Registry { version: format!("={VERSION}"), index: index.map(str::to_owned) })
         };
         assert_eq!(installed("registry+https://github.com/rust-lang/crates.io-index"), registry(None));
         assert_eq!(installed("sparse+https://example.com/i/"), registry(Some("sparse+https://example.com/i/")));
@@ -149,7 +149,7 @@ mod tests {
             folder
         };
         let own = make("clone/client");
-        assert_eq!(checkout(&own), Some(Source::Folder(own)));
+        assert_eq!(checkout(&own), Some(CrateSource::Folder(own)));
         assert_eq!(checkout(&make("git/checkouts/tidemill-1/c0ffee/client")), None);
         assert_eq!(checkout(&make("registry/src/index-1/tidemill-0.1.0")), None);
         assert_eq!(checkout(&dir.path().join("gone")), None);
@@ -158,16 +158,16 @@ mod tests {
     #[test]
     fn dependency_parses_as_version_git_url_or_path() {
         let git = |url: &str, revision: Option<&str>| {
-            Ok(Source::Git { url: url.to_owned(), revision: revision.map(str::to_owned) })
+            Ok(CrateSource::Git { url: url.to_owned(), revision: revision.map(str::to_owned) })
         };
-        assert_eq!(Source::parse("https://example.com/t.git"), git("https://example.com/t.git", None));
-        assert_eq!(Source::parse("file:///t#v0.1.0"), git("file:///t", Some("v0.1.0")));
-        assert_eq!(Source::parse("0.1"), Ok(Source::Registry { version: "0.1".to_owned(), index: None }));
+        assert_eq!(CrateSource::parse("https://example.com/t.git"), git("https://example.com/t.git", None));
+        assert_eq!(CrateSource::parse("file:///t#v0.1.0"), git("file:///t", Some("v0.1.0")));
+        assert_eq!(CrateSource::parse("0.1"), Ok(CrateSource::Registry { version: "0.1".to_owned(), index: None }));
         let crate_folder = Path::new(env!("CARGO_MANIFEST_DIR")).canonicalize().unwrap();
         let workspace = crate_folder.parent().unwrap().to_str().unwrap();
-        assert_eq!(Source::parse(workspace), Ok(Source::Folder(crate_folder.clone())));
-        assert_eq!(Source::parse(crate_folder.to_str().unwrap()), Ok(Source::Folder(crate_folder)));
-        let refused = Source::parse("git@example.com:t.git").unwrap_err();
+        assert_eq!(CrateSource::parse(workspace), Ok(CrateSource::Folder(crate_folder.clone())));
+        assert_eq!(CrateSource::parse(crate_folder.to_str().unwrap()), Ok(CrateSource::Folder(crate_folder)));
+        let refused = CrateSource::parse("git@example.com:t.git").unwrap_err();
         assert!(refused.contains("URL of a git repository"), "{refused}");
     }
 }

@@ -399,7 +399,7 @@ fn members_are_listed_with_their_lag_and_alarms() {
     let node = own.nodes[1].clone();
     let answered = Some(std::time::Duration::from_millis(40));
     let member = MemberStatus { node: NodeStatus { answered, ..node }, own: Ok(own), lag: Some(3) };
-    let roster = super::roster::Roster { members: vec![member], task_managers: Vec::new(), processes: None };
+    let roster = super::roster::ClusterProcesses { members: vec![member], task_managers: Vec::new(), processes: None };
     expect![[r"
         NODE  NAME           ROLE   APPLIED  LAG  ANSWERED   RAFT            CLIENT          RELEASE
         2     coordinator-2  voter  99       3    40 ms ago  127.0.0.1:2002  127.0.0.1:1002  earlier

@@ -11,7 +11,7 @@ use super::answers::{Answers, leading, several_clusters};
 use super::checkpoints;
 use super::json::{role, status_failure};
 use super::local_cluster::{Layout, ProcessName};
-use super::roster::Roster;
+use super::roster::ClusterProcesses;
 use crate::job_client::{
     ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog, LogText, MemberStatus,
     TaskManagerStatus,
@@ -52,7 +52,7 @@ pub(super) fn freshness(freshness: &Freshness) -> String {
     }
 }
 
-pub(super) fn members(roster: &Roster) -> String {
+pub(super) fn members(roster: &ClusterProcesses) -> String {
     let members = &roster.members;
     let row = |member: &MemberStatus| {
         let own = member.own.as_ref().ok();

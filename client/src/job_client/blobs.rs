@@ -19,7 +19,7 @@ use super::{ANSWER_TIMEOUT, Error, JobClient};
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, Clone)]
-enum Source {
+enum BlobSource {
     Memory(Bytes),
     File(PathBuf),
 }
@@ -40,7 +40,7 @@ impl JobClient {
     ///
     /// [`Error::Refused`] when the blob is larger than `blob.max-size`.
     pub async fn put_blob(&self, bytes: Bytes) -> Result<BlobId, Error> {
-        self.put(BlobId(Sha256::digest(&bytes).into()), Source::Memory(bytes)).await
+        self.put(BlobId(Sha256::digest(&bytes).into()), BlobSource::Memory(bytes)).await
     }
 
     /// Uploads a file as [`put_blob`](Self::put_blob) does, without holding it in memory.
@@ -60,7 +60,7 @@ impl JobClient {
         }
         let id = hash_file(path).map_err(failed)?;
         known.remember(&file, path, id);
-        self.put(id, Source::File(path.to_owned())).await
+        self.put(id, BlobSource::File(path.to_owned())).await
     }
 
     /// Fetches a blob from any coordinator and checks its hash.
@@ -78,16 +78,16 @@ impl JobClient {
         Ok(self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().exists)
     }
 
-    async fn put(&self, id: BlobId, source: Source) -> Result<BlobId, Error> {
+    async fn put(&self, id: BlobId, source: BlobSource) -> Result<BlobId, Error> {
         if self.has_blob(id).await? {
             return Ok(id);
         }
         // An unreadable file would truncate the stream and look like a transport failure.
-        if let Source::File(path) = &source {
+        if let BlobSource::File(path) = &source {
             File::open(path).map_err(|error| unreadable(path, &error))?;
         }
         let call = |mut stub: Stub| {
-            let chunks = stream::iter(Chunks::new(id, source.clone()));
+            let chunks = stream::iter(UploadChunks::new(id, source.clone()));
             async move { stub.put_blob(chunks).await }
         };
         self.ask(EligibleCoordinators::Upload, None, call).await?;
@@ -96,7 +96,7 @@ impl JobClient {
 }
 
 /// Chunks of an upload; the first carries the id. A read error truncates the upload, which then fails the hash check.
-struct Chunks {
+struct UploadChunks {
     id: Option<BlobId>,
     rest: RemainingBytes,
 }
@@ -106,17 +106,17 @@ enum RemainingBytes {
     File(Option<File>),
 }
 
-impl Chunks {
-    fn new(id: BlobId, source: Source) -> Self {
+impl UploadChunks {
+    fn new(id: BlobId, source: BlobSource) -> Self {
         let rest = match source {
-            Source::Memory(bytes) => RemainingBytes::Memory(bytes),
-            Source::File(path) => RemainingBytes::File(File::open(path).ok()),
+            BlobSource::Memory(bytes) => RemainingBytes::Memory(bytes),
+            BlobSource::File(path) => RemainingBytes::File(File::open(path).ok()),
         };
         Self { id: Some(id), rest }
     }
 }
 
-impl Iterator for Chunks {
+impl Iterator for UploadChunks {
     type Item = pb::BlobChunk;
 
     fn next(&mut self) -> Option<pb::BlobChunk> {

@@ -48,7 +48,7 @@ pub(crate) enum RetryableFailure {
 
 /// Next action of a search.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum SearchStep {
     /// Ask this coordinator.
     Try(String),
     /// The round is over. Give up if the deadline has passed; otherwise wait up to this long.
@@ -84,14 +84,14 @@ impl LeaderSearch {
     }
 
     /// Returns the next step. A pause begins a new round.
-    pub(crate) fn step(&mut self) -> Step {
+    pub(crate) fn step(&mut self) -> SearchStep {
         if let Some(address) = self.queue.pop_front() {
-            return Step::Try(address);
+            return SearchStep::Try(address);
         }
         self.queue = self.coordinators.iter().cloned().collect();
         self.redirects = 0;
         self.rounds = self.rounds.saturating_add(1);
-        Step::Pause(LONGEST_PAUSE.min(FIRST_PAUSE * 2_u32.pow(self.rounds.saturating_sub(QUICK_ROUNDS).min(8))))
+        SearchStep::Pause(LONGEST_PAUSE.min(FIRST_PAUSE * 2_u32.pow(self.rounds.saturating_sub(QUICK_ROUNDS).min(8))))
     }
 
     /// Records a refusal. Fails if all coordinators are uninitialized or all lack the resource.
@@ -185,8 +185,8 @@ mod tests {
 
     fn tried(search: &mut LeaderSearch) -> String {
         match search.step() {
-            Step::Try(address) => address,
-            Step::Pause(pause) => panic!("paused {pause:?}"),
+            SearchStep::Try(address) => address,
+            SearchStep::Pause(pause) => panic!("paused {pause:?}"),
         }
     }
 
@@ -198,7 +198,7 @@ mod tests {
     fn search_asks_the_known_leader_first_and_others_once() {
         let mut search = search(Some("b:1"));
         assert_eq!(["b:1", "a:1", "c:1"].map(str::to_owned), [(); 3].map(|()| tried(&mut search)));
-        assert_eq!(search.step(), Step::Pause(FIRST_PAUSE));
+        assert_eq!(search.step(), SearchStep::Pause(FIRST_PAUSE));
     }
 
     #[test]
@@ -213,7 +213,7 @@ mod tests {
     fn circular_leader_hints_cause_a_pause() {
         let mut search = search(None);
         let mut asked = 0;
-        while let Step::Try(address) = search.step() {
+        while let SearchStep::Try(address) = search.step() {
             let other = if address == "a:1" { "b:1" } else { "a:1" };
             search.refused(&address, RetryableFailure::NotLeader { leader: Some(other.to_owned()) }).unwrap();
             asked += 1;
@@ -226,7 +226,7 @@ mod tests {
         let mut search = search(None);
         let mut pauses = Vec::new();
         while pauses.len() < 14 {
-            if let Step::Pause(pause) = search.step() {
+            if let SearchStep::Pause(pause) = search.step() {
                 pauses.push(pause.as_millis());
             }
         }
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn empty_address_list_is_reported() {
         let mut search = LeaderSearch::new(Vec::new(), None, 5);
-        assert!(matches!(search.step(), Step::Pause(_)));
+        assert!(matches!(search.step(), SearchStep::Pause(_)));
         assert!(search.give_up().to_string().contains("no addresses were given"));
     }
 }

@@ -44,7 +44,7 @@ pub use self::backup::BackupSummary;
 use self::connections::{CallFailureKind, CallOptions, Connections, Stub, judge};
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
-use self::leader_search::{EligibleCoordinators, LeaderSearch, RetryableFailure, Step};
+use self::leader_search::{EligibleCoordinators, LeaderSearch, RetryableFailure, SearchStep};
 pub use self::logs::{JobLogs, KeptLog, LogText};
 pub use self::membership::{MemberStatus, MembershipChanged};
 pub use self::once::{Answered, CallError, ChaosAnswer, ChaosOperation, OnceClient};
@@ -264,9 +264,9 @@ impl JobClient {
         let deadline = clock::now() + self.timeout;
         loop {
             let address = match search.step() {
-                Step::Try(address) => address,
-                Step::Pause(_) if clock::now() >= deadline => return Err(search.give_up()),
-                Step::Pause(pause_max) => {
+                SearchStep::Try(address) => address,
+                SearchStep::Pause(_) if clock::now() >= deadline => return Err(search.give_up()),
+                SearchStep::Pause(pause_max) => {
                     pause(pause_max).await;
                     continue;
                 }

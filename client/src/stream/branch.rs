@@ -6,12 +6,12 @@ use super::DataStream;
 use crate::{Collector, Data, Either, OutputTag, Pipe, ProcessContext, ProcessFunction, UserError};
 
 #[derive(Clone)]
-struct Split<R, F> {
+struct BranchFunction<R, F> {
     function: F,
     second: OutputTag<R>,
 }
 
-impl<T, L: Data, R: Data, F> ProcessFunction<T> for Split<R, F>
+impl<T, L: Data, R: Data, F> ProcessFunction<T> for BranchFunction<R, F>
 where
     F: FnMut(T) -> Either<L, R> + Clone + Send + Sync + 'static,
 {
@@ -56,7 +56,7 @@ impl<P: Pipe> DataStream<P> {
         F: FnMut(P::Out) -> Either<L, R> + Clone + Send + Sync + 'static,
     {
         let second = OutputTag::new("second");
-        let first = self.fork("Split", Split { function, second: second.clone() });
+        let first = self.fork("Split", BranchFunction { function, second: second.clone() });
         let second = first.side_output(&second);
         (first, second)
     }

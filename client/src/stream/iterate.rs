@@ -21,11 +21,11 @@ const RECORDS_MAX: usize = 1024;
 const AWAIT: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(1));
 
 /// Hands out the only split, which is the number of records that were read.
-pub struct OneSplit {
+pub struct SingleSplitEnumerator {
     is_found: bool,
 }
 
-impl SplitEnumerator for OneSplit {
+impl SplitEnumerator for SingleSplitEnumerator {
     type Split = u64;
     type State = bool;
 
@@ -52,15 +52,15 @@ pub struct IterReader<I> {
 impl<I: IntoIterator<Item: Data> + 'static, F: Fn() -> I + Clone + Send + Sync + 'static> Source for IterSource<F> {
     type Out = I::Item;
     type Split = u64;
-    type Enumerator = OneSplit;
+    type Enumerator = SingleSplitEnumerator;
     type Reader = IterReader<I::IntoIter>;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Bounded
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<OneSplit, UserError> {
-        Ok(OneSplit { is_found: restored.unwrap_or(false) })
+    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<SingleSplitEnumerator, UserError> {
+        Ok(SingleSplitEnumerator { is_found: restored.unwrap_or(false) })
     }
 
     fn reader(&self, emitted: u64) -> Result<Self::Reader, UserError> {
@@ -110,7 +110,7 @@ impl<I: Iterator> SplitReader for IterReader<I> {
 pub struct StreamSource<F>(F);
 
 /// Polls a stream only during a read, so that a stop loses no record that was taken.
-pub struct StreamReader<S> {
+pub struct AsyncStreamReader<S> {
     /// `None` only during the drop.
     running: Option<(Pin<Box<S>>, Runtime)>,
     emitted: u64,
@@ -119,15 +119,15 @@ pub struct StreamReader<S> {
 impl<S: Stream<Item: Data> + 'static, F: Fn(u64) -> S + Clone + Send + Sync + 'static> Source for StreamSource<F> {
     type Out = S::Item;
     type Split = u64;
-    type Enumerator = OneSplit;
-    type Reader = StreamReader<S>;
+    type Enumerator = SingleSplitEnumerator;
+    type Reader = AsyncStreamReader<S>;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Unbounded
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<OneSplit, UserError> {
-        Ok(OneSplit { is_found: restored.unwrap_or(false) })
+    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<SingleSplitEnumerator, UserError> {
+        Ok(SingleSplitEnumerator { is_found: restored.unwrap_or(false) })
     }
 
     fn reader(&self, emitted: u64) -> Result<Self::Reader, UserError> {
@@ -135,11 +135,11 @@ impl<S: Stream<Item: Data> + 'static, F: Fn(u64) -> S + Clone + Send + Sync + 's
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).thread_name("tidemill-stream").enable_all().build()?;
         let stream = runtime.block_on(async { Box::pin((self.0)(emitted)) });
-        Ok(StreamReader { running: Some((stream, runtime)), emitted })
+        Ok(AsyncStreamReader { running: Some((stream, runtime)), emitted })
     }
 }
 
-impl<S: Stream> SplitReader for StreamReader<S> {
+impl<S: Stream> SplitReader for AsyncStreamReader<S> {
     type Out = S::Item;
     type Split = u64;
 
@@ -166,7 +166,7 @@ impl<S: Stream> SplitReader for StreamReader<S> {
     }
 }
 
-impl<S> Drop for StreamReader<S> {
+impl<S> Drop for AsyncStreamReader<S> {
     fn drop(&mut self) {
         if let Some((stream, runtime)) = self.running.take() {
             runtime.block_on(async { drop(stream) });

@@ -153,9 +153,9 @@ fn panic_message_shows_a_moved_stack_only_record() {
 }
 
 #[derive(Debug, Clone, Deserialize)]
-struct Unwritable(u64);
+struct UnserializableRecord(u64);
 
-impl Serialize for Unwritable {
+impl Serialize for UnserializableRecord {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.0 == BAD {
             return Err(serde::ser::Error::custom("the lid is shut"));
@@ -167,23 +167,25 @@ impl Serialize for Unwritable {
 #[test]
 fn a_record_that_cannot_be_encoded_names_its_type() {
     let failure = run("batch", 2, |env| {
-        let _handle = env.generate_sequence(0..10_000, None).map(Unwritable).collect();
+        let _handle = env.generate_sequence(0..10_000, None).map(UnserializableRecord).collect();
     });
     assert_eq!(failure.kind, FailureKind::InvalidInput);
     assert_eq!(failure.operator.as_deref(), Some("Sink: collect"));
     let text = failure.message;
-    assert!(text.contains("Unwritable") && text.contains("the lid is shut"), "{text}");
+    assert!(text.contains("UnserializableRecord") && text.contains("the lid is shut"), "{text}");
 }
 
 #[test]
 fn panic_is_reported_even_if_its_record_cannot_be_shown() {
-    let bad = |number: &Unwritable| check(&number.0) > 0;
-    let mut harness = TestHarness::new(|numbers: TestStream<Unwritable>| numbers.filter(bad)).unwrap();
-    harness.push(Unwritable(1), None).unwrap();
-    let Err(Error::JobFailed { failure, .. }) = harness.push(Unwritable(BAD), None) else { panic!("it must fail") };
+    let bad = |number: &UnserializableRecord| check(&number.0) > 0;
+    let mut harness = TestHarness::new(|numbers: TestStream<UnserializableRecord>| numbers.filter(bad)).unwrap();
+    harness.push(UnserializableRecord(1), None).unwrap();
+    let Err(Error::JobFailed { failure, .. }) = harness.push(UnserializableRecord(BAD), None) else {
+        panic!("it must fail")
+    };
     assert_eq!(failure.operator.as_deref(), Some("Filter"));
     assert!(failure.message.starts_with("out of tea; record: a "), "{}", failure.message);
-    assert!(failure.message.ends_with("Unwritable that cannot be serialized"), "{}", failure.message);
+    assert!(failure.message.ends_with("UnserializableRecord that cannot be serialized"), "{}", failure.message);
 }
 
 #[test]
@@ -204,7 +206,7 @@ fn long_record_is_truncated_in_the_message() {
 
 /// Record whose serialized form lacks a required field.
 #[derive(Clone, Serialize, Deserialize)]
-struct Secret {
+struct RecordWithSkippedField {
     #[serde(skip_serializing)]
     word: String,
 }
@@ -215,15 +217,19 @@ fn undeserializable_type_is_refused_before_the_start() {
         let env = Environment::with_arguments(["-p", "2"]).unwrap();
         program(&env);
         let error = env.execute("secrets").unwrap_err().to_string();
-        assert!(error.contains("Secret") && error.contains("missing field `word`"), "{error}");
+        assert!(error.contains("RecordWithSkippedField") && error.contains("missing field `word`"), "{error}");
     };
     refused(|env| {
-        let secrets = env.generate_sequence(0..9, None).map(|number| Secret { word: number.to_string() });
+        let secrets =
+            env.generate_sequence(0..9, None).map(|number| RecordWithSkippedField { word: number.to_string() });
         secrets.rebalance().map(|secret| secret.word).discard();
     });
     refused(|env| {
         let numbers = env.generate_sequence(0..9, None).key_by(|number| *number);
-        numbers.fold(Secret { word: String::new() }, |_, _| {}).map(|(_, secret)| secret.word).discard();
+        numbers
+            .fold(RecordWithSkippedField { word: String::new() }, |_, _| {})
+            .map(|(_, secret)| secret.word)
+            .discard();
     });
 }
 

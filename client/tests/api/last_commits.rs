@@ -12,7 +12,7 @@ const NUMBERS: u64 = 300;
 
 /// Sink that writes one file per transaction, hidden until committed.
 #[derive(Clone)]
-struct Files {
+struct StagedFileSink {
     folder: PathBuf,
     name: String,
     count: u32,
@@ -20,14 +20,14 @@ struct Files {
     refusals: Arc<AtomicU32>,
 }
 
-impl Files {
+impl StagedFileSink {
     fn new(folder: &Path, refusals: u32) -> Self {
         let refusals = Arc::new(AtomicU32::new(refusals));
         Self { folder: folder.to_owned(), name: String::new(), count: 0, refusals }
     }
 }
 
-impl TransactionalSink<u64> for Files {
+impl TransactionalSink<u64> for StagedFileSink {
     type Transaction = (String, String);
 
     fn open(&mut self, SinkAttempt { job, subtask, attempt, .. }: SinkAttempt) -> Result<(), UserError> {
@@ -62,7 +62,7 @@ impl TransactionalSink<u64> for Files {
 }
 
 /// Writes numbers in transactions, with checkpoints beside the output.
-fn run(folder: &Path, sink: Files, settings: &[&str]) -> Result<(), Error> {
+fn run(folder: &Path, sink: StagedFileSink, settings: &[&str]) -> Result<(), Error> {
     let checkpoints = format!("execution.checkpointing.dir={}", folder.join("checkpoints").display());
     let usual = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=20 ms", &checkpoints];
     let settings = usual.into_iter().chain(settings.iter().copied()).flat_map(|setting| ["-D", setting]);
@@ -86,8 +86,12 @@ fn visible(folder: &Path) -> Vec<u64> {
 fn final_commit_is_retried_until_the_destination_returns() {
     let folder = TempDir::new().unwrap();
     // The failures outlast one commit's consecutive retries.
-    run(folder.path(), Files::new(folder.path(), 8), &["restart-strategy.exponential-delay.initial-backoff=10 ms"])
-        .unwrap();
+    run(
+        folder.path(),
+        StagedFileSink::new(folder.path(), 8),
+        &["restart-strategy.exponential-delay.initial-backoff=10 ms"],
+    )
+    .unwrap();
     assert_eq!(visible(folder.path()), (0..NUMBERS).collect::<Vec<_>>());
 }
 
@@ -95,10 +99,10 @@ fn final_commit_is_retried_until_the_destination_returns() {
 fn restored_program_publishes_the_unpublished_output() {
     let folder = TempDir::new().unwrap();
     let once = ["restart-strategy.type=none"];
-    let failure = run(folder.path(), Files::new(folder.path(), u32::MAX), &once).unwrap_err().to_string();
+    let failure = run(folder.path(), StagedFileSink::new(folder.path(), u32::MAX), &once).unwrap_err().to_string();
     assert!(failure.contains("503 service unavailable; no further retry"), "{failure}");
     assert!(visible(folder.path()).last() < Some(&(NUMBERS - 1)));
     let (_, way_on) = failure.split_once("start the corrected program with `-D ").unwrap();
-    run(folder.path(), Files::new(folder.path(), 0), &[way_on.trim_end_matches('`')]).unwrap();
+    run(folder.path(), StagedFileSink::new(folder.path(), 0), &[way_on.trim_end_matches('`')]).unwrap();
     assert_eq!(visible(folder.path()), (0..NUMBERS).collect::<Vec<_>>());
 }

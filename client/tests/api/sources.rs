@@ -15,7 +15,7 @@ use tidemill_model::execution::FailureKind;
 use crate::support::{environment, failure};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum SplitEnd {
+enum EndBehavior {
     End,
     /// Stay idle until the test sets `over`.
     Silence,
@@ -25,38 +25,38 @@ enum SplitEnd {
 
 /// A split that emits an arithmetic sequence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Numbers {
+struct NumberSplit {
     name: char,
     next: i64,
     end: i64,
     step: i64,
-    then: SplitEnd,
+    then: EndBehavior,
 }
 
-fn numbers(name: char, end: i64, step: i64, then: SplitEnd) -> Numbers {
-    Numbers { name, next: step, end, step, then }
+fn numbers(name: char, end: i64, step: i64, then: EndBehavior) -> NumberSplit {
+    NumberSplit { name, next: step, end, step, then }
 }
 
 /// Source that discovers splits in rounds, pausing between rounds. It then ends, or waits for `over`.
 #[derive(Clone)]
-struct Script {
-    rounds: Vec<Vec<Numbers>>,
+struct ScriptedSource {
+    rounds: Vec<Vec<NumberSplit>>,
     boundedness: Boundedness,
     fail: bool,
     over: Arc<AtomicBool>,
 }
 
-impl Script {
-    fn new(boundedness: Boundedness, rounds: Vec<Vec<Numbers>>) -> Self {
+impl ScriptedSource {
+    fn new(boundedness: Boundedness, rounds: Vec<Vec<NumberSplit>>) -> Self {
         Self { rounds, boundedness, fail: false, over: Arc::default() }
     }
 }
 
-impl Source for Script {
+impl Source for ScriptedSource {
     type Out = (char, i64);
-    type Split = Numbers;
+    type Split = NumberSplit;
     type Enumerator = ScriptedEnumerator;
-    type Reader = NumbersReader;
+    type Reader = NumberSplitReader;
 
     fn boundedness(&self) -> Boundedness {
         self.boundedness
@@ -75,34 +75,34 @@ impl Source for Script {
         })
     }
 
-    fn reader(&self, split: Numbers) -> Result<NumbersReader, UserError> {
+    fn reader(&self, split: NumberSplit) -> Result<NumberSplitReader, UserError> {
         if split.step == 0 {
             return Err("a step of nothing".into());
         }
-        Ok(NumbersReader { split, over: Arc::clone(&self.over) })
+        Ok(NumberSplitReader { split, over: Arc::clone(&self.over) })
     }
 }
 
-impl Script {
+impl ScriptedSource {
     fn is_unbounded(&self) -> bool {
         self.boundedness == Boundedness::Unbounded
     }
 }
 
 struct ScriptedEnumerator {
-    rounds: Vec<Vec<Numbers>>,
+    rounds: Vec<Vec<NumberSplit>>,
     fail: bool,
     waited: bool,
     wait_for: Option<Arc<AtomicBool>>,
 }
 
 impl SplitEnumerator for ScriptedEnumerator {
-    type Split = Numbers;
+    type Split = NumberSplit;
     type State = ();
 
     fn state(&self) {}
 
-    fn discover(&mut self) -> Result<Discovery<Numbers>, UserError> {
+    fn discover(&mut self) -> Result<Discovery<NumberSplit>, UserError> {
         self.waited = !self.waited;
         if self.waited {
             return Ok(Discovery::Wait(Duration::from_millis(1)));
@@ -118,17 +118,17 @@ impl SplitEnumerator for ScriptedEnumerator {
     }
 }
 
-struct NumbersReader {
-    split: Numbers,
+struct NumberSplitReader {
+    split: NumberSplit,
     over: Arc<AtomicBool>,
 }
 
-impl SplitReader for NumbersReader {
+impl SplitReader for NumberSplitReader {
     type Out = (char, i64);
-    type Split = Numbers;
+    type Split = NumberSplit;
 
     fn read<O: SourceOutput<(char, i64)>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
-        if self.split.then == SplitEnd::Silence && self.over.load(Ordering::SeqCst) {
+        if self.split.then == EndBehavior::Silence && self.over.load(Ordering::SeqCst) {
             return Ok(Reading::Ended);
         }
         if self.split.next <= self.split.end {
@@ -140,14 +140,14 @@ impl SplitReader for NumbersReader {
             return Ok(Reading::More);
         }
         match self.split.then {
-            SplitEnd::Silence => Ok(Reading::Wait(Duration::from_millis(1))),
-            SplitEnd::End => Ok(Reading::Ended),
-            SplitEnd::Error => Err("no more of this".into()),
-            SplitEnd::Panic => panic!("on purpose"),
+            EndBehavior::Silence => Ok(Reading::Wait(Duration::from_millis(1))),
+            EndBehavior::End => Ok(Reading::Ended),
+            EndBehavior::Error => Err("no more of this".into()),
+            EndBehavior::Panic => panic!("on purpose"),
         }
     }
 
-    fn split(&self) -> Numbers {
+    fn split(&self) -> NumberSplit {
         self.split.clone()
     }
 }
@@ -156,8 +156,9 @@ impl SplitReader for NumbersReader {
 fn all_splits_are_read_once_whenever_they_are_found() {
     for parallelism in 1..=3 {
         for boundedness in [Boundedness::Bounded, Boundedness::Unbounded] {
-            let rounds = |round: i64| (0..7).map(|split| numbers('x', round * 10 + split, 1, SplitEnd::End)).collect();
-            let script = Script::new(boundedness, (0..10).map(rounds).collect());
+            let rounds =
+                |round: i64| (0..7).map(|split| numbers('x', round * 10 + split, 1, EndBehavior::End)).collect();
+            let script = ScriptedSource::new(boundedness, (0..10).map(rounds).collect());
             script.over.store(true, Ordering::SeqCst);
             let env = environment(parallelism);
             let records = env.from_source(script);
@@ -181,8 +182,8 @@ fn all_splits_are_read_once_whenever_they_are_found() {
 #[test]
 fn a_source_has_side_outputs() {
     let env = environment(2);
-    let splits = vec![numbers('x', 250, 1, SplitEnd::End), numbers('y', 100, 10, SplitEnd::End)];
-    let records = env.from_source(Script::new(Boundedness::Bounded, vec![splits]));
+    let splits = vec![numbers('x', 250, 1, EndBehavior::End), numbers('y', 100, 10, EndBehavior::End)];
+    let records = env.from_source(ScriptedSource::new(Boundedness::Bounded, vec![splits]));
     let hundreds = records.side_output(&OutputTag::<i64>::new("hundreds")).collect();
     records.discard();
     let mut hundreds = env.execute("hundreds").unwrap().collected(&hundreds).unwrap();
@@ -193,8 +194,8 @@ fn a_source_has_side_outputs() {
 #[test]
 fn bounded_splits_are_sequential_and_unbounded_interleave() {
     let order = |boundedness| {
-        let splits = vec![numbers('a', 100_000, 1, SplitEnd::End), numbers('b', 100_000, 1, SplitEnd::End)];
-        let script = Script::new(boundedness, vec![splits]);
+        let splits = vec![numbers('a', 100_000, 1, EndBehavior::End), numbers('b', 100_000, 1, EndBehavior::End)];
+        let script = ScriptedSource::new(boundedness, vec![splits]);
         script.over.store(true, Ordering::SeqCst);
         let env = environment(1);
         let records = env.from_source(script).collect();
@@ -208,24 +209,24 @@ fn bounded_splits_are_sequential_and_unbounded_interleave() {
 
 #[test]
 fn errors_and_panics_name_the_source_and_the_split() {
-    let run = |script: Script| {
+    let run = |script: ScriptedSource| {
         let env = environment(2);
         env.from_source(script).name("Script").map(|record| record).discard();
         let failure = failure(env.execute("errors"));
         assert_eq!(failure.operator.as_deref(), Some("Script"), "{}", failure.message);
         (failure.kind, failure.message)
     };
-    let script = |split| Script::new(Boundedness::Bounded, vec![vec![split]]);
-    let (kind, message) = run(script(numbers('e', 2, 1, SplitEnd::Error)));
+    let script = |split| ScriptedSource::new(Boundedness::Bounded, vec![vec![split]]);
+    let (kind, message) = run(script(numbers('e', 2, 1, EndBehavior::Error)));
     assert_eq!(kind, FailureKind::Io);
-    let split = "Numbers { name: 'e', next: 3, end: 2, step: 1, then: Error }";
+    let split = "NumberSplit { name: 'e', next: 3, end: 2, step: 1, then: Error }";
     assert_eq!(message, format!("cannot read split {split} of \"Script\": no more of this"));
-    let (_, message) = run(script(numbers('o', 2, 0, SplitEnd::End)));
-    assert!(message.starts_with("cannot open split Numbers { name: 'o'"), "{message}");
+    let (_, message) = run(script(numbers('o', 2, 0, EndBehavior::End)));
+    assert!(message.starts_with("cannot open split NumberSplit { name: 'o'"), "{message}");
     assert!(message.ends_with("of \"Script\": a step of nothing"), "{message}");
-    let (kind, message) = run(script(numbers('p', 2, 1, SplitEnd::Panic)));
+    let (kind, message) = run(script(numbers('p', 2, 1, EndBehavior::Panic)));
     assert_eq!((kind, message.contains("on purpose")), (FailureKind::Panic, true));
-    let (_, message) = run(Script { fail: true, ..script(numbers('x', 2, 1, SplitEnd::End)) });
+    let (_, message) = run(ScriptedSource { fail: true, ..script(numbers('x', 2, 1, EndBehavior::End)) });
     assert_eq!(message, "cannot discover splits of \"Script\": nothing more to be found");
 }
 
@@ -273,8 +274,8 @@ impl ProcessFunction<(char, i64)> for WatermarkRecorder {
 }
 
 /// Runs the splits in streaming mode into one subtask. Returns each record with the watermark at its arrival.
-fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<Numbers>) -> Vec<(char, i64, i64)> {
-    let script = Script::new(Boundedness::Unbounded, vec![splits]);
+fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<NumberSplit>) -> Vec<(char, i64, i64)> {
+    let script = ScriptedSource::new(Boundedness::Unbounded, vec![splits]);
     let over = Arc::clone(&script.over);
     let watch = WatermarkRecorder { limit, over, highest: Arc::default(), seen: Arc::default() };
     let seen = Arc::clone(&watch.seen);
@@ -291,7 +292,7 @@ fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<
 
 #[test]
 fn the_watermark_is_that_of_the_split_that_lags_behind() {
-    let endless = |(name, step)| numbers(name, i64::MAX / 2, step, SplitEnd::Silence);
+    let endless = |(name, step)| numbers(name, i64::MAX / 2, step, EndBehavior::Silence);
     let splits = [('a', 100), ('b', 1), ('c', 3)].map(endless).to_vec();
     let mut latest = BTreeMap::new();
     let mut highest = i64::MIN;
@@ -307,7 +308,8 @@ fn the_watermark_is_that_of_the_split_that_lags_behind() {
 #[test]
 fn idle_splits_and_readers_do_not_hold_back_the_watermark() {
     for parallelism in 1..=3 {
-        let splits = vec![numbers('a', i64::MAX / 2, 1, SplitEnd::Silence), numbers('b', 5, 5, SplitEnd::Silence)];
+        let splits =
+            vec![numbers('a', i64::MAX / 2, 1, EndBehavior::Silence), numbers('b', 5, 5, EndBehavior::Silence)];
         let seen = watermarks(parallelism, Some(Duration::from_millis(5)), 50, splits);
         assert!(seen.iter().any(|(_, _, watermark)| *watermark >= 50));
     }

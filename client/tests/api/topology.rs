@@ -41,9 +41,9 @@ fn readers_of_a_shared_stream_may_have_another_parallelism() -> Result<(), Error
 }
 
 #[derive(Clone)]
-struct Odd(OutputTag<u64>);
+struct DivertOddNumbers(OutputTag<u64>);
 
-impl tidemill::ProcessFunction<u64> for Odd {
+impl tidemill::ProcessFunction<u64> for DivertOddNumbers {
     type Out = u64;
 
     fn process(
@@ -65,14 +65,14 @@ impl tidemill::ProcessFunction<u64> for Odd {
 fn a_side_output_follows_its_operator_to_another_vertex() -> Result<(), Error> {
     let env = environment("2")?;
     let tag = OutputTag::new("odd");
-    let even = env.generate_sequence(0..100, None).process(Odd(tag.clone()));
+    let even = env.generate_sequence(0..100, None).process(DivertOddNumbers(tag.clone()));
     let odd = even.side_output(&tag).collect();
     let even = even.set_parallelism(3).collect();
     let result = env.execute("side output")?;
     assert_eq!(sorted(result.collected(&odd)?), (0..100).filter(|number| number % 2 == 1).collect::<Vec<u64>>());
     assert_eq!(sorted(result.collected(&even)?), (0..100).filter(|number| number % 2 == 0).collect::<Vec<u64>>());
 
-    let unused = env.generate_sequence(0..100, None).process(Odd(tag.clone()));
+    let unused = env.generate_sequence(0..100, None).process(DivertOddNumbers(tag.clone()));
     unused.side_output(&tag).discard();
     drop(unused);
     let error = env.execute("main output unused").map(|_| ()).map_err(|error| error.to_string());
@@ -125,7 +125,7 @@ fn side_output_of_an_operator_without_one_is_refused() -> Result<(), Error> {
 
     // Two readers of one side output expect different record types.
     let env = environment("2")?;
-    let numbers = env.generate_sequence(0..10, None).process(Odd(OutputTag::new("odd")));
+    let numbers = env.generate_sequence(0..10, None).process(DivertOddNumbers(OutputTag::new("odd")));
     numbers.side_output(&OutputTag::<u64>::new("odd")).discard();
     numbers.side_output(&OutputTag::<String>::new("odd")).discard();
     numbers.discard();

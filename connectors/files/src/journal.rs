@@ -18,14 +18,14 @@ struct Entry {
 }
 
 #[derive(Clone)]
-pub(crate) struct Journal {
+pub(crate) struct CommitJournal {
     store: Store,
     pub(crate) writer: String,
     /// The number of the newest known entry, or 0.
     newest: u64,
 }
 
-impl Journal {
+impl CommitJournal {
     /// Reads a writer's journal, and publishes what is committed. Returns the journal and its mark.
     pub(crate) fn read(store: Store, writer: &str) -> Result<(Self, Option<u64>), UserError> {
         let mut journal = Self { store, writer: writer.to_owned(), newest: 0 };

@@ -181,7 +181,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for PartitionFieldAdapter<V> {
     }
 
     fn visit_seq<A: de::SeqAccess<'de>>(self, fields: A) -> Result<V::Value, A::Error> {
-        self.0.visit_seq(Row { line: fields, index: 0, folders: CURRENT.with_borrow(Vec::clone) })
+        self.0.visit_seq(PartitionSeqAccess { line: fields, index: 0, folders: CURRENT.with_borrow(Vec::clone) })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, line: A) -> Result<V::Value, A::Error> {
@@ -194,13 +194,13 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for PartitionFieldAdapter<V> {
 }
 
 /// A line without names. The folders fill the fields behind its end.
-struct Row<A> {
+struct PartitionSeqAccess<A> {
     line: A,
     index: usize,
     folders: Vec<PartitionField>,
 }
 
-impl<'de, A: de::SeqAccess<'de>> de::SeqAccess<'de> for Row<A> {
+impl<'de, A: de::SeqAccess<'de>> de::SeqAccess<'de> for PartitionSeqAccess<A> {
     type Error = A::Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {

@@ -12,7 +12,7 @@ use tidemill::{Counter, Data, Gathering, MarkedSink, UserError, permanent};
 use self::staged::{Files, StagingEncoder};
 use crate::Location;
 use crate::format::WriteFormat;
-use crate::journal::Journal;
+use crate::journal::CommitJournal;
 use crate::listing::refuse_table;
 use crate::location::store_error;
 use crate::partition::folder_name;
@@ -33,7 +33,7 @@ pub struct FolderSink<T, F> {
     /// `None`: a record that cannot be written fails the job.
     skipped: Option<Counter>,
     /// `None` until a name is taken over.
-    journal: Option<Journal>,
+    journal: Option<CommitJournal>,
 }
 
 impl<T: Data, F: WriteFormat<T>> FolderSink<T, F> {
@@ -147,13 +147,13 @@ impl<T: Data, F: WriteFormat<T>> MarkedSink<T> for FolderSink<T, F> {
     }
 
     fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError> {
-        Ok(Journal::read(self.location.open()?, writer).map_err(|error| self.unavailable(&error))?.1)
+        Ok(CommitJournal::read(self.location.open()?, writer).map_err(|error| self.unavailable(&error))?.1)
     }
 
     fn take_over(&mut self, writer: &str) -> Result<(), UserError> {
         refuse_table(&self.location.open()?, &self.location.url, true)?;
         self.journal =
-            Some(Journal::take_over(&self.location.open()?, writer).map_err(|error| self.unavailable(&error))?);
+            Some(CommitJournal::take_over(&self.location.open()?, writer).map_err(|error| self.unavailable(&error))?);
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use tidemill::{
     StateUpgrade, UserError, permanent,
 };
 
-use self::enumerator::{FolderListing, Parts};
+use self::enumerator::{FilePartEnumerator, FolderListing};
 use crate::format::{ReadFormat, Records};
 use crate::listing::FoundFile;
 use crate::location::{InputFile, Location, Store};
@@ -142,7 +142,7 @@ fn without_version((path, size): (String, u64)) -> FoundFile {
 impl<T: Data, F: ReadFormat<T>> Source for FolderSource<T, F> {
     type Out = T;
     type Split = PartPosition;
-    type Enumerator = Parts<T, F>;
+    type Enumerator = FilePartEnumerator<T, F>;
     type Reader = PartReader<T>;
 
     fn boundedness(&self) -> Boundedness {
@@ -153,8 +153,12 @@ impl<T: Data, F: ReadFormat<T>> Source for FolderSource<T, F> {
         1
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<FolderListing>) -> Result<Parts<T, F>, UserError> {
-        Parts::new(self.clone(), restored)
+    fn enumerator(
+        &self,
+        _readers: u32,
+        restored: Option<FolderListing>,
+    ) -> Result<FilePartEnumerator<T, F>, UserError> {
+        FilePartEnumerator::new(self.clone(), restored)
     }
 
     fn reader(&self, split: PartPosition) -> Result<PartReader<T>, UserError> {

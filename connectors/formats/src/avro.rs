@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidemill::{Data, Decode, DecodeError, Encode, UserError, permanent};
 use tidemill_types::{RecordTypeInfo, Schema, TimeUnit, Type, Value, from_value, read_long};
 
-use crate::registry::{Kind, Registry, SubjectWriter, unframe};
+use crate::registry::{Registry, SchemaType, SubjectWriter, unframe};
 
 /// Bare Avro messages, all of one schema.
 #[derive(Debug, Clone)]
@@ -132,7 +132,7 @@ impl<T: Data> Decode<T> for AvroReader<T> {
         let format = match self.formats.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let found = self.registry.schema(id, Kind::Avro)?;
+                let found = self.registry.schema(id, SchemaType::Avro)?;
                 let schema = Schema::avro(&found.text, &found.references)
                     .map_err(|error| DecodeError::Failed(permanent(format!("cannot parse schema {id}: {error}"))))?;
                 let (reader_schema, integer_times) = (self.reader_schema.clone(), self.integer_times);
@@ -168,6 +168,6 @@ impl Registry {
             format.schema = parse_strictly(schema, references)?;
             Ok(Vec::new())
         };
-        Ok(self.writer(subject, Kind::Avro, schema, Avro { has_raw_bytes: true, ..Avro::with(parsed) }, prepare))
+        Ok(self.writer(subject, SchemaType::Avro, schema, Avro { has_raw_bytes: true, ..Avro::with(parsed) }, prepare))
     }
 }

@@ -2,7 +2,7 @@
 
 use tidemill::{Data, Decode, DecodeError, Json};
 
-use crate::registry::{Kind, Registry, SubjectWriter, unframe};
+use crate::registry::{Registry, SchemaType, SubjectWriter, unframe};
 
 /// Reads JSON messages that begin with a schema's id. The record's type, not the schema, validates them.
 #[derive(Clone)]
@@ -17,7 +17,7 @@ impl<T: Data> Decode<T> for JsonReader<T> {
     fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
         let (id, bytes) = unframe(bytes)?;
         if self.checked != Some(id) {
-            self.registry.schema(id, Kind::Json)?;
+            self.registry.schema(id, SchemaType::Json)?;
             self.checked = Some(id);
         }
         self.format.decode(bytes)
@@ -32,6 +32,6 @@ impl Registry {
 
     /// Creates a format that writes JSON behind the id of a JSON Schema. Records are not validated against it.
     pub fn json_writer<T>(&self, subject: &str, schema: &str) -> SubjectWriter<Json<T>> {
-        self.writer(subject, Kind::Json, schema, Json::new(), |_, _, _| Ok(Vec::new()))
+        self.writer(subject, SchemaType::Json, schema, Json::new(), |_, _, _| Ok(Vec::new()))
     }
 }

@@ -13,7 +13,7 @@ use tidemill::{Decode, DecodeError, Encode, UserError, permanent};
 use tidemill_types::{read_long, write_long};
 
 use self::widths::{Types, narrowed};
-use crate::registry::{Kind, Registry, SubjectWriter, unframe};
+use crate::registry::{Registry, SchemaType, SubjectWriter, unframe};
 
 /// Bare Protobuf messages.
 #[derive(Debug, Clone, Default)]
@@ -114,7 +114,7 @@ impl<T: Message + Default> ProtobufReader<T> {
         let (schema, types) = match self.schemas.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let found = messages(&self.registry.schema(id, Kind::Protobuf)?.text);
+                let found = messages(&self.registry.schema(id, SchemaType::Protobuf)?.text);
                 new.insert(found.map_err(|reason| DecodeError::Failed(permanent(format!("schema {id}: {reason}"))))?)
             }
         };
@@ -215,6 +215,6 @@ impl Registry {
 
     /// Creates a format that writes Protobuf messages of a type in the text `schema`.
     pub fn protobuf_writer<T: Message + Default>(&self, subject: &str, schema: &str) -> SubjectWriter<Protobuf<T>> {
-        self.writer(subject, Kind::Protobuf, schema, Protobuf::new(), indexes)
+        self.writer(subject, SchemaType::Protobuf, schema, Protobuf::new(), indexes)
     }
 }

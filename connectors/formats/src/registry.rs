@@ -37,13 +37,13 @@ const UNKNOWN_MAX: usize = 1000;
 const REFERENCE_DEPTH_MAX: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum SchemaType {
     Avro,
     Protobuf,
     Json,
 }
 
-impl Kind {
+impl SchemaType {
     fn name(self) -> &'static str {
         match self {
             Self::Avro => "AVRO",
@@ -62,7 +62,7 @@ pub(crate) struct RegisteredSchema {
 
 /// What a process has learnt, shared so that it asks once and not once per partition.
 #[derive(Default)]
-struct Cache {
+struct SchemaCache {
     schemas: BTreeMap<u32, Arc<RegisteredSchema>>,
     unknown: BTreeMap<u32, Instant>,
     /// The ids that were waited for. None is waited for twice.
@@ -80,7 +80,7 @@ pub struct Registry {
     registers: bool,
     /// The references of the writers' schemas, as the API has them.
     references: Vec<Value>,
-    cache: Arc<Mutex<Cache>>,
+    cache: Arc<Mutex<SchemaCache>>,
     client: Arc<Mutex<Option<Client>>>,
 }
 
@@ -210,7 +210,7 @@ impl Registry {
     }
 
     /// Returns a schema. A message with an unknown id, or the id of another kind of schema, is malformed.
-    pub(crate) fn schema(&self, id: u32, wanted: Kind) -> Result<Arc<RegisteredSchema>, DecodeError> {
+    pub(crate) fn schema(&self, id: u32, wanted: SchemaType) -> Result<Arc<RegisteredSchema>, DecodeError> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         cache.unknown.retain(|_, since| since.elapsed() < UNKNOWN_TIME);
         if !cache.schemas.contains_key(&id) && !cache.unknown.contains_key(&id) {
@@ -241,8 +241,8 @@ impl Registry {
     fn fetch(&self, id: u32) -> Result<Option<RegisteredSchema>, UserError> {
         let Some(answer) = self.ask(&["schemas", "ids", &id.to_string()], None, None)? else { return Ok(None) };
         let (kind, mut references) =
-            (answer["schemaType"].as_str().unwrap_or(Kind::Avro.name()).to_owned(), Vec::new());
-        if kind == Kind::Avro.name() {
+            (answer["schemaType"].as_str().unwrap_or(SchemaType::Avro.name()).to_owned(), Vec::new());
+        if kind == SchemaType::Avro.name() {
             self.resolve(answer["references"].as_array().map_or(&[], Vec::as_slice), 0, &mut references)?;
         }
         Ok(Some(RegisteredSchema { kind, text: answer["schema"].as_str().unwrap_or_default().to_owned(), references }))

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tidemill::{Counter, Data, Encode, MarkedSink, SinkFunction, Subtask, UserError, permanent};
 
 use self::output::{OutputConfig, RefusalPolicy};
-use self::producer::Sender;
+use self::producer::MessageProducer;
 use self::staged::StagedMessage;
 use self::writer::Writer;
 use crate::{Brokers, Header};
@@ -40,15 +40,15 @@ impl<T: 'static> Clone for Box<dyn KeyEncoder<T>> {
 type Choice<T, R> = Option<Arc<dyn Fn(&T) -> R + Send + Sync>>;
 
 /// A client, once it is connected. A clone starts without it.
-struct Connection<C>(Option<C>);
+struct LazyClient<C>(Option<C>);
 
-impl<C> Clone for Connection<C> {
+impl<C> Clone for LazyClient<C> {
     fn clone(&self) -> Self {
         Self(None)
     }
 }
 
-impl<C> Connection<C> {
+impl<C> LazyClient<C> {
     fn get(&mut self) -> Result<&mut C, UserError> {
         self.0.as_mut().ok_or_else(|| permanent("the Kafka sink is not connected; call take_over or open first"))
     }
@@ -66,7 +66,7 @@ pub struct KafkaSink<T: 'static, E> {
     is_tombstone: Choice<T, bool>,
     topic: Choice<T, String>,
     has_timestamps: bool,
-    writer: Connection<Writer>,
+    writer: LazyClient<Writer>,
 }
 
 impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
@@ -90,7 +90,7 @@ impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
             is_tombstone: None,
             topic: None,
             has_timestamps: true,
-            writer: Connection(None),
+            writer: LazyClient(None),
         }
     }
 
@@ -161,7 +161,7 @@ impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
 
     /// Returns a sink for `sink_to` that sends each record immediately. A restart repeats records.
     pub fn at_least_once(self) -> AtLeastOnce<T, E> {
-        AtLeastOnce { topic: self.output.topic.clone(), sink: self, message: Vec::new(), sender: Connection(None) }
+        AtLeastOnce { topic: self.output.topic.clone(), sink: self, message: Vec::new(), sender: LazyClient(None) }
     }
 
     #[inline]
@@ -221,7 +221,7 @@ impl<T: Data, E: Encode<T>> MarkedSink<T> for KafkaSink<T, E> {
     }
 
     fn take_over(&mut self, writer: &str) -> Result<(), UserError> {
-        self.writer = Connection(Some(Writer::take_over(&mut self.output, writer)?));
+        self.writer = LazyClient(Some(Writer::take_over(&mut self.output, writer)?));
         Ok(())
     }
 
@@ -245,12 +245,12 @@ pub struct AtLeastOnce<T: 'static, E> {
     sink: KafkaSink<T, E>,
     topic: String,
     message: Vec<u8>,
-    sender: Connection<Sender>,
+    sender: LazyClient<MessageProducer>,
 }
 
 impl<T: Data, E: Encode<T>> SinkFunction<T> for AtLeastOnce<T, E> {
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
-        self.sender = Connection(Some(self.sink.output.connect(None)?));
+        self.sender = LazyClient(Some(self.sink.output.connect(None)?));
         Ok(())
     }
 

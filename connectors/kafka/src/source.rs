@@ -17,11 +17,11 @@ use std::time::Duration;
 use regex_lite::Regex;
 use tidemill::{Boundedness, Counter, Data, Decode, OutputTag, Source, StateUpgrade, UserError};
 
-use self::enumerator::{KnownTopics, Partitions};
+use self::enumerator::{KnownTopics, PartitionEnumerator};
 use self::fetcher::Fetcher;
 use self::position::PartitionPosition;
 use self::reader::PartitionReader;
-use self::unpack::Unpack;
+use self::unpack::MessageDecoder;
 pub use self::unpack::{KeyedMessages, Messages, Values};
 use crate::{BadMessage, Brokers};
 
@@ -219,10 +219,10 @@ impl<U: Clone> Clone for KafkaRecords<U> {
     }
 }
 
-impl<U: Unpack> Source for KafkaRecords<U> {
+impl<U: MessageDecoder> Source for KafkaRecords<U> {
     type Out = U::Out;
     type Split = PartitionPosition;
-    type Enumerator = Partitions;
+    type Enumerator = PartitionEnumerator;
     type Reader = PartitionReader<U>;
 
     fn boundedness(&self) -> Boundedness {
@@ -237,8 +237,8 @@ impl<U: Unpack> Source for KafkaRecords<U> {
         true
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<KnownTopics>) -> Result<Partitions, UserError> {
-        Partitions::new(self.options.clone(), restored.unwrap_or_default())
+    fn enumerator(&self, _readers: u32, restored: Option<KnownTopics>) -> Result<PartitionEnumerator, UserError> {
+        PartitionEnumerator::new(self.options.clone(), restored.unwrap_or_default())
     }
 
     fn reader(&self, split: PartitionPosition) -> Result<Self::Reader, UserError> {

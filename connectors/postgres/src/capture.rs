@@ -21,14 +21,14 @@ use tidemill::{Boundedness, Data, Discovery, Source, SplitEnumerator, StateUpgra
 use self::position::{CapturePosition, Position};
 use self::reader::ChangeReader;
 use self::value::RowType;
-use self::worker::Options;
+use self::worker::CaptureOptions;
 use crate::{Change, Database};
 
 /// The rows of several tables, and then their changes in the order of their commits. All share one slot.
 #[derive(Clone)]
 #[must_use]
 pub struct PostgresTables<E> {
-    options: Options<E>,
+    options: CaptureOptions<E>,
 }
 
 /// The rows of a table, and then its changes in the order of their commits.
@@ -45,7 +45,7 @@ impl<E: Data> PostgresTables<E> {
     /// Names the replication slot. It and a publication of the same name are created if missing.
     pub fn on_slot(database: impl Into<Database>, slot: impl Into<String>) -> Self {
         let (database, slot) = (database.into(), slot.into());
-        let options = Options {
+        let options = CaptureOptions {
             database,
             tables: Vec::new(),
             publication: slot.clone(),
@@ -110,15 +110,17 @@ impl<E: Data> PostgresTables<E> {
 impl<E: Data> Source for PostgresTables<E> {
     type Out = E;
     type Split = CapturePosition;
-    type Enumerator = OneSplit;
+    type Enumerator = SingleSplitEnumerator;
     type Reader = ChangeReader<E>;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Unbounded
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<OneSplit, UserError> {
-        Ok(OneSplit((restored != Some(true)).then(|| CapturePosition::new(RandomState::new().hash_one(0)))))
+    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<SingleSplitEnumerator, UserError> {
+        Ok(SingleSplitEnumerator(
+            (restored != Some(true)).then(|| CapturePosition::new(RandomState::new().hash_one(0))),
+        ))
     }
 
     fn reader(&self, position: CapturePosition) -> Result<ChangeReader<E>, UserError> {
@@ -143,9 +145,9 @@ impl<E: Data> Source for PostgresTables<E> {
 }
 
 /// Hands out the source's only split. `None` after that.
-pub struct OneSplit(Option<CapturePosition>);
+pub struct SingleSplitEnumerator(Option<CapturePosition>);
 
-impl SplitEnumerator for OneSplit {
+impl SplitEnumerator for SingleSplitEnumerator {
     type Split = CapturePosition;
     type State = bool;
 

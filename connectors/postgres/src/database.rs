@@ -66,7 +66,7 @@ impl Database {
     }
 
     /// Connects to the first host that answers.
-    pub(crate) fn find_server(&self) -> Result<(Client, Server), UserError> {
+    pub(crate) fn find_server(&self) -> Result<(Client, ConnectedHost), UserError> {
         let address = Address::parse(&self.address)?;
         let (mode, tls) = tls::settings(&address, self.roots.as_deref())?;
         let (password, hosts, mut failures) =
@@ -79,7 +79,7 @@ impl Database {
                 config.application_name("tidemill");
             }
             match config.connect(MakeRustlsConnect::new(tls.clone())) {
-                Ok(client) => return Ok((client, Server { config, tls })),
+                Ok(client) => return Ok((client, ConnectedHost { config, tls })),
                 Err(error) if error.code() == Some(&SqlState::INVALID_CATALOG_NAME) => {
                     return Err(permanent(format!(
                         "cannot connect to PostgreSQL: {}; create it, or correct the name",
@@ -107,7 +107,7 @@ impl Database {
 }
 
 /// The host that answered.
-pub(crate) struct Server {
+pub(crate) struct ConnectedHost {
     pub(crate) config: Config,
     pub(crate) tls: ClientConfig,
 }

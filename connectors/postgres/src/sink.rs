@@ -14,7 +14,7 @@ use tidemill_types::Shape;
 
 pub use self::changes::ChangeSink;
 use self::rows::RecordMapping;
-use self::staged::Action;
+use self::staged::RowAction;
 use self::writer::{Writer, read_mark};
 use crate::Database;
 use crate::error::explain;
@@ -24,9 +24,9 @@ type Predicate<T> = Arc<dyn Fn(&T) -> bool + Send + Sync>;
 
 /// A writer, once its name is taken over. A clone starts without it. The mutex only makes the client `Sync`.
 #[derive(Default)]
-struct Connection(Option<Mutex<Writer>>);
+struct LazyWriter(Option<Mutex<Writer>>);
 
-impl Clone for Connection {
+impl Clone for LazyWriter {
     fn clone(&self) -> Self {
         Self(None)
     }
@@ -77,7 +77,7 @@ pub struct PostgresSink<T> {
     /// `None`: no record deletes a row.
     deletes: Option<Predicate<T>>,
     is_checked: bool,
-    connection: Connection,
+    connection: LazyWriter,
 }
 
 impl<T: Data> PostgresSink<T> {
@@ -94,7 +94,7 @@ impl<T: Data> PostgresSink<T> {
             is_replica: false,
             allows_unlogged: false,
         };
-        Self { options, deletes: None, is_checked: false, connection: Connection::default() }
+        Self { options, deletes: None, is_checked: false, connection: LazyWriter::default() }
     }
 
     /// Lets a record replace the row with the same primary key. A key's records must reach the same subtask.
@@ -148,7 +148,7 @@ impl<T: Data> PostgresSink<T> {
         ChangeSink { sink: self.upsert(), accepts_rows: false }
     }
 
-    fn stage_row(&mut self, action: Action, record: &T, staged: &mut Vec<u8>) -> Result<(), UserError> {
+    fn stage_row(&mut self, action: RowAction, record: &T, staged: &mut Vec<u8>) -> Result<(), UserError> {
         let (start, options) = (staged.len(), &self.options);
         staged::stage(action, record, staged)?;
         if std::mem::replace(&mut self.is_checked, true) {
@@ -165,7 +165,7 @@ impl<T: Data> PostgresSink<T> {
 impl<T: Data> MarkedSink<T> for PostgresSink<T> {
     fn stage(&mut self, record: T, _time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
         let deletes = self.deletes.as_ref().is_some_and(|deletes| deletes(&record));
-        self.stage_row(if deletes { Action::Delete } else { Action::Write }, &record, staged)
+        self.stage_row(if deletes { RowAction::Delete } else { RowAction::Write }, &record, staged)
     }
 
     fn start(&mut self, start: SinkStart) -> Result<(), UserError> {

@@ -7,7 +7,7 @@ use tidemill::{UserError, permanent};
 
 /// How a type's text converts. A domain has the kind of its base type.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ColumnKind {
     Bool,
     Integer,
     Float,
@@ -17,11 +17,11 @@ pub(crate) enum Kind {
     /// An enum.
     Label,
     /// The elements' kind, and the letter between them.
-    Array(Box<Kind>, char),
+    Array(Box<ColumnKind>, char),
     Text,
 }
 
-impl Kind {
+impl ColumnKind {
     pub(crate) fn find(client: &mut impl GenericClient, oid: u32) -> Result<Self, postgres::Error> {
         match Type::from_oid(oid) {
             Some(Type::BOOL) => return Ok(Self::Bool),
@@ -51,7 +51,7 @@ impl Kind {
 pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) number: i16,
-    pub(crate) kind: Kind,
+    pub(crate) kind: ColumnKind,
     /// The type, as SQL names it.
     pub(crate) declared: String,
     /// The oid and the modifier of the type below all domains and arrays.
@@ -174,7 +174,7 @@ fn columns(client: &mut impl GenericClient, oid: u32) -> Result<Vec<Column>, pos
         Ok(Column {
             name: row.get(0),
             number: row.get(1),
-            kind: Kind::find(client, row.get(2))?,
+            kind: ColumnKind::find(client, row.get(2))?,
             declared: row.get(3),
             generated: row.get::<_, &str>(4).chars().next(),
             is_always_identity: row.get(5),

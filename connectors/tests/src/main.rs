@@ -62,10 +62,10 @@ fn main() -> Result<(), UserError> {
     let sink = match env.args().iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["kafka", brokers, to] => numbers(&env).sink_with_marks(by_digit(brokers, to)),
         ["kafka-trapped", brokers, to, folder] => {
-            numbers(&env).sink_with_marks(trap::Trap { sink: by_digit(brokers, to), folder: folder.into() })
+            numbers(&env).sink_with_marks(trap::CrashingSink { sink: by_digit(brokers, to), folder: folder.into() })
         }
         ["kafka-copy-trapped", brokers, from, to, folder] => {
-            let sink = trap::Trap { sink: by_digit(brokers, to), folder: folder.into() };
+            let sink = trap::CrashingSink { sink: by_digit(brokers, to), folder: folder.into() };
             topics(&env, brokers, from, "source").sink_with_marks(sink)
         }
         ["kafka-copy-at-least-once", brokers, from, to] => {

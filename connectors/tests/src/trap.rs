@@ -12,12 +12,12 @@ use tidemill::{MarkedSink, UserError};
 const PILE_UP: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
-pub(crate) struct Trap<S> {
+pub(crate) struct CrashingSink<S> {
     pub(crate) sink: S,
     pub(crate) folder: PathBuf,
 }
 
-impl<S> Trap<S> {
+impl<S> CrashingSink<S> {
     /// Returns `true` once for each time that the step was armed.
     fn springs(&self, step: &str) -> bool {
         fs::remove_file(self.folder.join(step)).is_ok()
@@ -30,7 +30,7 @@ impl<S> Trap<S> {
     }
 }
 
-impl<T, S: MarkedSink<T>> MarkedSink<T> for Trap<S> {
+impl<T, S: MarkedSink<T>> MarkedSink<T> for CrashingSink<S> {
     fn stage(&mut self, record: T, time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
         self.crash_at("while-staging");
         self.sink.stage(record, time, staged)

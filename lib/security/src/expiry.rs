@@ -13,7 +13,7 @@ const DAY: u64 = 24 * 3600;
 const NOTICE: Duration = Duration::from_secs(14 * DAY);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Expiry {
+pub struct CertificateExpiry {
     /// `member`, `ca` or `browser`.
     pub name: &'static str,
     /// Unix time.
@@ -54,9 +54,9 @@ impl Tls {
 impl SecurityContext {
     /// Returns the earliest end of each chain in use.
     #[must_use]
-    pub fn expiries(&self) -> Vec<Expiry> {
+    pub fn expiries(&self) -> Vec<CertificateExpiry> {
         let expiry = |name, option, certificate: &CertificateDer<'_>| {
-            validity(certificate).map(|(start, ends)| Expiry {
+            validity(certificate).map(|(start, ends)| CertificateExpiry {
                 name,
                 ends,
                 lifetime: ends.saturating_sub(start),
@@ -84,7 +84,9 @@ impl SecurityContext {
     #[must_use]
     pub fn expiry_alarm(&self) -> Option<String> {
         let now = clock::now();
-        let is_due = |expiry: &Expiry| expiry.option.is_some() && now + NOTICE.min(expiry.lifetime / 5) >= expiry.ends;
+        let is_due = |expiry: &CertificateExpiry| {
+            expiry.option.is_some() && now + NOTICE.min(expiry.lifetime / 5) >= expiry.ends
+        };
         let due = self.expiries().into_iter().filter(is_due).min_by_key(|expiry| expiry.ends)?;
         let when = due
             .ends

@@ -16,11 +16,11 @@ const REFUSALS_PER_SECOND: u32 = 20;
 pub struct SecurityContext {
     settings: Arc<Settings>,
     closed: CancellationToken,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SecurityState>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct SecurityState {
     tls: Option<Tls>,
     for_browsers: Option<Arc<CertifiedKey>>,
     plain_uses: Vec<Weak<str>>,
@@ -31,7 +31,7 @@ struct State {
 
 /// Describes a connection that closing the cluster would end. The guard lists it until it is dropped.
 #[derive(Debug, Clone)]
-pub struct PlaintextRegistration {
+pub struct PlaintextConnectionGuard {
     _description: Arc<str>,
 }
 
@@ -105,12 +105,12 @@ impl SecurityContext {
     }
 
     #[must_use]
-    pub fn note_plain_use(&self, description: &str) -> PlaintextRegistration {
+    pub fn note_plain_use(&self, description: &str) -> PlaintextConnectionGuard {
         let description: Arc<str> = description.into();
         let mut state = self.state();
         state.plain_uses.retain(|known| known.strong_count() > 0);
         state.plain_uses.push(Arc::downgrade(&description));
-        PlaintextRegistration { _description: description }
+        PlaintextConnectionGuard { _description: description }
     }
 
     /// Returns up to eight distinct descriptions.
@@ -137,7 +137,7 @@ impl SecurityContext {
         self.state().refusals
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SecurityState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

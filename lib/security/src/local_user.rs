@@ -28,13 +28,13 @@ static HAS_SOCK_DIAG: LazyLock<bool> = LazyLock::new(|| {
 });
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Socket {
+struct ProcNetTcpEntry {
     state: u8,
     user: u32,
     inode: u64,
 }
 
-impl Socket {
+impl ProcNetTcpEntry {
     /// For an unknown connection, the kernel reports a listener on the same port.
     fn holder(self) -> Option<u32> {
         (self.state != TCP_LISTEN && self.inode != 0).then_some(self.user)
@@ -82,7 +82,7 @@ fn octets(address: IpAddr) -> Vec<u8> {
     }
 }
 
-fn ask_netlink(source: SocketAddr, destination: SocketAddr) -> io::Result<Option<Socket>> {
+fn ask_netlink(source: SocketAddr, destination: SocketAddr) -> io::Result<Option<ProcNetTcpEntry>> {
     let family = if source.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let padded = |address: SocketAddr| octets(address.ip()).into_iter().chain([0; 12]).take(16);
     let mut request: Vec<u8> = REQUEST_BYTES.to_ne_bytes().to_vec();
@@ -105,10 +105,10 @@ fn ask_netlink(source: SocketAddr, destination: SocketAddr) -> io::Result<Option
     let (length, _) = rustix::net::recv(&kernel, &mut answer, RecvFlags::DONTWAIT)?;
     let word = |at: usize| u32::from_ne_bytes([answer[at], answer[at + 1], answer[at + 2], answer[at + 3]]);
     let found = length == ANSWER_BYTES && answer[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes();
-    Ok(found.then(|| Socket { state: answer[17], user: word(80), inode: word(84).into() }))
+    Ok(found.then(|| ProcNetTcpEntry { state: answer[17], user: word(80), inode: word(84).into() }))
 }
 
-fn ask_proc(source: SocketAddr, destination: SocketAddr) -> Option<Socket> {
+fn ask_proc(source: SocketAddr, destination: SocketAddr) -> Option<ProcNetTcpEntry> {
     let mapped = |address: SocketAddr| match address.ip() {
         IpAddr::V4(ip) => SocketAddr::new(ip.to_ipv6_mapped().into(), address.port()),
         IpAddr::V6(_) => address,
@@ -117,7 +117,7 @@ fn ask_proc(source: SocketAddr, destination: SocketAddr) -> Option<Socket> {
     find_in_table("/proc/net/tcp", ends).or_else(|| find_in_table("/proc/net/tcp6", ends.map(mapped)))
 }
 
-fn find_in_table(path: &str, ends: [SocketAddr; 2]) -> Option<Socket> {
+fn find_in_table(path: &str, ends: [SocketAddr; 2]) -> Option<ProcNetTcpEntry> {
     let ends = ends.map(|address| {
         let octets = octets(address.ip());
         let words = octets.as_chunks().0.iter().map(|word| format!("{:08X}", u32::from_ne_bytes(*word)));
@@ -127,7 +127,7 @@ fn find_in_table(path: &str, ends: [SocketAddr; 2]) -> Option<Socket> {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [_, source, destination, state, _, _, _, user, _, inode, ..] = fields[..] else { return None };
         let state = u8::from_str_radix(state, 16).ok().filter(|_| ends == [source, destination])?;
-        Some(Socket { state, user: user.parse().ok()?, inode: inode.parse().ok()? })
+        Some(ProcNetTcpEntry { state, user: user.parse().ok()?, inode: inode.parse().ok()? })
     })
 }
 
@@ -147,7 +147,7 @@ mod tests {
             let local = listener.local_addr().unwrap();
             let client = TcpStream::connect(local).unwrap();
             let (_server, peer) = listener.accept().unwrap();
-            let by_proc = || (0..10).find_map(|_| ask_proc(peer, local)).and_then(Socket::holder);
+            let by_proc = || (0..10).find_map(|_| ask_proc(peer, local)).and_then(ProcNetTcpEntry::holder);
             assert_eq!((of(peer, local), by_proc()), (Some(own()), Some(own())));
             drop(client);
             assert_eq!((of(peer, local), by_proc()), (None, None));

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use webpki::KeyUsage;
 
 use crate::tls::{HTTP_2, server_config};
-use crate::{Member, PlaintextRegistration, PublicKey, SecurityContext, local_user};
+use crate::{Member, PlaintextConnectionGuard, PublicKey, SecurityContext, local_user};
 
 const UNPROVEN_MAX: usize = 1024;
 const UNPROVEN_LIFETIME: Duration = Duration::from_secs(10);
@@ -79,7 +79,7 @@ pub struct Peer {
     /// The key that the peer has proved to hold, even if its certificate is invalid.
     pub key: Option<PublicKey>,
     pub(crate) purpose: &'static str,
-    pub(crate) plain_use: OnceLock<PlaintextRegistration>,
+    pub(crate) plain_use: OnceLock<PlaintextConnectionGuard>,
     pub(crate) lease: Arc<ConnectionControl>,
 }
 

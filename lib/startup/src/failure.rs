@@ -33,11 +33,11 @@ mod tests {
 
     #[derive(Debug, thiserror::Error)]
     #[error("{0}")]
-    struct Outer(&'static str, #[source] io::Error);
+    struct WrappingError(&'static str, #[source] io::Error);
 
     #[test]
     fn cause_appears_once() {
-        let check = |message| describe(&Outer(message, io::Error::other("disk full")));
+        let check = |message| describe(&WrappingError(message, io::Error::other("disk full")));
         assert_eq!(check("cannot write"), "cannot write: disk full");
         assert_eq!(check("cannot write: disk full; free space"), "cannot write: disk full; free space");
     }

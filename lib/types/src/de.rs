@@ -8,7 +8,7 @@ use std::any::type_name;
 
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
-use self::access::{Entries, Items};
+use self::access::{MapDeserializer, SeqDeserializer};
 use crate::time::{date_text, time_text, timestamp_text};
 use crate::{DecimalText, Error, Shape, TimeUnit, Value};
 
@@ -41,7 +41,7 @@ impl RecordTypeInfo {
 
     /// Turns a value into a part of a record.
     pub fn read<'de, S: DeserializeSeed<'de>>(&self, seed: S, value: Value<'_>) -> Result<S::Value, Error> {
-        seed.deserialize(Reader { value, conversion: self })
+        seed.deserialize(ValueDeserializer { value, conversion: self })
     }
 
     /// Returns an invented record in which all optional parts are present, if the type accepts one.
@@ -61,10 +61,10 @@ impl RecordTypeInfo {
 }
 
 pub fn from_value<T: DeserializeOwned>(value: Value<'_>, conversion: &RecordTypeInfo) -> Result<T, Error> {
-    T::deserialize(Reader { value, conversion })
+    T::deserialize(ValueDeserializer { value, conversion })
 }
 
-pub(crate) struct Reader<'a> {
+pub(crate) struct ValueDeserializer<'a> {
     pub(crate) value: Value<'a>,
     pub(crate) conversion: &'a RecordTypeInfo,
 }
@@ -79,7 +79,7 @@ fn short_name<T>() -> &'static str {
     type_name::<T>().split('<').next().and_then(|path| path.rsplit("::").next()).unwrap_or_default()
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ValueDeserializer<'a> {
     /// Leaves out the name of a union's branch, which only an enum needs.
     fn plain(self) -> Value<'a> {
         match self.value {
@@ -151,13 +151,13 @@ macro_rules! integers {
     )*};
 }
 
-impl<'de> Deserializer<'de> for Reader<'_> {
+impl<'de> Deserializer<'de> for ValueDeserializer<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let conversion = self.conversion;
         let is_decimal = DecimalText::is_rust_decimal::<V::Value>();
-        let exactly = |text| Reader { value: Value::Decimal(text), conversion };
+        let exactly = |text| ValueDeserializer { value: Value::Decimal(text), conversion };
         match self.plain() {
             Value::Float(number) if is_decimal => exactly(number.to_string()).deserialize_str(visitor),
             Value::Double(number) if is_decimal => exactly(number.to_string()).deserialize_str(visitor),
@@ -180,16 +180,16 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             Value::Double(number) => visitor.visit_f64(number),
             // JSON's values take no bytes.
             Value::Bytes(bytes) if type_name::<V::Value>().starts_with("serde_json::") => {
-                Reader { value: Value::Bytes(bytes), conversion }.deserialize_seq(visitor)
+                ValueDeserializer { value: Value::Bytes(bytes), conversion }.deserialize_seq(visitor)
             }
             Value::Bytes(bytes) => visitor.visit_bytes(&bytes),
-            Value::List(items) => Items::visit(items.into_iter(), conversion, visitor),
-            Value::Map(entries) => visitor.visit_map(Entries::new(entries.into_iter(), conversion)),
+            Value::List(items) => SeqDeserializer::visit(items.into_iter(), conversion, visitor),
+            Value::Map(entries) => visitor.visit_map(MapDeserializer::new(entries.into_iter(), conversion)),
             Value::Row(names, values) => {
                 let keys = (0..).map(|index| Value::Text(names.name(index).into()));
-                visitor.visit_map(Entries::new(keys.zip(values), conversion))
+                visitor.visit_map(MapDeserializer::new(keys.zip(values), conversion))
             }
-            value => Reader { value, conversion }.deserialize_str(visitor),
+            value => ValueDeserializer { value, conversion }.deserialize_str(visitor),
         }
     }
 
@@ -277,9 +277,9 @@ impl<'de> Deserializer<'de> for Reader<'_> {
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let (conversion, number) = (self.conversion, |byte: &u8| Value::Int((*byte).into()));
         match self.plain() {
-            Value::List(items) => Items::visit(items.into_iter(), conversion, visitor),
-            Value::Bytes(bytes) => Items::visit(bytes.iter().map(number), conversion, visitor),
-            Value::Uuid(id) => Items::visit(id.as_bytes().iter().map(number), conversion, visitor),
+            Value::List(items) => SeqDeserializer::visit(items.into_iter(), conversion, visitor),
+            Value::Bytes(bytes) => SeqDeserializer::visit(bytes.iter().map(number), conversion, visitor),
+            Value::Uuid(id) => SeqDeserializer::visit(id.as_bytes().iter().map(number), conversion, visitor),
             value => Err(misfit::<V::Value>(&value)),
         }
     }
@@ -287,8 +287,8 @@ impl<'de> Deserializer<'de> for Reader<'_> {
     fn deserialize_tuple<V: Visitor<'de>>(self, _length: usize, visitor: V) -> Result<V::Value, Error> {
         let conversion = self.conversion;
         match self.plain() {
-            Value::Row(_, values) => Items::visit(values.into_iter(), conversion, visitor),
-            value => Reader { value, conversion }.deserialize_seq(visitor),
+            Value::Row(_, values) => SeqDeserializer::visit(values.into_iter(), conversion, visitor),
+            value => ValueDeserializer { value, conversion }.deserialize_seq(visitor),
         }
     }
 
@@ -314,9 +314,9 @@ impl<'de> Deserializer<'de> for Reader<'_> {
                 let key = |(index, name): (usize, &Option<&'static str>)| {
                     Value::Text(name.unwrap_or(names.name(index)).into())
                 };
-                visitor.visit_map(Entries::new(matches.iter().enumerate().map(key).zip(values), conversion))
+                visitor.visit_map(MapDeserializer::new(matches.iter().enumerate().map(key).zip(values), conversion))
             }
-            value @ Value::Map(_) => Reader { value, conversion }.deserialize_any(visitor),
+            value @ Value::Map(_) => ValueDeserializer { value, conversion }.deserialize_any(visitor),
             value => Err(misfit::<V::Value>(&value)),
         }
     }
@@ -327,7 +327,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        visitor.visit_enum(access::Variant::choose(self, name, variants)?)
+        visitor.visit_enum(access::VariantDeserializer::choose(self, name, variants)?)
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

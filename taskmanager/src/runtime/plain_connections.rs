@@ -4,14 +4,14 @@ use std::net::{Shutdown, TcpStream};
 use std::pin::pin;
 
 use tidemill_model::id::JobId;
-use tidemill_security::{PlaintextRegistration, SecurityContext};
+use tidemill_security::{PlaintextConnectionGuard, SecurityContext};
 
 #[derive(Debug)]
 pub(crate) struct PlaintextConnections {
     guard: SecurityContext,
     job: JobId,
     /// Second descriptors of the executor's sockets. The executor shuts a socket down to end it, so they delay nothing.
-    sockets: Vec<(TcpStream, PlaintextRegistration)>,
+    sockets: Vec<(TcpStream, PlaintextConnectionGuard)>,
 }
 
 impl PlaintextConnections {

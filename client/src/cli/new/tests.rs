@@ -58,12 +58,12 @@ fn new_manifest_pins_this_release() {
 fn manifest_supports_git_registry_and_path_dependencies() {
     let line = |source| dependencies(&source).lines().last().unwrap_or_default().to_owned();
     let text = |text: &str| text.to_owned();
-    let git = Source::Git { url: text("file:///t"), revision: None };
+    let git = CrateSource::Git { url: text("file:///t"), revision: None };
     assert_eq!(line(git), r#"tidemill = { git = "file:///t" }"#);
-    assert_eq!(line(Source::Registry { version: text("=0.1.0"), index: None }), r#"tidemill = "=0.1.0""#);
-    let private = Source::Registry { version: text("=0.1.0"), index: Some(text("sparse+https://example.com/")) };
+    assert_eq!(line(CrateSource::Registry { version: text("=0.1.0"), index: None }), r#"tidemill = "=0.1.0""#);
+    let private = CrateSource::Registry { version: text("=0.1.0"), index: Some(text("sparse+https://example.com/")) };
     assert_eq!(line(private), r#"tidemill = { version = "=0.1.0", registry-index = "sparse+https://example.com/" }"#);
-    assert_eq!(line(Source::Folder("/a \"b\"".into())), r#"tidemill = { path = '/a "b"' }"#);
+    assert_eq!(line(CrateSource::Folder("/a \"b\"".into())), r#"tidemill = { path = '/a "b"' }"#);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tidemill_dataflow::operator::window::{CoGroupWindow, NoEvictor};
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::record::Data;
 
-use super::settings::Settings;
+use super::settings::WindowSettings;
 use super::windows::{WindowKind, Windows, millis};
 use crate::stream::{DataStream, Either, KeyedStream};
 
@@ -82,7 +82,7 @@ pub struct JoinedStreams<P, S, Q, U, M> {
 #[must_use = "joined streams do nothing until they have a function"]
 pub struct WindowedJoin<P: Pipe, S, Q: Pipe, U, M, W> {
     streams: JoinedStreams<P, S, Q, U, M>,
-    settings: Settings<Either<P::Out, Q::Out>, W, NoEvictor>,
+    settings: WindowSettings<Either<P::Out, Q::Out>, W, NoEvictor>,
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
@@ -153,7 +153,7 @@ where
         W: WindowKind<Either<P::Out, Q::Out>>,
     {
         let parallelism = self.left.stream.environment.parallelism();
-        WindowedJoin { streams: self, settings: Settings::new(windows, NoEvictor, parallelism) }
+        WindowedJoin { streams: self, settings: WindowSettings::new(windows, NoEvictor, parallelism) }
     }
 }
 

@@ -19,7 +19,7 @@ use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::window::{Eviction, NoEvictor, WindowFunction};
 use tidemill_dataflow::pipe::Pipe;
 
-use self::settings::{Settings, WindowedPipe};
+use self::settings::{WindowSettings, WindowedPipe};
 use self::windows::WindowKind;
 pub(super) use self::windows::millis;
 use super::{DataStream, KeyedStream};
@@ -63,7 +63,7 @@ pub use windows::{DynamicSessionWindows, GlobalWindow, RegularWindows, SessionWi
 pub struct WindowedStream<P: Pipe, S, W, E = NoEvictor, R = Plain> {
     stream: DataStream<P>,
     selector: S,
-    settings: Settings<P::Out, W, E>,
+    settings: WindowSettings<P::Out, W, E>,
     output: PhantomData<R>,
 }
 
@@ -87,7 +87,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
     /// ```
     pub fn window<W: WindowKind<P::Out>>(self, windows: Windows<W>) -> WindowedStream<P, S, W> {
         let parallelism = self.stream.environment.parallelism();
-        let settings = Settings::new(windows, NoEvictor, parallelism);
+        let settings = WindowSettings::new(windows, NoEvictor, parallelism);
         WindowedStream { stream: self.stream, selector: self.selector, settings, output: PhantomData }
     }
 
@@ -150,7 +150,7 @@ impl<P: Pipe> DataStream<P> {
         WindowedStream {
             stream: self,
             selector: OneKey,
-            settings: Settings::new(windows, NoEvictor, 1),
+            settings: WindowSettings::new(windows, NoEvictor, 1),
             output: PhantomData,
         }
     }
@@ -217,12 +217,12 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
     /// # }
     /// ```
     pub fn evictor(self, evictor: Evictor<P::Out>) -> WindowedStream<P, S, W, AnyEvictor<P::Out>, R> {
-        let Settings { windows, trigger, lateness, late, parallelism, error, .. } = self.settings;
+        let WindowSettings { windows, trigger, lateness, late, parallelism, error, .. } = self.settings;
         let (evictor, error) = match evictor.build() {
             Ok(evictor) => (evictor, error),
             Err(refused) => (AnyEvictor::count(1, Order::Before).expect("one is not zero"), Some(refused)),
         };
-        let settings = Settings { windows, trigger, evictor, lateness, late, parallelism, error };
+        let settings = WindowSettings { windows, trigger, evictor, lateness, late, parallelism, error };
         WindowedStream { stream: self.stream, selector: self.selector, settings, output: PhantomData }
     }
 

@@ -11,7 +11,7 @@ use super::windows::{WindowKind, Windows};
 use crate::environment::Environment;
 use crate::stream::{DataStream, keyed_types};
 
-pub(super) struct Settings<T, W, E> {
+pub(super) struct WindowSettings<T, W, E> {
     pub(super) windows: Windows<W>,
     pub(super) trigger: Option<AnyTrigger<T>>,
     pub(super) evictor: E,
@@ -23,17 +23,17 @@ pub(super) struct Settings<T, W, E> {
     pub(super) error: Option<Error>,
 }
 
-/// The window operator built from `Settings`.
+/// The window operator built from `WindowSettings`.
 pub(super) type WindowedPipe<T, W, E, S, F> =
     Window<T, S, <W as WindowKind<T>>::Gap, <E as Eviction<T>>::Around<<S as KeySelector<T>>::Key, F>>;
 
-impl<T: Data, W, E> Settings<T, W, E> {
+impl<T: Data, W, E> WindowSettings<T, W, E> {
     pub(super) fn new(windows: Windows<W>, evictor: E, parallelism: u32) -> Self {
         Self { windows, trigger: None, evictor, lateness: 0, late: None, parallelism, error: None }
     }
 }
 
-impl<T: Data, W: WindowKind<T>, E: Eviction<T>> Settings<T, W, E> {
+impl<T: Data, W: WindowKind<T>, E: Eviction<T>> WindowSettings<T, W, E> {
     /// Adds the operator. `exchange` connects the inputs to the new vertex.
     pub(super) fn operate<S, F>(
         self,

@@ -79,7 +79,7 @@ fn savepoint_does_not_change_session_results() {
 
 /// State layout of an interval join in release 840c7fd.
 #[derive(Clone, Serialize, Deserialize)]
-struct Buffers {
+struct LegacyJoinBuffers {
     left: VecDeque<(i64, u32)>,
     right: VecDeque<(i64, u32)>,
     timer: Option<i64>,
@@ -87,7 +87,7 @@ struct Buffers {
 
 /// Writes the same state as the join of release 840c7fd, which was a process function.
 #[derive(Clone, Default)]
-struct LegacyJoinFunction(ValueState<Buffers>);
+struct LegacyJoinFunction(ValueState<LegacyJoinBuffers>);
 
 impl KeyedProcessFunction<u32, u32> for LegacyJoinFunction {
     type Out = (u32, u32);
@@ -103,7 +103,10 @@ impl KeyedProcessFunction<u32, u32> for LegacyJoinFunction {
         context: &mut KeyedContext<'_, u32>,
         _: &mut Collector<Self::Out>,
     ) -> Result<(), UserError> {
-        self.0.set(context, Buffers { left: [(100, 1), (108, 2)].into(), right: [(107, 3)].into(), timer: Some(110) });
+        self.0.set(
+            context,
+            LegacyJoinBuffers { left: [(100, 1), (108, 2)].into(), right: [(107, 3)].into(), timer: Some(110) },
+        );
         context.set_event_timer(110);
         Ok(())
     }
@@ -133,19 +136,19 @@ fn a_join_goes_on_from_the_state_of_the_first_release() {
 fn a_join_releases_records_when_they_expire() {
     /// Record whose live copies are counted through an `Arc`.
     #[derive(Clone, Serialize, Deserialize)]
-    struct Counted(u8, #[serde(skip)] Option<Arc<()>>);
+    struct RefCountedRecord(u8, #[serde(skip)] Option<Arc<()>>);
 
     // A narrow join releases slices of 64 ms.
     let narrow = [(72, 4), (73, 1), (136, 1), (137, 0)];
     for (upper, expected) in [(2_010, [(2_029, 4), (2_030, 2), (2_099, 1), (2_100, 0)]), (10, narrow)] {
         let alive = Arc::new(());
         let mut job = TestJob::new().unwrap();
-        let (lefts, left) = job.input::<Counted>();
+        let (lefts, left) = job.input::<RefCountedRecord>();
         let (rights, right) = job.input::<u8>();
         let join = left.key_by(|left| left.0).interval_join(right.key_by(|right| *right), 0, upper);
         let _pairs = job.output(join.process(|left, _| left.1.is_some()));
         for (key, time) in [(1, 50), (1, 20), (2, 20), (1, 90)] {
-            job.push(&lefts, Counted(key, Some(Arc::clone(&alive))), time).unwrap();
+            job.push(&lefts, RefCountedRecord(key, Some(Arc::clone(&alive))), time).unwrap();
         }
         for (watermark, retained) in expected {
             job.watermark(&lefts, watermark).unwrap();

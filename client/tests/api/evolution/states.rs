@@ -164,7 +164,7 @@ fn longer_ttl_does_not_revive_expired_state() {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Kind {
+enum StateKind {
     Value,
     List,
     Map,
@@ -177,24 +177,24 @@ enum Kind {
 /// A type that shares no field with [`Account`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Other {
+struct UnrelatedState {
     seen: Vec<String>,
 }
 
 #[derive(Clone)]
-struct StateQuery(Kind);
+struct StateQuery(StateKind);
 
 impl KeyedProcessFunction<(), i64> for StateQuery {
     type Out = i64;
 
     fn open(&mut self, states: &mut StateRegistry<'_, ()>) -> Result<(), UserError> {
         let asked = match self.0 {
-            Kind::Value => states.value::<Account>("state").map(|_| ()),
-            Kind::List => states.list::<Account>("state").map(|_| ()),
-            Kind::Map => states.map::<i64, Account>("state").map(|_| ()),
-            Kind::Reducing => states.reducing("state", |_, _: Account| ()).map(|_| ()),
-            Kind::Aggregating => states.aggregating::<i64, _>("state", Sum).map(|_| ()),
-            Kind::OtherReducing => states.reducing("state", |_, _: Other| ()).map(|_| ()),
+            StateKind::Value => states.value::<Account>("state").map(|_| ()),
+            StateKind::List => states.list::<Account>("state").map(|_| ()),
+            StateKind::Map => states.map::<i64, Account>("state").map(|_| ()),
+            StateKind::Reducing => states.reducing("state", |_, _: Account| ()).map(|_| ()),
+            StateKind::Aggregating => states.aggregating::<i64, _>("state", Sum).map(|_| ()),
+            StateKind::OtherReducing => states.reducing("state", |_, _: UnrelatedState| ()).map(|_| ()),
         };
         Ok(asked?)
     }
@@ -206,17 +206,24 @@ impl KeyedProcessFunction<(), i64> for StateQuery {
 
 #[test]
 fn changed_state_kind_is_refused() {
-    let one_value = [Kind::Value, Kind::Reducing, Kind::Aggregating];
-    for before in [Kind::Value, Kind::List, Kind::Map, Kind::Reducing, Kind::Aggregating] {
+    let one_value = [StateKind::Value, StateKind::Reducing, StateKind::Aggregating];
+    for before in [StateKind::Value, StateKind::List, StateKind::Map, StateKind::Reducing, StateKind::Aggregating] {
         let places = RestoreSetup::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
         let mut job = places.before(|amounts| amounts.key_by(|_| ()).process(StateQuery(before)).uid("asking"));
         job.push([(0, 1)]);
         places.save(job);
-        for after in [Kind::Value, Kind::List, Kind::Map, Kind::Reducing, Kind::Aggregating, Kind::OtherReducing] {
+        for after in [
+            StateKind::Value,
+            StateKind::List,
+            StateKind::Map,
+            StateKind::Reducing,
+            StateKind::Aggregating,
+            StateKind::OtherReducing,
+        ] {
             let mut job = places.after(&[], |amounts| amounts.key_by(|_| ()).process(StateQuery(after)).uid("asking"));
             let goes_on = before == after
                 || one_value.contains(&before) && one_value.contains(&after)
-                || (before, after) == (Kind::Reducing, Kind::OtherReducing);
+                || (before, after) == (StateKind::Reducing, StateKind::OtherReducing);
             if goes_on {
                 job.push([(0, 1)]);
                 continue;

@@ -15,12 +15,12 @@ enum TimerRequest {
 
 /// Applies each `TimerRequest` and reports fired timers. With `again`, a fired timer registers another after that delay.
 #[derive(Clone)]
-struct Timers {
+struct TimerFunction {
     again: Option<i64>,
     side: OutputTag<i64>,
 }
 
-impl KeyedProcessFunction<char, (char, TimerRequest)> for Timers {
+impl KeyedProcessFunction<char, (char, TimerRequest)> for TimerFunction {
     type Out = String;
 
     fn process(
@@ -70,7 +70,7 @@ impl KeyedProcessFunction<char, (char, TimerRequest)> for Timers {
 type Harness = TestHarness<(char, TimerRequest), String>;
 
 fn harness(again: Option<i64>) -> Harness {
-    let function = Timers { again, side: OutputTag::new("side") };
+    let function = TimerFunction { again, side: OutputTag::new("side") };
     TestHarness::new(|acts: TestStream<(char, TimerRequest)>| acts.key_by(|act| act.0).process(function)).unwrap()
 }
 

@@ -177,12 +177,12 @@ fn co_process_function_shares_fields_between_its_inputs() {
 
 /// Joins a left number and a right text by key. Emits an unmatched record alone after 10 ms.
 #[derive(Clone, Default)]
-struct Join {
+struct JoinWithTimeout {
     number: ValueState<u64>,
     text: ValueState<String>,
 }
 
-impl Join {
+impl JoinWithTimeout {
     fn pair(&self, context: &mut KeyedContext<'_, u8>, out: &mut Collector<String>) {
         if let (Some(number), Some(text)) = (self.number.get(context).copied(), self.text.get(context).cloned()) {
             self.number.clear(context);
@@ -194,7 +194,7 @@ impl Join {
     }
 }
 
-impl KeyedCoProcessFunction<u8, (u8, u64), (u8, String)> for Join {
+impl KeyedCoProcessFunction<u8, (u8, u64), (u8, String)> for JoinWithTimeout {
     type Out = String;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u8>) -> Result<(), UserError> {
@@ -246,7 +246,7 @@ fn keyed_co_process_function_shares_state_and_timers() {
     let (left, left_stream) = job.input::<(u8, u64)>();
     let (right, right_stream) = job.input::<(u8, String)>();
     let joined = left_stream.key_by(|record| record.0).connect(right_stream.key_by(|record| record.0));
-    let joined = job.output(joined.process(Join::default()));
+    let joined = job.output(joined.process(JoinWithTimeout::default()));
     job.push(&left, (1, 10), 0).unwrap();
     job.push(&left, (2, 20), 1).unwrap();
     job.push(&right, (1, "ten".to_owned()), 2).unwrap();

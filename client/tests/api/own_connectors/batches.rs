@@ -7,7 +7,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tidemill::{Answer, BatchOptions, BatchSink, UserError, permanent};
 
-use super::numbers::{COUNT, Numbers};
+use super::numbers::{COUNT, NumberSource};
 use super::{with_checkpoints, without_checkpoints};
 
 /// Answers for a number in the request with this index. `None` lets the request hang.
@@ -15,12 +15,12 @@ type Script = fn(usize, u64) -> Option<Result<Answer, UserError>>;
 
 /// Records all requests. A number's key is its remainder by 3.
 #[derive(Clone)]
-struct Service {
+struct RecordingBatchSink {
     requests: Arc<Mutex<Vec<Vec<u64>>>>,
     script: Script,
 }
 
-impl BatchSink<u64> for Service {
+impl BatchSink<u64> for RecordingBatchSink {
     type Item = (u64, [u8; 8]);
 
     fn item(&mut self, number: u64, _time: i64) -> Result<Self::Item, UserError> {
@@ -55,7 +55,8 @@ fn patient() -> BatchOptions {
 /// Sends six numbers, and returns the requests or the job's error.
 fn run(options: BatchOptions, script: Script) -> Result<Vec<Vec<u64>>, String> {
     let (env, requests) = (without_checkpoints(), Arc::default());
-    env.generate_sequence(0..6, None).sink_in_batches(Service { requests: Arc::clone(&requests), script }, options);
+    env.generate_sequence(0..6, None)
+        .sink_in_batches(RecordingBatchSink { requests: Arc::clone(&requests), script }, options);
     env.execute("batches").map(|_| requests.lock().unwrap().clone()).map_err(|error| error.to_string())
 }
 
@@ -88,8 +89,8 @@ fn permanent_error_fails_the_job_with_its_reason() {
 #[test]
 fn partial_batch_is_sent_after_its_delay() {
     let env = without_checkpoints();
-    let service = Service { requests: Arc::default(), script: |_, _| Some(Err(permanent("it arrived"))) };
-    env.from_source(Numbers::default()).sink_in_batches(service, patient().linger(Duration::from_millis(10)));
+    let service = RecordingBatchSink { requests: Arc::default(), script: |_, _| Some(Err(permanent("it arrived"))) };
+    env.from_source(NumberSource::default()).sink_in_batches(service, patient().linger(Duration::from_millis(10)));
     assert!(env.execute("batches").unwrap_err().to_string().contains("it arrived"));
 }
 
@@ -100,10 +101,10 @@ fn restart_loses_no_pending_item_and_counts_each_refusal_once() {
         (_, 0) => Some(Ok(Answer::Refused("round".to_owned()))),
         _ => Some(Ok(Answer::Done)),
     };
-    let (folder, service) = (TempDir::new().unwrap(), Service { requests: Arc::default(), script });
+    let (folder, service) = (TempDir::new().unwrap(), RecordingBatchSink { requests: Arc::default(), script });
     let env = with_checkpoints(&folder);
     let options = patient().lanes(4).max_items(70).retry_for(Duration::ZERO).skip_refused(env.counter("refused"));
-    env.from_source(Numbers::default()).uid("numbers").sink_in_batches(service.clone(), options).uid("service");
+    env.from_source(NumberSource::default()).uid("numbers").sink_in_batches(service.clone(), options).uid("service");
     assert_eq!(env.execute("batches").unwrap().counter("refused"), Some(100));
     let mut requests = service.requests.lock().unwrap();
     requests.remove(3);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tidemill::{Gathering, MarkedSink, UserError};
 
-use super::numbers::{COUNT, Numbers};
+use super::numbers::{COUNT, NumberSource};
 use super::{with_checkpoints, without_checkpoints};
 
 #[derive(Default)]
@@ -45,7 +45,7 @@ impl InMemoryMarkedSink {
     fn run(&self) -> Vec<usize> {
         let folder = TempDir::new().unwrap();
         let env = with_checkpoints(&folder);
-        env.from_source(Numbers::default()).uid("numbers").sink_with_marks(self.clone()).uid("ledger");
+        env.from_source(NumberSource::default()).uid("numbers").sink_with_marks(self.clone()).uid("ledger");
         env.execute("marks").unwrap();
         self.check()
     }
@@ -128,7 +128,7 @@ fn batch_job_spills_to_disk_and_writes_at_its_end() {
 #[test]
 fn an_unbounded_job_without_checkpoints_is_refused() {
     let env = without_checkpoints();
-    env.from_source(Numbers::default()).sink_with_marks(InMemoryMarkedSink::default());
+    env.from_source(NumberSource::default()).sink_with_marks(InMemoryMarkedSink::default());
     let error = env.execute("marks").unwrap_err().to_string();
     assert!(error.contains("would never write; set execution.checkpointing.interval"), "{error}");
 }

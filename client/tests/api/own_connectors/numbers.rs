@@ -8,13 +8,13 @@ pub(crate) const COUNT: u64 = 1000;
 
 /// Emits the numbers below [`COUNT`]. The type is also its own enumerator and reader.
 #[derive(Clone, Default)]
-pub(crate) struct Numbers {
+pub(crate) struct NumberSource {
     is_found: bool,
     next: u64,
     completed: u64,
 }
 
-impl Source for Numbers {
+impl Source for NumberSource {
     type Out = u64;
     type Split = u64;
     type Enumerator = Self;
@@ -33,7 +33,7 @@ impl Source for Numbers {
     }
 }
 
-impl SplitEnumerator for Numbers {
+impl SplitEnumerator for NumberSource {
     type Split = u64;
     type State = bool;
 
@@ -46,7 +46,7 @@ impl SplitEnumerator for Numbers {
     }
 }
 
-impl SplitReader for Numbers {
+impl SplitReader for NumberSource {
     type Out = u64;
     type Split = u64;
 

@@ -7,7 +7,7 @@ use tidemill::{
     DataStream, Environment, Evictor, KeyedStream, OutputTag, Pipe, RuntimeMode, TimeWindow, Trigger, Windows,
 };
 
-use super::{Event, FiredWindow, Mean, Values, environment, event, ms, timed};
+use super::{Event, FiredWindow, ListWindowValues, Mean, environment, event, ms, timed};
 use crate::support::SplitMix64;
 
 impl SplitMix64 {
@@ -165,9 +165,9 @@ pub(crate) fn run(events: &[Event], shape: WindowSpec, lateness: i64, env: &Envi
                 let keyed = stream.stream().key_by(|event| event.key);
                 keyed.window($windows).allowed_lateness(length(lateness)).late_output(&late)
             };
-            let values = windowed().process(Values);
+            let values = windowed().process(ListWindowValues);
             let late = values.side_output(&late).map(|event: Event| event.value).collect();
-            let evicted = windowed().evictor(Evictor::count(usize::MAX)).process(Values).collect();
+            let evicted = windowed().evictor(Evictor::count(usize::MAX)).process(ListWindowValues).collect();
             let triggered = windowed().trigger(Trigger::event_time()).aggregate_with(Mean, mean).collect();
             ([values.collect(), evicted], [windowed().aggregate_with(Mean, mean).collect(), triggered], late)
         }};

@@ -31,8 +31,7 @@ impl FolderListing {
     }
 }
 
-/// The enumerator of the files' parts.
-pub struct Parts<T, F> {
+pub struct FilePartEnumerator<T, F> {
     source: FolderSource<T, F>,
     state: FolderListing,
     /// `None` before this attempt's first listing.
@@ -40,7 +39,7 @@ pub struct Parts<T, F> {
     uploads: UploadNotices,
 }
 
-impl<T: Data, F: ReadFormat<T>> Parts<T, F> {
+impl<T: Data, F: ReadFormat<T>> FilePartEnumerator<T, F> {
     pub(super) fn new(source: FolderSource<T, F>, restored: Option<FolderListing>) -> Result<Self, UserError> {
         let (url, is_watched) = (&source.location.url, source.watch_interval.is_some());
         refuse_table(source.store()?, url, false)?;
@@ -100,7 +99,7 @@ impl<T: Data, F: ReadFormat<T>> Parts<T, F> {
     }
 }
 
-impl<T: Data, F: ReadFormat<T>> SplitEnumerator for Parts<T, F> {
+impl<T: Data, F: ReadFormat<T>> SplitEnumerator for FilePartEnumerator<T, F> {
     type Split = PartPosition;
     type State = FolderListing;
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 use tidemill::{Encode, UserError, permanent};
 
-use super::{Kind, Registry};
+use super::{Registry, SchemaType};
 
 /// Readies a format for its schema and the schemas that it refers to. Returns the bytes between the id and a message.
 type Prepare<E> = fn(&mut E, &str, &[String]) -> Result<Vec<u8>, UserError>;
@@ -13,7 +13,7 @@ type Prepare<E> = fn(&mut E, &str, &[String]) -> Result<Vec<u8>, UserError>;
 pub struct SubjectWriter<E> {
     registry: Registry,
     subject: String,
-    kind: Kind,
+    kind: SchemaType,
     schema: String,
     prepare: Prepare<E>,
     /// The start of each message. Empty before the first record.
@@ -25,7 +25,7 @@ impl Registry {
     pub(crate) fn writer<E>(
         &self,
         subject: &str,
-        kind: Kind,
+        kind: SchemaType,
         schema: &str,
         format: E,
         prepare: Prepare<E>,
@@ -40,7 +40,7 @@ impl<E> SubjectWriter<E> {
     fn find_start(&mut self) -> Result<Vec<u8>, UserError> {
         let Self { registry, subject, kind, schema, prepare, format, .. } = self;
         let mut references = Vec::new();
-        if *kind == Kind::Avro {
+        if *kind == SchemaType::Avro {
             registry.resolve(&registry.references, 0, &mut references)?;
         }
         let path = prepare(format, schema, &references)?;

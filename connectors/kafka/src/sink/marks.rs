@@ -11,7 +11,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{Message, Offset, TopicPartitionList};
 use tidemill::{UserError, permanent};
 
-use super::topics::Settings;
+use super::topics::TopicConfig;
 use crate::Brokers;
 use crate::client::{ClientCallbacks, KafkaClientExt, REQUEST_TIME, code_of};
 
@@ -46,14 +46,14 @@ pub(super) fn prepare(
     admin: &AdminClient<ClientCallbacks>,
     topic: &str,
     replicas: i32,
-    output: &Settings,
+    output: &TopicConfig,
 ) -> Result<(), UserError> {
     if admin.find_topic(topic)?.is_none() {
         create(admin, topic, replicas, output)?;
     }
-    let (own, settings) = (admin.topic(topic)?.replicas, Settings::read(admin, topic)?);
+    let (own, settings) = (admin.topic(topic)?.replicas, TopicConfig::read(admin, topic)?);
     let expires = ["retention.ms", "retention.bytes"].iter().any(|name| settings.get(name) != Some("-1"));
-    let in_sync = |settings: &Settings| settings.number::<i32>("min.insync.replicas");
+    let in_sync = |settings: &TopicConfig| settings.number::<i32>("min.insync.replicas");
     let problem = if settings.get("cleanup.policy").is_some_and(|policy| policy.contains("delete")) && expires {
         "its marks expire; set cleanup.policy=compact".to_owned()
     } else if own < replicas.min(3) {
@@ -74,7 +74,7 @@ fn create(
     admin: &AdminClient<ClientCallbacks>,
     topic: &str,
     replicas: i32,
-    output: &Settings,
+    output: &TopicConfig,
 ) -> Result<(), UserError> {
     // Kafka compacts only closed segments.
     let mut new = NewTopic::new(topic, 1, TopicReplication::Fixed(replicas))

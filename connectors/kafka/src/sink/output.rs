@@ -7,9 +7,9 @@ use rdkafka::producer::BaseProducer;
 use tidemill::{Counter, UserError, permanent};
 
 use super::marks;
-use super::producer::Sender;
+use super::producer::MessageProducer;
 use super::staged::StagedMessage;
-use super::topics::{Settings, TopicLimits, TopicLimitsCache};
+use super::topics::{TopicConfig, TopicLimits, TopicLimitsCache};
 use crate::Brokers;
 use crate::client::{ClientCallbacks, KafkaClientExt, REQUEST_TIME};
 
@@ -36,17 +36,17 @@ pub(super) struct OutputConfig {
 
 impl OutputConfig {
     /// Checks the topics, and connects a producer that fits them.
-    pub(super) fn connect(&mut self, transactional_id: Option<&str>) -> Result<Sender, UserError> {
+    pub(super) fn connect(&mut self, transactional_id: Option<&str>) -> Result<MessageProducer, UserError> {
         // Only a client that is polled tells why it cannot connect.
         let probe: BaseProducer<ClientCallbacks> = self.brokers.connect(&[], &[])?;
         let (replicas, admin): (_, AdminClient<ClientCallbacks>) =
             (probe.topic(&self.topic)?.replicas, self.brokers.connect(&[], &[])?);
-        let settings = Settings::read(&admin, &self.topic)?;
+        let settings = TopicConfig::read(&admin, &self.topic)?;
         self.topics.learn(&self.topic, TopicLimits::new(&self.brokers, &settings)?);
         let mut limit = settings.number("max.message.bytes").filter(|_| !self.has_further_topics);
         if let RefusalPolicy::Divert(topic) = &self.refused {
             probe.topic(topic)?;
-            let aside = Settings::read(&admin, topic)?;
+            let aside = TopicConfig::read(&admin, topic)?;
             limit = limit.min(aside.number("max.message.bytes"));
             let rules = TopicLimits::new(&self.brokers, &aside)?;
             if rules.needs_key() {
@@ -58,7 +58,7 @@ impl OutputConfig {
         if transactional_id.is_some() {
             marks::prepare(&admin, &self.marks_topic, replicas, &settings)?;
         }
-        Sender::connect(&self.brokers, transactional_id, limit)
+        MessageProducer::connect(&self.brokers, transactional_id, limit)
     }
 
     /// Leaves out the topic's id: a topic that was created anew takes the unwritten records of its predecessor.
@@ -82,7 +82,7 @@ impl OutputConfig {
     #[inline]
     pub(super) fn send(
         &mut self,
-        sender: &Sender,
+        sender: &MessageProducer,
         mut message: StagedMessage<'_>,
         refusal: Option<String>,
     ) -> Result<bool, UserError> {

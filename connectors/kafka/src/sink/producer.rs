@@ -19,11 +19,11 @@ const BATCH_BYTES_MAX: usize = 1_000_000;
 /// The size of a batch for topics whose limit is unknown.
 const BATCH_BYTES_CAUTIOUS: usize = 128 * 1024;
 
-pub(super) struct Sender {
+pub(super) struct MessageProducer {
     pub(super) client: BaseProducer<ClientCallbacks>,
 }
 
-impl Sender {
+impl MessageProducer {
     /// Connects an idempotent producer. With `None`, it uses no transactions.
     ///
     /// `topic_limit` is the smallest `max.message.bytes`. It applies to whole batches, which librdkafka never splits.

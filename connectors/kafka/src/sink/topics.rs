@@ -29,9 +29,9 @@ const AHEAD_MS_MAX: i64 = 55 * 60 * 1000;
 const TIME_MAX: i64 = 253_402_300_800_000;
 
 /// A topic's settings. Empty without the right `DescribeConfigs`.
-pub(super) struct Settings(BTreeMap<String, String>);
+pub(super) struct TopicConfig(BTreeMap<String, String>);
 
-impl Settings {
+impl TopicConfig {
     pub(super) fn read(admin: &AdminClient<ClientCallbacks>, topic: &str) -> Result<Self, UserError> {
         let options = AdminOptions::new().request_timeout(Some(REQUEST_TIME));
         let described =
@@ -66,7 +66,7 @@ pub(super) struct TopicLimits {
 }
 
 impl TopicLimits {
-    pub(super) fn new(brokers: &Brokers, settings: &Settings) -> Result<Self, UserError> {
+    pub(super) fn new(brokers: &Brokers, settings: &TopicConfig) -> Result<Self, UserError> {
         let (own, topic) = (brokers.number("message.max.bytes")?, settings.number("max.message.bytes"));
         // The topic's limit applies after compression.
         let is_packed = ["compression.type", "compression.codec"]
@@ -197,23 +197,23 @@ impl TopicLimitsCache {
         if is_unconnected {
             return Ok(None);
         }
-        let rules = match known
-            .filter(|rules| rules.read_at.elapsed() < RULES_AGE_MAX || rules.refusal(message).is_none())
-        {
-            Some(rules) => rules,
-            None => {
-                let admin = match &self.admin {
-                    Some(admin) => admin,
-                    None => self.admin.insert(Arc::new(brokers.connect(&[], &[])?)),
-                };
-                let find = if known.is_some() { KafkaClientExt::find_topic } else { KafkaClientExt::await_topic };
-                let exists = !message.topic.is_empty()
-                    && !message.topic.contains('\0')
-                    && find(admin.as_ref(), message.topic)?.is_some();
-                let settings = if exists { Settings::read(admin, message.topic)? } else { Settings(BTreeMap::new()) };
-                TopicLimits { exists, ..TopicLimits::new(brokers, &settings)? }
-            }
-        };
+        let rules =
+            match known.filter(|rules| rules.read_at.elapsed() < RULES_AGE_MAX || rules.refusal(message).is_none()) {
+                Some(rules) => rules,
+                None => {
+                    let admin = match &self.admin {
+                        Some(admin) => admin,
+                        None => self.admin.insert(Arc::new(brokers.connect(&[], &[])?)),
+                    };
+                    let find = if known.is_some() { KafkaClientExt::find_topic } else { KafkaClientExt::await_topic };
+                    let exists = !message.topic.is_empty()
+                        && !message.topic.contains('\0')
+                        && find(admin.as_ref(), message.topic)?.is_some();
+                    let settings =
+                        if exists { TopicConfig::read(admin, message.topic)? } else { TopicConfig(BTreeMap::new()) };
+                    TopicLimits { exists, ..TopicLimits::new(brokers, &settings)? }
+                }
+            };
         self.learn(message.topic, rules);
         Ok(Some(rules))
     }

@@ -6,7 +6,7 @@ use rdkafka::producer::{BaseRecord, Producer};
 use tidemill::UserError;
 
 use super::marks::{self, MarkReader, WriterProgressMark};
-use super::producer::Sender;
+use super::producer::MessageProducer;
 use super::staged::StagedMessage;
 use super::{OutputConfig, RefusalPolicy};
 use crate::client::{KafkaClientExt, REQUEST_TIME};
@@ -21,7 +21,7 @@ const FIRST_BYTES: usize = 128 * 1024;
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Writer {
-    sender: Sender,
+    sender: MessageProducer,
     pub(super) name: String,
     /// The newest committed mark that this writer knows of.
     pub(super) mark: WriterProgressMark,

@@ -23,22 +23,22 @@ struct BufferedMessage {
     headers: Range<usize>,
 }
 
-enum Entry {
+enum BufferEntry {
     Message(BufferedMessage),
     End(i64),
     Error(Code, String),
 }
 
 #[derive(Default)]
-struct Chunk {
+struct MessageChunk {
     bytes: Vec<u8>,
     headers: Vec<(Part, Part)>,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<BufferEntry>,
     /// The memory that the chunk has taken.
     size: usize,
 }
 
-impl Chunk {
+impl MessageChunk {
     fn add(&mut self, bytes: Option<&[u8]>) -> Part {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(bytes?);
@@ -52,7 +52,7 @@ impl Chunk {
 }
 
 pub struct RawMessage<'a> {
-    chunk: &'a Chunk,
+    chunk: &'a MessageChunk,
     stored: BufferedMessage,
 }
 
@@ -84,7 +84,7 @@ impl RawMessage<'_> {
     }
 }
 
-pub(super) enum Event<'a> {
+pub(super) enum PartitionEvent<'a> {
     Message(RawMessage<'a>),
     /// The client has fetched everything before this offset, which was the partition's end.
     End(i64),
@@ -93,7 +93,7 @@ pub(super) enum Event<'a> {
 
 #[derive(Default)]
 pub(super) struct Buffer {
-    chunks: VecDeque<Chunk>,
+    chunks: VecDeque<MessageChunk>,
     /// The memory that the chunks take.
     pub(super) size: usize,
     pub(super) count: usize,
@@ -103,13 +103,13 @@ impl Buffer {
     #[inline]
     pub(super) fn push(&mut self, fetched: &FetchResult<'_>) {
         if self.chunks.back().is_none_or(|chunk| chunk.size >= CHUNK_BYTES) {
-            self.chunks.push_back(Chunk::default());
+            self.chunks.push_back(MessageChunk::default());
         }
         let Some(chunk) = self.chunks.back_mut() else { return };
         let (before, first_header) = (chunk.size, chunk.headers.len());
         let entry = match fetched.error() {
-            Some((Code::PartitionEOF, _)) => Entry::End(fetched.offset()),
-            Some((code, text)) => Entry::Error(code, String::from_utf8_lossy(text).into_owned()),
+            Some((Code::PartitionEOF, _)) => BufferEntry::End(fetched.offset()),
+            Some((code, text)) => BufferEntry::Error(code, String::from_utf8_lossy(text).into_owned()),
             None => {
                 for (name, value) in fetched.headers() {
                     let header = (chunk.add(Some(name)), chunk.add(value));
@@ -118,7 +118,7 @@ impl Buffer {
                 }
                 let (key, value, headers) =
                     (chunk.add(fetched.key()), chunk.add(fetched.value()), first_header..chunk.headers.len());
-                Entry::Message(BufferedMessage {
+                BufferEntry::Message(BufferedMessage {
                     offset: fetched.offset(),
                     epoch: fetched.epoch(),
                     timestamp: fetched.timestamp(),
@@ -129,20 +129,20 @@ impl Buffer {
             }
         };
         chunk.entries.push_back(entry);
-        chunk.size += size_of::<Entry>();
+        chunk.size += size_of::<BufferEntry>();
         self.size += chunk.size - before;
         self.count += 1;
     }
 
     #[inline]
-    pub(super) fn pop(&mut self) -> Option<Event<'_>> {
+    pub(super) fn pop(&mut self) -> Option<PartitionEvent<'_>> {
         self.trim();
         let chunk = self.chunks.front_mut()?;
         self.count -= 1;
         Some(match chunk.entries.pop_front()? {
-            Entry::Message(stored) => Event::Message(RawMessage { chunk, stored }),
-            Entry::End(offset) => Event::End(offset),
-            Entry::Error(code, text) => Event::Error(code, text),
+            BufferEntry::Message(stored) => PartitionEvent::Message(RawMessage { chunk, stored }),
+            BufferEntry::End(offset) => PartitionEvent::End(offset),
+            BufferEntry::Error(code, text) => PartitionEvent::Error(code, text),
         })
     }
 

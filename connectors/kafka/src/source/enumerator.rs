@@ -36,8 +36,7 @@ pub(super) fn upgrade(counts: BTreeMap<String, i32>) -> KnownTopics {
     (!counts.is_empty(), counts.into_iter().map(topic).collect())
 }
 
-/// The enumerator of a source's partitions.
-pub struct Partitions {
+pub struct PartitionEnumerator {
     options: KafkaSource,
     client: BaseConsumer<ClientCallbacks>,
     has_started: bool,
@@ -46,7 +45,7 @@ pub struct Partitions {
     listed_at: Option<Instant>,
 }
 
-impl Partitions {
+impl PartitionEnumerator {
     pub(super) fn new(options: KafkaSource, (has_started, mut known): KnownTopics) -> Result<Self, UserError> {
         if let Some(Err(error)) = &options.pattern {
             return Err(permanent(format!("the pattern of topics is invalid: {error}; write a regular expression")));
@@ -141,7 +140,7 @@ impl Partitions {
     }
 }
 
-impl SplitEnumerator for Partitions {
+impl SplitEnumerator for PartitionEnumerator {
     type Split = PartitionPosition;
     type State = KnownTopics;
 

@@ -7,10 +7,10 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use tidemill::{Counter, DecodeError, Reading, SmolStr, SourceOutput, SplitReader, SplitStatus, UserError, permanent};
 
-use super::buffer::{Buffer, Event, RawMessage};
+use super::buffer::{Buffer, PartitionEvent, RawMessage};
 use super::fetcher::Fetcher;
 use super::offsets::PartitionEndOffsets;
-use super::unpack::{Place, Unpack};
+use super::unpack::{MessageDecoder, TopicPartitionRef};
 use super::{BadRecords, KafkaSource, PartitionPosition};
 use crate::BadMessage;
 use crate::client::{KafkaClientExt, PROPAGATION_TIME, REQUEST_TIME};
@@ -79,7 +79,7 @@ fn reset(fetcher: &Fetcher, options: &KafkaSource, split: &mut PartitionPosition
     Ok(true)
 }
 
-impl<U: Unpack> PartitionReader<U> {
+impl<U: MessageDecoder> PartitionReader<U> {
     pub(super) fn open(
         fetcher: Arc<Mutex<Fetcher>>,
         options: &KafkaSource,
@@ -151,7 +151,7 @@ impl<U: Unpack> PartitionReader<U> {
         reason: String,
         out: &mut impl SourceOutput<U::Out>,
     ) -> Result<(), UserError> {
-        let place = Place { topic: &self.topic, partition: self.split.partition };
+        let place = TopicPartitionRef { topic: &self.topic, partition: self.split.partition };
         let bad = || BadMessage { message: place.with_value(message, message.value().map(Vec::from)), reason };
         match &self.bad {
             BadRecords::Fail => {
@@ -169,33 +169,35 @@ impl<U: Unpack> PartitionReader<U> {
         for _ in 0..MESSAGES_PER_READ {
             let Some(event) = buffer.pop() else { return Ok(PauseReason::Reading(Reading::Wait(PAUSE))) };
             // A message of the same epoch proves that the log up to it is the same.
-            let epoch = if let Event::Message(message) = &event { message.epoch() } else { None };
-            if !matches!(event, Event::Error(..))
+            let epoch = if let PartitionEvent::Message(message) = &event { message.epoch() } else { None };
+            if !matches!(event, PartitionEvent::Error(..))
                 && !std::mem::replace(&mut self.is_validated, true)
                 && let Some(last) = self.split.last.filter(|last| Some(last.1) != epoch)
             {
                 return Ok(PauseReason::Unvalidated(last));
             }
             let message = match event {
-                Event::Message(message) if self.split.end.is_some_and(|end| message.offset() >= end) => {
+                PartitionEvent::Message(message) if self.split.end.is_some_and(|end| message.offset() >= end) => {
                     return Ok(PauseReason::AtEnd);
                 }
-                Event::Message(message) => message,
-                Event::End(offset) if self.split.end.is_some_and(|end| offset >= end) => return Ok(PauseReason::AtEnd),
-                Event::End(_) if self.split.end.is_some() => return Ok(PauseReason::EarlyEnd),
-                Event::End(offset) => {
+                PartitionEvent::Message(message) => message,
+                PartitionEvent::End(offset) if self.split.end.is_some_and(|end| offset >= end) => {
+                    return Ok(PauseReason::AtEnd);
+                }
+                PartitionEvent::End(_) if self.split.end.is_some() => return Ok(PauseReason::EarlyEnd),
+                PartitionEvent::End(offset) => {
                     // Pass the markers behind the last record. They would count as lag, and as a loss once they are deleted.
                     self.split.next = self.split.next.max(offset);
                     continue;
                 }
-                Event::Error(code, text) => return Ok(PauseReason::Error(code, text)),
+                PartitionEvent::Error(code, text) => return Ok(PauseReason::Error(code, text)),
             };
             if message.offset() < self.split.next
                 || epoch.zip(self.split.last).is_some_and(|(epoch, last)| epoch < last.1)
             {
                 return Err(self.other_log(&format!("offset {} holds another record than before", message.offset())));
             }
-            let place = Place { topic: &self.topic, partition: self.split.partition };
+            let place = TopicPartitionRef { topic: &self.topic, partition: self.split.partition };
             match (self.unpack.unpack(&place, &message), message.timestamp()) {
                 (Ok(Some(_)), None) if out.needs_time() => {
                     self.on_bad(&message, "the message has no timestamp".to_owned(), out)?
@@ -289,7 +291,7 @@ impl<U: Unpack> PartitionReader<U> {
     }
 }
 
-impl<U: Unpack> SplitReader for PartitionReader<U> {
+impl<U: MessageDecoder> SplitReader for PartitionReader<U> {
     type Out = U::Out;
     type Split = PartitionPosition;
 

@@ -8,11 +8,15 @@ use super::buffer::RawMessage;
 use crate::{Header, Message};
 
 /// Builds the records of a source.
-pub trait Unpack: Clone + Send + Sync + 'static {
+pub trait MessageDecoder: Clone + Send + Sync + 'static {
     type Out: Data;
 
     /// Returns `None` to leave the message out.
-    fn unpack(&mut self, place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<Self::Out>, DecodeError>;
+    fn unpack(
+        &mut self,
+        place: &TopicPartitionRef<'_>,
+        message: &RawMessage<'_>,
+    ) -> Result<Option<Self::Out>, DecodeError>;
 }
 
 /// The records of [`KafkaSource::values`](crate::KafkaSource::values).
@@ -45,20 +49,24 @@ impl<T, D> Messages<T, D> {
     }
 }
 
-impl<T: Data, D: Decode<T>> Unpack for Values<T, D> {
+impl<T: Data, D: Decode<T>> MessageDecoder for Values<T, D> {
     type Out = T;
 
     #[inline]
-    fn unpack(&mut self, _place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<T>, DecodeError> {
+    fn unpack(&mut self, _place: &TopicPartitionRef<'_>, message: &RawMessage<'_>) -> Result<Option<T>, DecodeError> {
         message.value().map_or(Ok(None), |bytes| self.0.decode(bytes))
     }
 }
 
-impl<T: Data, D: Decode<T>> Unpack for Messages<T, D> {
+impl<T: Data, D: Decode<T>> MessageDecoder for Messages<T, D> {
     type Out = Message<T>;
 
     #[inline]
-    fn unpack(&mut self, place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<Message<T>>, DecodeError> {
+    fn unpack(
+        &mut self,
+        place: &TopicPartitionRef<'_>,
+        message: &RawMessage<'_>,
+    ) -> Result<Option<Message<T>>, DecodeError> {
         if message.headers().any(|(name, _)| str::from_utf8(name).is_err()) {
             return Err(DecodeError::Malformed("a header's name is not UTF-8".to_owned()));
         }
@@ -69,10 +77,14 @@ impl<T: Data, D: Decode<T>> Unpack for Messages<T, D> {
     }
 }
 
-impl<K: Data, T: Data, C: Decode<K>, D: Decode<T>> Unpack for KeyedMessages<K, T, C, D> {
+impl<K: Data, T: Data, C: Decode<K>, D: Decode<T>> MessageDecoder for KeyedMessages<K, T, C, D> {
     type Out = (Option<K>, Message<T>);
 
-    fn unpack(&mut self, place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<Self::Out>, DecodeError> {
+    fn unpack(
+        &mut self,
+        place: &TopicPartitionRef<'_>,
+        message: &RawMessage<'_>,
+    ) -> Result<Option<Self::Out>, DecodeError> {
         let key = match message.key().map(|bytes| self.0.decode(bytes)) {
             None => None,
             Some(Ok(None)) => return Ok(None),
@@ -87,12 +99,12 @@ impl<K: Data, T: Data, C: Decode<K>, D: Decode<T>> Unpack for KeyedMessages<K, T
 }
 
 /// The partition of a message.
-pub struct Place<'a> {
+pub struct TopicPartitionRef<'a> {
     pub(super) topic: &'a SmolStr,
     pub(super) partition: i32,
 }
 
-impl Place<'_> {
+impl TopicPartitionRef<'_> {
     pub(super) fn with_value<T>(&self, message: &RawMessage<'_>, value: Option<T>) -> Message<T> {
         let header = |(name, value): (_, Option<&[u8]>)| Header {
             key: String::from_utf8_lossy(name).into_owned(),

@@ -15,8 +15,8 @@ use postgres_protocol::message::frontend;
 use rustls::{ClientConnection, StreamOwned};
 use tidemill::{UserError, permanent};
 
-use super::worker::{TEXT_SETTINGS, TICK, Worker};
-use crate::database::{CONNECT_TIME, Server};
+use super::worker::{CaptureWorker, TEXT_SETTINGS, TICK};
+use crate::database::{CONNECT_TIME, ConnectedHost};
 use crate::error::ErrorClass;
 
 /// The interval of status messages. They keep the server from ending the connection during back pressure.
@@ -44,7 +44,7 @@ pub(super) struct Connection {
     confirmed: (u64, Instant),
 }
 
-fn dial(Server { config, tls, .. }: &Server) -> Result<Box<dyn Socket>, UserError> {
+fn dial(ConnectedHost { config, tls, .. }: &ConnectedHost) -> Result<Box<dyn Socket>, UserError> {
     let [Host::Tcp(host)] = config.get_hosts() else { return Err("the address has no TCP host".into()) };
     let mut connected = Err(io::Error::other("the host has no address"));
     for address in (host.as_str(), config.get_ports().first().copied().unwrap_or(5432)).to_socket_addrs()? {
@@ -75,7 +75,7 @@ fn dial(Server { config, tls, .. }: &Server) -> Result<Box<dyn Socket>, UserErro
 
 impl Connection {
     /// Logs in to the worker's server, under its application name.
-    pub(super) fn open<E>(worker: &mut Worker<E>) -> Result<Self, UserError> {
+    pub(super) fn open<E>(worker: &mut CaptureWorker<E>) -> Result<Self, UserError> {
         let config = &worker.server.config;
         if !matches!((config.get_hosts(), config.get_hostaddrs()), ([Host::Tcp(_)], []))
             || config.get_channel_binding() == Binding::Require
@@ -92,7 +92,7 @@ impl Connection {
         })
     }
 
-    fn log_in(server: &Server, user: &str, name: &str) -> Result<Self, UserError> {
+    fn log_in(server: &ConnectedHost, user: &str, name: &str) -> Result<Self, UserError> {
         let config = &server.config;
         let mut connection = Self {
             socket: dial(server)?,

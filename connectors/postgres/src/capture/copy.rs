@@ -4,15 +4,15 @@ use postgres::types::PgLsn;
 use postgres::{SimpleQueryMessage, SimpleQueryRow};
 use tidemill::UserError;
 
-use super::position::{Piece, Snapshot, Step};
-use super::worker::{BYTES_MAX, Event, TICK, Worker};
+use super::position::{Piece, PositionUpdate, Snapshot};
+use super::worker::{BYTES_MAX, CaptureEvent, CaptureWorker, TICK};
 use crate::Change;
 use crate::table::list;
 
 /// Most rows in one request. Fewer are requested while rows are large.
 const FETCHED_MAX: usize = 256;
 
-pub(super) fn run<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+pub(super) fn run<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     if worker.position.tables.iter().any(|table| table.copied_at.is_none() && table.pieces.is_empty()) {
         await_older_transactions(worker)?;
     }
@@ -26,7 +26,7 @@ pub(super) fn run<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
 }
 
 /// Waits until all commits before the slot's start are visible. A commit is in the log before queries see it.
-fn await_older_transactions<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+fn await_older_transactions<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     let own: String = worker.client.query_one("SELECT pg_current_xact_id()::text", &[])?.get(0);
     while worker.client.query_one("SELECT pg_snapshot_xmin(pg_current_snapshot()) < $1::text::xid8", &[&own])?.get(0) {
         worker.report(Some("the copy waits for the server's open transactions".to_owned()))?;
@@ -36,7 +36,7 @@ fn await_older_transactions<E>(worker: &mut Worker<E>) -> Result<(), UserError> 
 }
 
 /// Waits until the log is on disk. A crash takes back asynchronous commits that queries have seen.
-fn await_flush<E>(worker: &mut Worker<E>, lsn: PgLsn) -> Result<(), UserError> {
+fn await_flush<E>(worker: &mut CaptureWorker<E>, lsn: PgLsn) -> Result<(), UserError> {
     let mut has_committed = false;
     while worker.client.query_opt("SELECT WHERE pg_current_wal_flush_lsn() < $1", &[&lsn])?.is_some() {
         // The server flushes the log of open transactions only with a commit.
@@ -58,7 +58,7 @@ fn size(values: &[Option<&str>]) -> usize {
 }
 
 /// Fetches rows up to the limits of a piece. Also returns whether the table has ended.
-fn fetch<E>(worker: &mut Worker<E>) -> Result<(Vec<SimpleQueryRow>, bool), UserError> {
+fn fetch<E>(worker: &mut CaptureWorker<E>) -> Result<(Vec<SimpleQueryRow>, bool), UserError> {
     let (mut rows, mut bytes, mut largest) = (Vec::new(), 0, 1);
     while rows.len() < worker.options.piece_rows && bytes < BYTES_MAX {
         let before = rows.len();
@@ -77,7 +77,7 @@ fn fetch<E>(worker: &mut Worker<E>) -> Result<(Vec<SimpleQueryRow>, bool), UserE
     Ok((rows, false))
 }
 
-fn copy_piece<E>(worker: &mut Worker<E>, index: usize) -> Result<(), UserError> {
+fn copy_piece<E>(worker: &mut CaptureWorker<E>, index: usize) -> Result<(), UserError> {
     let captured = &worker.tables[index];
     let (name, key) = (&captured.table.name, captured.table.key_list());
     let columns = list("", captured.layout.columns.iter().map(|(name, _)| name));
@@ -100,10 +100,14 @@ fn copy_piece<E>(worker: &mut Worker<E>, index: usize) -> Result<(), UserError> 
         let key = captured.key(&captured.layout, &values)?;
         let change = worker.decode(index, &captured.layout, &key, Change::Insert(&values))?;
         let step = match place {
-            0 => Step::Piece(index, Piece { snapshot: snapshot.clone(), last: Some(key) }),
-            _ => Step::Row(index, key),
+            0 => PositionUpdate::Piece(index, Piece { snapshot: snapshot.clone(), last: Some(key) }),
+            _ => PositionUpdate::Row(index, key),
         };
-        worker.send(Event { step, change: Some((change, 0)), bytes: size(&values) }, |_| Ok(()))?;
+        worker.send(CaptureEvent { step, change: Some((change, 0)), bytes: size(&values) }, |_| Ok(()))?;
     }
-    if has_ended { worker.advance(Step::Copied(index, snapshot, moment.get::<_, PgLsn>(1).into())) } else { Ok(()) }
+    if has_ended {
+        worker.advance(PositionUpdate::Copied(index, snapshot, moment.get::<_, PgLsn>(1).into()))
+    } else {
+        Ok(())
+    }
 }

@@ -7,7 +7,7 @@ use tidemill::UserError;
 
 use super::position::{AwaitedRow, TableFacts};
 use super::premises::altered;
-use super::worker::Worker;
+use super::worker::CaptureWorker;
 use crate::table::Table;
 
 /// Most dropped partitions that a position remembers.
@@ -15,7 +15,7 @@ const FORMER_PARTS_MAX: usize = 1000;
 
 /// Refuses partitions that went with their rows. Returns the partitions that are gone.
 pub(super) fn compare<E>(
-    worker: &Worker<E>,
+    worker: &CaptureWorker<E>,
     table: &Table,
     old: &TableFacts,
     parts: &[Row],
@@ -37,7 +37,7 @@ pub(super) fn compare<E>(
 }
 
 pub(super) fn lost_partition<E>(
-    worker: &Worker<E>,
+    worker: &CaptureWorker<E>,
     table: &Table,
     instance: &dyn std::fmt::Debug,
 ) -> Result<(), UserError> {
@@ -57,7 +57,7 @@ pub(super) fn lost_partition<E>(
 /// `SET UNLOGGED` and `SET LOGGED` from a `TRUNCATE` with inserts: both write a new file and its rows at once. The
 /// server refuses `SET UNLOGGED` for an ordinary table that a publication lists by name.
 pub(super) fn awaited_rows<E>(
-    worker: &mut Worker<E>,
+    worker: &mut CaptureWorker<E>,
     table: &Table,
     old: &TableFacts,
     parts: &[Row],

@@ -136,7 +136,7 @@ impl Position {
 
 /// One advance of the position. The first number is a table's index.
 #[derive(Clone)]
-pub(super) enum Step {
+pub(super) enum PositionUpdate {
     /// A piece begins with its first row.
     Piece(usize, Piece),
     /// The newest piece has a further row.
@@ -169,23 +169,23 @@ impl CapturePosition {
         }
     }
 
-    pub(super) fn advance(&mut self, step: Step) {
+    pub(super) fn advance(&mut self, step: PositionUpdate) {
         match step {
-            Step::Piece(table, piece) => self.tables[table].pieces.push(piece),
-            Step::Row(table, key) => {
+            PositionUpdate::Piece(table, piece) => self.tables[table].pieces.push(piece),
+            PositionUpdate::Row(table, key) => {
                 if let Some(piece) = self.tables[table].pieces.last_mut() {
                     piece.last = Some(key);
                 }
             }
-            Step::Copied(table, snapshot, lsn) => {
+            PositionUpdate::Copied(table, snapshot, lsn) => {
                 self.tables[table].pieces.push(Piece { snapshot, last: None });
                 self.tables[table].copied_at = Some(lsn);
             }
-            Step::Change(table, partial) => self.tables[table].partial = partial,
-            Step::Facts(table, facts) => self.tables[table].facts = Some(*facts),
-            Step::History(history) => self.history = Some(history),
-            Step::Began(commit) => self.newest = Some(commit),
-            Step::Reached(lsn) => {
+            PositionUpdate::Change(table, partial) => self.tables[table].partial = partial,
+            PositionUpdate::Facts(table, facts) => self.tables[table].facts = Some(*facts),
+            PositionUpdate::History(history) => self.history = Some(history),
+            PositionUpdate::Began(commit) => self.newest = Some(commit),
+            PositionUpdate::Reached(lsn) => {
                 self.lsn = self.lsn.max(Some(lsn));
                 let passed = self.tables.iter_mut().filter(|table| table.copied_at.is_some_and(|end| lsn >= end));
                 passed.for_each(|table| table.pieces.clear());

@@ -3,9 +3,9 @@
 use postgres::Row;
 use tidemill::{UserError, permanent};
 
-use super::position::{Step, TableFacts};
+use super::position::{PositionUpdate, TableFacts};
 use super::value::RowLayout;
-use super::worker::{CapturedTable, Worker};
+use super::worker::{CaptureWorker, CapturedTable};
 use super::{parts, publication};
 use crate::table::Table;
 
@@ -36,7 +36,11 @@ pub(super) fn code(text: &str) -> String {
 }
 
 /// Fails unless the user has accepted this very alteration. `instance` tells it from later alterations like it.
-pub(super) fn altered<E>(worker: &Worker<E>, problem: &str, instance: &dyn std::fmt::Debug) -> Result<(), UserError> {
+pub(super) fn altered<E>(
+    worker: &CaptureWorker<E>,
+    problem: &str,
+    instance: &dyn std::fmt::Debug,
+) -> Result<(), UserError> {
     let code = code(&format!("{problem}{instance:?}"));
     if worker.options.accepted.contains(&code) {
         return Ok(());
@@ -48,7 +52,11 @@ pub(super) fn altered<E>(worker: &Worker<E>, problem: &str, instance: &dyn std::
 }
 
 /// Checks what the table itself must offer, and returns its parts. A new partition gets time for its replica identity.
-pub(super) fn check_table<E>(worker: &mut Worker<E>, index: usize, table: &Table) -> Result<Vec<Row>, UserError> {
+pub(super) fn check_table<E>(
+    worker: &mut CaptureWorker<E>,
+    index: usize,
+    table: &Table,
+) -> Result<Vec<Row>, UserError> {
     let (parts, name) = (worker.client.query(PARTS, &[&table.oid])?, &table.name);
     let lacking = |column: usize, wanted: bool| {
         parts.iter().find(|part| part.get::<_, bool>(column) != wanted).map(|part| part.get::<_, &str>(2))
@@ -78,7 +86,7 @@ pub(super) fn check_table<E>(worker: &mut Worker<E>, index: usize, table: &Table
 }
 
 /// Refuses to pass for a synchronous standby. The error is passing, because cluster managers set `*` for a while.
-fn check_standbys<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+fn check_standbys<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     if worker.client.query_opt("SELECT WHERE current_setting('synchronous_standby_names') LIKE '%*%'", &[])?.is_none() {
         return Ok(());
     }
@@ -88,7 +96,7 @@ fn check_standbys<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
 }
 
 /// Reads the catalogue, and compares it with the position's facts.
-pub(super) fn check<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+pub(super) fn check<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     let mut tables = Vec::new();
     worker.report(None)?;
     check_standbys(worker)?;
@@ -98,7 +106,7 @@ pub(super) fn check<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
         let (captured, facts) = describe(worker, index)?;
         worker.client.batch_execute("COMMIT")?;
         if worker.position.tables[index].facts.as_ref() != Some(&facts) {
-            worker.advance(Step::Facts(index, Box::new(facts)))?;
+            worker.advance(PositionUpdate::Facts(index, Box::new(facts)))?;
         }
         tables.push(captured);
     }
@@ -106,7 +114,7 @@ pub(super) fn check<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
     Ok(())
 }
 
-fn describe<E>(worker: &mut Worker<E>, index: usize) -> Result<(CapturedTable, TableFacts), UserError> {
+fn describe<E>(worker: &mut CaptureWorker<E>, index: usize) -> Result<(CapturedTable, TableFacts), UserError> {
     let table = Table::find(&mut worker.client, &worker.options.tables[index].0)?;
     let old = worker.position.tables[index].facts.clone();
     if old.as_ref().is_some_and(|old| old.oid != table.oid) {
@@ -145,7 +153,7 @@ fn describe<E>(worker: &mut Worker<E>, index: usize) -> Result<(CapturedTable, T
 }
 
 fn compare_columns<E>(
-    worker: &Worker<E>,
+    worker: &CaptureWorker<E>,
     index: usize,
     table: &Table,
     old: &TableFacts,

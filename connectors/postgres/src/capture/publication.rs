@@ -3,7 +3,7 @@
 use postgres_protocol::escape::escape_identifier;
 use tidemill::{UserError, permanent};
 
-use super::worker::Worker;
+use super::worker::CaptureWorker;
 use crate::table::{Column, Table};
 
 /// From this version on, `REPLICA IDENTITY FULL` makes updates fail unless all generated columns are published.
@@ -43,11 +43,11 @@ pub(super) enum Membership {
     Member(PublicationMode),
 }
 
-fn refusal<E>(worker: &Worker<E>, table: &Table, problem: &str) -> UserError {
+fn refusal<E>(worker: &CaptureWorker<E>, table: &Table, problem: &str) -> UserError {
     permanent(format!("cannot capture table {} with publication {}: {problem}", table.name, worker.options.publication))
 }
 
-pub(super) fn find<E>(worker: &mut Worker<E>, table: &Table) -> Result<Membership, UserError> {
+pub(super) fn find<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<Membership, UserError> {
     let Some(publication) = worker.client.query_opt(PUBLICATION, &[&worker.options.publication, &table.oid])? else {
         return Ok(Membership::NoPublication);
     };
@@ -94,7 +94,7 @@ pub(super) fn find<E>(worker: &mut Worker<E>, table: &Table) -> Result<Membershi
 
 /// Refuses a table whose updates fail, or would fail, because of the publication.
 pub(super) fn check_harmless<E>(
-    worker: &Worker<E>,
+    worker: &CaptureWorker<E>,
     table: &Table,
     published: Option<&PublicationMode>,
 ) -> Result<(), UserError> {
@@ -116,7 +116,7 @@ pub(super) fn check_harmless<E>(
 }
 
 /// Creates the publication, or adds the program's new tables to the source's own publication.
-pub(super) fn prepare<E>(worker: &mut Worker<E>, tables: &[Table], has_slot: bool) -> Result<(), UserError> {
+pub(super) fn prepare<E>(worker: &mut CaptureWorker<E>, tables: &[Table], has_slot: bool) -> Result<(), UserError> {
     let (publication, is_own) =
         (escape_identifier(&worker.options.publication), worker.options.publication == worker.options.slot);
     let only = |table: &Table| format!("ONLY {}", table.name);
@@ -157,7 +157,7 @@ pub(super) fn prepare<E>(worker: &mut Worker<E>, tables: &[Table], has_slot: boo
 }
 
 /// Returns how the table is published, which it must be.
-pub(super) fn require<E>(worker: &mut Worker<E>, table: &Table) -> Result<PublicationMode, UserError> {
+pub(super) fn require<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<PublicationMode, UserError> {
     let Membership::Member(published) = find(worker, table)? else {
         return Err(refusal(
             worker,

@@ -9,7 +9,7 @@ use postgres::types::PgLsn;
 use tidemill::{Data, Reading, SourceOutput, SplitReader, SplitStatus, UserError, permanent};
 
 use super::position::CapturePosition;
-use super::worker::{Event, Options, TICK, Worker, WorkerSignals};
+use super::worker::{CaptureEvent, CaptureOptions, CaptureWorker, TICK, WorkerSignals};
 use super::{copy, slot, stream};
 use crate::error::explain;
 
@@ -20,14 +20,18 @@ const CONFIRM_TIME: Duration = Duration::from_secs(60);
 
 /// The task's end of the capture. Dropping it ends the thread.
 pub struct ChangeReader<E> {
-    events: Receiver<Result<Event<E>, UserError>>,
+    events: Receiver<Result<CaptureEvent<E>, UserError>>,
     position: CapturePosition,
     link: Arc<WorkerSignals>,
 }
 
 impl<E: Data> ChangeReader<E> {
     /// Starts the thread. Unless it `emits`, it only checks the position and confirms it.
-    pub(super) fn start(options: Options<E>, mut position: CapturePosition, emits: bool) -> Result<Self, UserError> {
+    pub(super) fn start(
+        options: CaptureOptions<E>,
+        mut position: CapturePosition,
+        emits: bool,
+    ) -> Result<Self, UserError> {
         if options.tables.is_empty() {
             return Err(permanent("the source has no table; name one with PostgresTables::table"));
         }
@@ -36,11 +40,12 @@ impl<E: Data> ChangeReader<E> {
         let (start, weak) = (position.clone(), Arc::downgrade(&link));
         std::thread::Builder::new().name("change capture".to_owned()).spawn(move || {
             let action = format!("capture with slot {}", options.slot);
-            let ended = Worker::connect(options, start, emits.then(|| sender.clone()), weak).and_then(|mut worker| {
-                slot::prepare(&mut worker)?;
-                copy::run(&mut worker)?;
-                stream::run(&mut worker)
-            });
+            let ended =
+                CaptureWorker::connect(options, start, emits.then(|| sender.clone()), weak).and_then(|mut worker| {
+                    slot::prepare(&mut worker)?;
+                    copy::run(&mut worker)?;
+                    stream::run(&mut worker)
+                });
             if let Err(error) = ended {
                 // Sending fails only after the task has ended.
                 let _ = sender.send(Err(explain(&action, error)));
@@ -51,7 +56,7 @@ impl<E: Data> ChangeReader<E> {
 }
 
 /// Moves the slot to a position, through a capture that checks the position first.
-pub(super) fn confirm<E: Data>(options: &Options<E>, position: CapturePosition) -> Result<(), UserError> {
+pub(super) fn confirm<E: Data>(options: &CaptureOptions<E>, position: CapturePosition) -> Result<(), UserError> {
     let Some(lsn) = position.lsn.filter(|_| position.tables.iter().all(|table| table.copied_at.is_some())) else {
         return Ok(());
     };
@@ -78,7 +83,7 @@ impl<E: Data> SplitReader for ChangeReader<E> {
 
     fn read<O: SourceOutput<E>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
         for _ in 0..EVENTS_MAX {
-            let Event { step, change, bytes } = match self.events.try_recv() {
+            let CaptureEvent { step, change, bytes } = match self.events.try_recv() {
                 Ok(event) => event?,
                 Err(TryRecvError::Empty) => return Ok(Reading::Wait(Duration::from_millis(2))),
                 Err(TryRecvError::Disconnected) => {

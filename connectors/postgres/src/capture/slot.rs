@@ -7,8 +7,8 @@ use postgres_protocol::escape::escape_literal;
 use tidemill::{UserError, permanent};
 
 use super::connection::Connection;
-use super::position::{Commit, History, Step};
-use super::worker::{TICK, Worker};
+use super::position::{Commit, History, PositionUpdate};
+use super::worker::{CaptureWorker, TICK};
 use super::{premises, publication};
 use crate::table::Table;
 
@@ -20,7 +20,7 @@ const RELEASE_TIME: Duration = Duration::from_secs(10);
 /// From this version on, standbys can follow a slot.
 const FAILOVER_VERSION: i32 = 170_000;
 
-pub(super) fn prepare<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+pub(super) fn prepare<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     let facts = "SELECT $1 ~ '^[a-z0-9_]{1,63}$', current_setting('wal_level') = 'logical',
         NOT ($2 AND pg_is_in_recovery())";
     let copies = worker.position.tables.iter().any(|table| table.copied_at.is_none());
@@ -45,14 +45,14 @@ pub(super) fn prepare<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
     let lsn = confirmed.map_or_else(|| create(worker), Ok)?;
     let lsn = worker.position.lsn.unwrap_or(lsn);
     if worker.position.history.as_ref().is_none_or(|known| known.system != history.system) {
-        worker.advance(Step::Began(Commit { lsn, transaction: None }))?;
+        worker.advance(PositionUpdate::Began(Commit { lsn, transaction: None }))?;
     }
-    worker.advance(Step::History(history))?;
-    worker.advance(Step::Reached(lsn))
+    worker.advance(PositionUpdate::History(history))?;
+    worker.advance(PositionUpdate::Reached(lsn))
 }
 
 /// Looks the tables up and checks them, before anything is created.
-fn find_tables<E>(worker: &mut Worker<E>) -> Result<Vec<Table>, UserError> {
+fn find_tables<E>(worker: &mut CaptureWorker<E>) -> Result<Vec<Table>, UserError> {
     let mut tables: Vec<Table> = Vec::new();
     for index in 0..worker.options.tables.len() {
         let table = Table::find(&mut worker.client, &worker.options.tables[index].0)?;
@@ -74,7 +74,7 @@ fn find_tables<E>(worker: &mut Worker<E>) -> Result<Vec<Table>, UserError> {
 }
 
 /// Evicts this job's earlier attempts, and yields to any other job. A lock stands for the slot during the copy.
-fn take<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+fn take<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     // The server may not have noticed that an earlier attempt is dead.
     let evict = "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
         WHERE application_name = $1 AND pid <> pg_backend_pid()";
@@ -104,7 +104,7 @@ pub(super) fn set_back(slot: &str, evidence: &str) -> UserError {
 }
 
 /// Checks that the server's log contains the job's position, and returns the log's identity.
-fn check_history<E>(worker: &mut Worker<E>) -> Result<History, UserError> {
+fn check_history<E>(worker: &mut CaptureWorker<E>) -> Result<History, UserError> {
     let mut connection = Connection::open(worker)?;
     let [system, timeline, end, ..] = &connection.query("IDENTIFY_SYSTEM")?[..] else {
         return Err("the server does not identify itself".into());
@@ -136,7 +136,7 @@ fn check_history<E>(worker: &mut Worker<E>) -> Result<History, UserError> {
 }
 
 /// Refuses a foreign slot that may have passed changes before their table was published.
-fn check_ages<E>(worker: &mut Worker<E>, tables: &[Table]) -> Result<(), UserError> {
+fn check_ages<E>(worker: &mut CaptureWorker<E>, tables: &[Table]) -> Result<(), UserError> {
     let find = "SELECT age(catalog_xmin) FROM pg_replication_slots WHERE slot_name = $1";
     let slot_age: i32 = worker.client.query_one(find, &[&worker.options.slot])?.try_get(0)?;
     for table in tables {
@@ -152,7 +152,7 @@ fn check_ages<E>(worker: &mut Worker<E>, tables: &[Table]) -> Result<(), UserErr
     Ok(())
 }
 
-fn create<E>(worker: &mut Worker<E>) -> Result<u64, UserError> {
+fn create<E>(worker: &mut CaptureWorker<E>) -> Result<u64, UserError> {
     let failover = if worker.version >= FAILOVER_VERSION { ", failover => NOT pg_is_in_recovery()" } else { "" };
     let create = format!("SELECT lsn FROM pg_create_logical_replication_slot($1, 'pgoutput'{failover})");
     worker.report(Some(format!(
@@ -164,7 +164,9 @@ fn create<E>(worker: &mut Worker<E>) -> Result<u64, UserError> {
 }
 
 /// Checks that the slot has all changes after the position. Returns its own position, or `None` if it is yet to be made.
-pub(super) fn check<E>(Worker { options, client, position, .. }: &mut Worker<E>) -> Result<Option<u64>, UserError> {
+pub(super) fn check<E>(
+    CaptureWorker { options, client, position, .. }: &mut CaptureWorker<E>,
+) -> Result<Option<u64>, UserError> {
     let find = "SELECT confirmed_flush_lsn, (wal_status = 'lost') IS TRUE,
         (plugin = 'pgoutput' AND database = current_database()) IS TRUE FROM pg_replication_slots WHERE slot_name = $1";
     let refuse = |problem: &str| Err(permanent(format!("replication slot {} {problem}; {ANEW}", options.slot)));

@@ -10,20 +10,20 @@ use tidemill::{UserError, permanent};
 
 use super::connection::Connection;
 use super::pgoutput::{self, Begin, Message, Values};
-use super::position::{AwaitedRow, Commit, Key, Snapshot, Step, TableFacts};
+use super::position::{AwaitedRow, Commit, Key, PositionUpdate, Snapshot, TableFacts};
 use super::value::RowLayout;
-use super::worker::{CapturedTable, Event, TICK, Worker};
+use super::worker::{CaptureEvent, CaptureWorker, CapturedTable, TICK};
 use super::{parts, premises, slot};
 use crate::Change;
-use crate::table::{KeyColumn, Kind};
+use crate::table::{ColumnKind, KeyColumn};
 
 const MALFORMED: &str = "the replication stream is malformed; check that the server is PostgreSQL 14 or later";
 
 /// The silence after which the job's status shows it. Each status message asks for an answer.
 const SILENCE_REPORTED: Duration = Duration::from_secs(10);
 
-struct Stream<'a, E> {
-    worker: &'a mut Worker<E>,
+struct ReplicationStream<'a, E> {
+    worker: &'a mut CaptureWorker<E>,
     connection: Connection,
     /// The captured table's index and the columns, for each table or partition that the stream has described.
     relations: HashMap<u32, (usize, Rc<RowLayout>)>,
@@ -42,7 +42,7 @@ struct Stream<'a, E> {
 }
 
 /// Runs until the task ends or the connection fails.
-pub(super) fn run<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+pub(super) fn run<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     let (resumed_at, newest) = (worker.position.lsn.unwrap_or(0), worker.position.newest);
     let start = format!(
         "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names {})",
@@ -56,7 +56,7 @@ pub(super) fn run<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
     let confirmed = slot::check(worker)?.unwrap_or(0);
     let expected = newest.filter(|newest| newest.transaction.is_some() && newest.lsn >= confirmed);
     let (relations, counts) = (HashMap::new(), Vec::new());
-    let mut stream = Stream {
+    let mut stream = ReplicationStream {
         worker,
         connection,
         relations,
@@ -83,14 +83,14 @@ pub(super) fn run<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
     }
 }
 
-impl<E> Stream<'_, E> {
+impl<E> ReplicationStream<'_, E> {
     fn confirm(&mut self, is_urgent: bool) -> Result<(), UserError> {
         self.connection.confirm(if self.is_verified { self.worker.confirmable()? } else { 0 }, is_urgent)
     }
 
-    fn send(&mut self, step: Step, change: Option<(E, i64)>, bytes: usize) -> Result<(), UserError> {
+    fn send(&mut self, step: PositionUpdate, change: Option<(E, i64)>, bytes: usize) -> Result<(), UserError> {
         let attend = |lsn| self.connection.confirm(if self.is_verified { lsn } else { 0 }, false);
-        self.worker.send(Event { step, change, bytes }, attend)
+        self.worker.send(CaptureEvent { step, change, bytes }, attend)
     }
 
     fn handle(&mut self, message: Message<'_>, bytes: usize) -> Result<(), UserError> {
@@ -132,7 +132,7 @@ impl<E> Stream<'_, E> {
         self.is_verified |= commit.lsn >= self.resumed_at;
         self.has_truncated = false;
         (self.transaction, self.counts) = (Some(begin), vec![0; self.worker.tables.len()]);
-        self.send(Step::Began(commit), None, 0)
+        self.send(PositionUpdate::Began(commit), None, 0)
     }
 
     fn reach(&mut self, lsn: u64) -> Result<(), UserError> {
@@ -145,7 +145,7 @@ impl<E> Stream<'_, E> {
             None => self.is_verified |= lsn >= self.resumed_at,
         }
         self.worker.reached(lsn)?;
-        self.send(Step::Reached(lsn), None, 0)
+        self.send(PositionUpdate::Reached(lsn), None, 0)
     }
 
     fn owner(&self, oid: u32) -> Option<usize> {
@@ -190,7 +190,8 @@ impl<E> Stream<'_, E> {
             }
             return Ok(());
         };
-        let column = |(name, of): &(&str, u32)| Ok(((*name).to_owned(), Kind::find(&mut self.worker.client, *of)?));
+        let column =
+            |(name, of): &(&str, u32)| Ok(((*name).to_owned(), ColumnKind::find(&mut self.worker.client, *of)?));
         let layout = RowLayout::new(columns.iter().map(column).collect::<Result<_, postgres::Error>>()?);
         self.relations.insert(oid, (index, Rc::new(layout)));
         Ok(())
@@ -242,16 +243,16 @@ impl<E> Stream<'_, E> {
 
     /// Refuses a label that its enum no longer has. It was added and renamed between two checks.
     fn check_labels(&mut self, index: usize, layout: &RowLayout, row: &Values<'_>) -> Result<(), UserError> {
-        let is_known = |worker: &Worker<E>, label: &str| {
+        let is_known = |worker: &CaptureWorker<E>, label: &str| {
             worker.position.tables[index].facts.iter().flat_map(|facts| &facts.type_parts).any(|(_, own)| own == label)
         };
-        for ((name, _), label) in layout.columns.iter().zip(row).filter(|((_, kind), _)| *kind == Kind::Label) {
+        for ((name, _), label) in layout.columns.iter().zip(row).filter(|((_, kind), _)| *kind == ColumnKind::Label) {
             let is_read = self.worker.options.tables[index].1.reads(name);
             let Some(label) = label.filter(|label| is_read && !is_known(self.worker, label)) else { continue };
             self.await_visible()?;
             self.worker.check()?;
             // The column may have another type by now.
-            let is_enum = self.worker.tables[index].layout.columns.contains(&(name.clone(), Kind::Label));
+            let is_enum = self.worker.tables[index].layout.columns.contains(&(name.clone(), ColumnKind::Label));
             if is_enum && !is_known(self.worker, label) {
                 premises::altered(self.worker, &format!("the label {label:?} of column {name} was renamed"), &())?;
             }
@@ -275,7 +276,7 @@ impl<E> Stream<'_, E> {
         let mut facts = Box::new(facts.clone());
         facts.awaited.retain(|row| !is_meant(row));
         facts.unused_parts.retain(|own| *own != part);
-        self.send(Step::Facts(index, facts), None, 0)
+        self.send(PositionUpdate::Facts(index, facts), None, 0)
     }
 
     /// Emits a change unless the job has it already. Without a key, the change concerns all rows.
@@ -295,7 +296,7 @@ impl<E> Stream<'_, E> {
             return Ok(());
         }
         let record = self.worker.decode(index, layout, key.unwrap_or(&Key::new()), change)?;
-        self.send(Step::Change(index, place), Some((record, time)), bytes)
+        self.send(PositionUpdate::Change(index, place), Some((record, time)), bytes)
     }
 
     /// Returns whether the key's piece saw the transaction.

@@ -11,17 +11,17 @@ use tidemill_types::{Shape, Value, to_value};
 
 use self::text::ColumnText;
 use crate::Change;
-use crate::table::Kind;
+use crate::table::ColumnKind;
 
 /// The names and kinds of a row's values.
 pub(super) struct RowLayout {
-    pub(super) columns: Vec<(String, Kind)>,
+    pub(super) columns: Vec<(String, ColumnKind)>,
     /// Whether a record of these columns was compared with them.
     is_checked: Cell<bool>,
 }
 
 impl RowLayout {
-    pub(super) fn new(columns: Vec<(String, Kind)>) -> Self {
+    pub(super) fn new(columns: Vec<(String, ColumnKind)>) -> Self {
         Self { columns, is_checked: Cell::new(false) }
     }
 

@@ -9,11 +9,11 @@ use postgres::Client;
 use postgres_protocol::escape::escape_literal;
 use tidemill::{SplitStatus, UserError, permanent};
 
-use super::position::{CapturePosition, Key, Step};
+use super::position::{CapturePosition, Key, PositionUpdate};
 use super::premises;
 use super::value::{RowLayout, RowOrigin, RowType};
 use crate::Change;
-use crate::database::{Database, Server};
+use crate::database::{ConnectedHost, Database};
 use crate::table::Table;
 
 /// Makes the copy and the stream print values alike, and in the forms that `value` reads.
@@ -51,7 +51,7 @@ const CAUGHT_UP_TIME: Duration = Duration::from_secs(5);
 const ENDED: &str = "the task has ended";
 
 #[derive(Clone)]
-pub(super) struct Options<E> {
+pub(super) struct CaptureOptions<E> {
     pub(super) database: Database,
     pub(super) tables: Vec<(String, RowType<E>)>,
     pub(super) slot: String,
@@ -66,8 +66,8 @@ pub(super) struct Options<E> {
     pub(super) job: Option<String>,
 }
 
-pub(super) struct Event<E> {
-    pub(super) step: Step,
+pub(super) struct CaptureEvent<E> {
+    pub(super) step: PositionUpdate,
     /// The record and its time. `None` if only the position advances.
     pub(super) change: Option<(E, i64)>,
     /// The size of the record's texts.
@@ -104,10 +104,10 @@ pub(super) struct CapturedTable {
     pub(super) layout: RowLayout,
 }
 
-pub(super) struct Worker<E> {
-    pub(super) options: Options<E>,
+pub(super) struct CaptureWorker<E> {
+    pub(super) options: CaptureOptions<E>,
     pub(super) client: Client,
-    pub(super) server: Server,
+    pub(super) server: ConnectedHost,
     /// The server's version, such as 150004.
     pub(super) version: i32,
     /// The application name of this job's connections to the slot.
@@ -123,15 +123,15 @@ pub(super) struct Worker<E> {
     /// The log's end at a recent time, until the stream reaches it.
     log_end: Option<(u64, Instant)>,
     /// `None`: records are neither decoded nor sent.
-    events: Option<Sender<Result<Event<E>, UserError>>>,
+    events: Option<Sender<Result<CaptureEvent<E>, UserError>>>,
     link: Weak<WorkerSignals>,
 }
 
-impl<E> Worker<E> {
+impl<E> CaptureWorker<E> {
     pub(super) fn connect(
-        options: Options<E>,
+        options: CaptureOptions<E>,
         position: CapturePosition,
-        events: Option<Sender<Result<Event<E>, UserError>>>,
+        events: Option<Sender<Result<CaptureEvent<E>, UserError>>>,
         link: Weak<WorkerSignals>,
     ) -> Result<Self, UserError> {
         let (mut client, server) = options.database.find_server()?;
@@ -228,14 +228,14 @@ impl<E> Worker<E> {
         self.options.tables[index].1.decode(&RowOrigin { table, layout, key, optional }, change)
     }
 
-    pub(super) fn advance(&mut self, step: Step) -> Result<(), UserError> {
-        self.send(Event { step, change: None, bytes: 0 }, |_| Ok(()))
+    pub(super) fn advance(&mut self, step: PositionUpdate) -> Result<(), UserError> {
+        self.send(CaptureEvent { step, change: None, bytes: 0 }, |_| Ok(()))
     }
 
     /// Queues an event. While the queue is full, `attend` is called with the position to confirm.
     pub(super) fn send(
         &mut self,
-        event: Event<E>,
+        event: CaptureEvent<E>,
         mut attend: impl FnMut(u64) -> Result<(), UserError>,
     ) -> Result<(), UserError> {
         self.position.advance(event.step.clone());

@@ -3,7 +3,7 @@
 use tidemill::{Data, MarkedSink, SinkStart, Spread, UserError, permanent};
 
 use super::PostgresSink;
-use super::staged::{self, Action};
+use super::staged::{self, RowAction};
 use crate::Change;
 use crate::table::Table;
 
@@ -52,11 +52,11 @@ impl<T: Data> MarkedSink<Change<T>> for ChangeSink<T> {
             Change::Truncate if options.spread != Spread::None => Err(options.unordered("a truncation")),
             Change::Insert(row) => self.sink.stage(row, time, staged),
             Change::Update { before, after } => {
-                self.sink.stage_row(Action::Replace, &before, staged)?;
+                self.sink.stage_row(RowAction::Replace, &before, staged)?;
                 self.sink.stage(after, time, staged)
             }
-            Change::Delete(row) => self.sink.stage_row(Action::Delete, &row, staged),
-            Change::Truncate => staged::stage(Action::Truncate, &(), staged),
+            Change::Delete(row) => self.sink.stage_row(RowAction::Delete, &row, staged),
+            Change::Truncate => staged::stage(RowAction::Truncate, &(), staged),
         }
     }
 

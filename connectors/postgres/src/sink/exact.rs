@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use tidemill_types::DecimalText;
 
 use super::rows::Row;
-use crate::table::{Column, Kind, Table};
+use crate::table::{Column, ColumnKind, Table};
 
 /// What a type's modifier has beside the number that was declared.
 const MODIFIER_OFFSET: i32 = 4;
@@ -22,7 +22,7 @@ pub(super) fn alteration(json: &str, column: &Column, is_utc: bool) -> Option<&'
     if [Type::INT2, Type::INT4, Type::INT8, Type::TEXT, Type::BOOL, Type::UUID, Type::JSON, Type::JSONB].contains(&of) {
         return None;
     }
-    let is_array = matches!(column.kind, Kind::Array(..));
+    let is_array = matches!(column.kind, ColumnKind::Array(..));
     match json.as_bytes().first()? {
         b'n' => None,
         b'[' if is_array => {
@@ -65,7 +65,7 @@ pub(super) fn cut_interval(
         let values =
             rows.iter().map(|row| format!(r#"{{"v":{}}}"#, row.values.get(&index).map_or("null", AsRef::as_ref)));
         let (json, whole) =
-            (format!("[{}]", values.collect::<Vec<_>>().join(",")), if *kind == Kind::Text { "" } else { "[]" });
+            (format!("[{}]", values.collect::<Vec<_>>().join(",")), if *kind == ColumnKind::Text { "" } else { "[]" });
         let cut = format!(
             "SELECT FROM json_to_recordset($1::json) AS given(v interval{whole}) WHERE v <> v::{declared} LIMIT 1"
         );

@@ -8,8 +8,8 @@ use tidemill::{UserError, permanent};
 use tidemill_types::Shape;
 
 use super::exact::alteration;
-use super::staged::{self, Action, JSON_NULL};
-use crate::table::{Column, Kind, Table};
+use super::staged::{self, JSON_NULL, RowAction};
+use crate::table::{Column, ColumnKind, Table};
 
 /// Each named column's index, and its value in JSON.
 pub(super) type Values<'a> = BTreeMap<usize, Cow<'a, str>>;
@@ -17,7 +17,7 @@ pub(super) type Values<'a> = BTreeMap<usize, Cow<'a, str>>;
 #[derive(Clone)]
 pub(super) struct Row<'a> {
     /// Never `Replace`.
-    pub(super) action: Action,
+    pub(super) action: RowAction,
     pub(super) json: &'a str,
     pub(super) values: Values<'a>,
     /// The JSON of the key's values. Empty unless rows are upserted.
@@ -39,11 +39,16 @@ pub(super) struct RecordMapping {
 }
 
 /// Tells whether a column's value is given as the text of its type, because JSON's form would be ambiguous.
-pub(super) fn is_given_as_text(kind: &Kind) -> bool {
+pub(super) fn is_given_as_text(kind: &ColumnKind) -> bool {
     match kind {
-        Kind::Json | Kind::Bytes => true,
-        Kind::Array(element, _) => is_given_as_text(element),
-        Kind::Bool | Kind::Integer | Kind::Float | Kind::Timestamp | Kind::Label | Kind::Text => false,
+        ColumnKind::Json | ColumnKind::Bytes => true,
+        ColumnKind::Array(element, _) => is_given_as_text(element),
+        ColumnKind::Bool
+        | ColumnKind::Integer
+        | ColumnKind::Float
+        | ColumnKind::Timestamp
+        | ColumnKind::Label
+        | ColumnKind::Text => false,
     }
 }
 
@@ -52,20 +57,20 @@ impl RecordMapping {
         let mut rows: Vec<Row<'a>> = Vec::new();
         for (action, json) in staged::rows(staged)? {
             let mut row = self.row(action, json, table)?;
-            if let Some(before) = rows.pop_if(|before| before.action == Action::Replace)
+            if let Some(before) = rows.pop_if(|before| before.action == RowAction::Replace)
                 && before.key != row.key
             {
-                rows.push(Row { action: Action::Delete, ..before });
-                row.is_moved = row.action == Action::Write;
+                rows.push(Row { action: RowAction::Delete, ..before });
+                row.is_moved = row.action == RowAction::Write;
             }
             rows.push(row);
         }
         Ok(rows)
     }
 
-    fn row<'a>(&self, action: Action, json: &'a str, table: &Table) -> Result<Row<'a>, UserError> {
+    fn row<'a>(&self, action: RowAction, json: &'a str, table: &Table) -> Result<Row<'a>, UserError> {
         let (name, mut values, mut refusal) = (&table.name, Values::new(), None);
-        if action == Action::Truncate {
+        if action == RowAction::Truncate {
             return Ok(Row { action, json, values, key: Vec::new(), is_moved: false, refusal });
         }
         let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json).map_err(|error| {
@@ -85,7 +90,7 @@ impl RecordMapping {
             }
             let shape = if let Shape::Map(_, shape) = &self.shape { Some(&**shape) } else { self.shape.field(field) };
             values.insert(index, convert(value.get(), &column.kind, shape)?);
-            if self.is_exact && (action == Action::Write || table.key.iter().any(|key| key.name == *field)) {
+            if self.is_exact && (action == RowAction::Write || table.key.iter().any(|key| key.name == *field)) {
                 let problem = self.problem(value.get(), column, table);
                 refusal = refusal.or(problem.map(|problem| format!("{field}, as {}, {problem}", column.declared)));
             }
@@ -95,21 +100,21 @@ impl RecordMapping {
             let advice = "give the table a primary key, and the record a field for each of its columns";
             permanent(format!("cannot upsert into table {name}: the key is missing; {advice}"))
         })?;
-        if action != Action::Write {
+        if action != RowAction::Write {
             values.retain(|index, _| table.key.iter().any(|key| key.name == table.columns[*index].name));
         }
         Ok(Row { action, json, values, key, is_moved: false, refusal })
     }
 
     fn problem(&self, json: &str, column: &Column, table: &Table) -> Option<&'static str> {
-        if self.shape == Shape::Flattened && column.kind == Kind::Json && json.starts_with('"') {
+        if self.shape == Shape::Flattened && column.kind == ColumnKind::Json && json.starts_with('"') {
             return Some("may be a document's text or a JSON string; use a struct without flatten");
         }
         alteration(json, column, table.is_session_utc)
     }
 }
 
-fn convert<'a>(json: &'a str, kind: &Kind, shape: Option<&Shape>) -> Result<Cow<'a, str>, UserError> {
+fn convert<'a>(json: &'a str, kind: &ColumnKind, shape: Option<&Shape>) -> Result<Cow<'a, str>, UserError> {
     if is_given_as_text(kind) {
         return Ok(serde_json::to_string(&text(json, kind, shape))?.into());
     }
@@ -117,20 +122,20 @@ fn convert<'a>(json: &'a str, kind: &Kind, shape: Option<&Shape>) -> Result<Cow<
 }
 
 /// Returns the text that the server reads as the value. `None` is `NULL`.
-fn text(json: &str, kind: &Kind, shape: Option<&Shape>) -> Option<String> {
+fn text(json: &str, kind: &ColumnKind, shape: Option<&Shape>) -> Option<String> {
     let (shape, string) = (shape.map(Shape::required), || serde_json::from_str::<String>(json).ok());
     let converted = match kind {
         _ if json == "null" => return None,
-        Kind::Json if json == JSON_NULL => Some("null".to_owned()),
+        ColumnKind::Json if json == JSON_NULL => Some("null".to_owned()),
         _ if json == JSON_NULL => return None,
         // A `String` holds the document's text, as it does in the source.
-        Kind::Json => {
+        ColumnKind::Json => {
             string().filter(|text| shape == Some(&Shape::Text) && serde_json::from_str::<&RawValue>(text).is_ok())
         }
-        Kind::Bytes => {
+        ColumnKind::Bytes => {
             serde_json::from_str::<Vec<u8>>(json).map(|bytes| format!("\\x{}", hex::encode(bytes))).ok().or_else(string)
         }
-        Kind::Array(element, delimiter) => {
+        ColumnKind::Array(element, delimiter) => {
             let inner = if let Some(Shape::List(inner)) = shape { Some(inner.as_ref()) } else { None };
             let quote = |text: String| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
             let one = |item: &&RawValue| text(item.get(), element, inner).map_or("NULL".to_owned(), quote);
@@ -138,7 +143,12 @@ fn text(json: &str, kind: &Kind, shape: Option<&Shape>) -> Option<String> {
             let join = |items: Vec<_>| items.iter().map(one).collect::<Vec<_>>().join(&delimiter.to_string());
             items.map(|items| format!("{{{}}}", join(items))).or_else(string)
         }
-        Kind::Bool | Kind::Integer | Kind::Float | Kind::Timestamp | Kind::Label | Kind::Text => string(),
+        ColumnKind::Bool
+        | ColumnKind::Integer
+        | ColumnKind::Float
+        | ColumnKind::Timestamp
+        | ColumnKind::Label
+        | ColumnKind::Text => string(),
     };
     Some(converted.unwrap_or_else(|| json.to_owned()))
 }

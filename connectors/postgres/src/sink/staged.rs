@@ -11,7 +11,7 @@ pub(super) const JSON_NULL: &str = r#"{"$tidemill::null":0}"#;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Action {
+pub(super) enum RowAction {
     Write = b'+',
     Delete = b'-',
     /// The row before the next row's update. It is deleted if its key differs.
@@ -19,7 +19,7 @@ pub(super) enum Action {
     Truncate = b'!',
 }
 
-pub(super) fn stage(action: Action, record: &impl Serialize, staged: &mut Vec<u8>) -> Result<(), UserError> {
+pub(super) fn stage(action: RowAction, record: &impl Serialize, staged: &mut Vec<u8>) -> Result<(), UserError> {
     let unfit = |error: &dyn std::fmt::Display| permanent(format!("cannot turn a record into a row: {error}"));
     let (value, start) = (to_value(record).map_err(|error| unfit(&error))?, staged.len());
     staged.push(action as u8);
@@ -32,10 +32,10 @@ pub(super) fn stage(action: Action, record: &impl Serialize, staged: &mut Vec<u8
 }
 
 /// Splits staged bytes into each row's action and JSON.
-pub(super) fn rows(staged: &[u8]) -> Result<Vec<(Action, &str)>, UserError> {
+pub(super) fn rows(staged: &[u8]) -> Result<Vec<(RowAction, &str)>, UserError> {
     let row = |text| {
         let (letter, json) = str::split_at_checked(text, 1)?;
-        let all = [Action::Write, Action::Delete, Action::Replace, Action::Truncate];
+        let all = [RowAction::Write, RowAction::Delete, RowAction::Replace, RowAction::Truncate];
         Some((all.into_iter().find(|action| [*action as u8] == letter.as_bytes())?, json))
     };
     let rows = str::from_utf8(staged).ok().and_then(|text| text.split_terminator('\0').map(row).collect());

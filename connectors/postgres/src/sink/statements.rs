@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::rows::{Row, is_given_as_text};
-use super::staged::Action;
+use super::staged::RowAction;
 use crate::table::{Column, Table, list};
 
 const ROWS_MAX: usize = 10_000;
@@ -34,15 +34,15 @@ fn merge_by_key<'a>(rows: &[Row<'a>]) -> Vec<Row<'a>> {
     let (mut truncate, mut deletes, mut writes) = (None, BTreeMap::new(), BTreeMap::<_, Row<'a>>::new());
     for row in rows {
         match row.action {
-            Action::Write => {
+            RowAction::Write => {
                 let merge = |earlier: &mut Row<'a>| earlier.values.extend(row.values.clone());
                 writes.entry(&row.key).and_modify(merge).or_insert_with(|| row.clone());
             }
-            Action::Delete | Action::Replace => {
+            RowAction::Delete | RowAction::Replace => {
                 writes.remove(&row.key);
                 deletes.insert(&row.key, row);
             }
-            Action::Truncate => (truncate, deletes, writes) = (Some(row), BTreeMap::new(), BTreeMap::new()),
+            RowAction::Truncate => (truncate, deletes, writes) = (Some(row), BTreeMap::new(), BTreeMap::new()),
         }
     }
     let mut writes: Vec<_> = writes.into_values().collect();
@@ -90,7 +90,7 @@ fn refuse_rows(table: &Table, source: &str, condition: &str, error: &str, messag
 
 fn statement(table: &Table, rows: &[Row<'_>], upserts: bool) -> String {
     let (name, first) = (&table.name, &rows[0]);
-    if first.action == Action::Truncate {
+    if first.action == RowAction::Truncate {
         // `TRUNCATE` would block readers, and show them an empty table in older snapshots.
         return delete(table, None, "true");
     }
@@ -100,7 +100,7 @@ fn statement(table: &Table, rows: &[Row<'_>], upserts: bool) -> String {
         format!("t.{0} OPERATOR({1}.=) r.{0}", escape_identifier(&column.name), column.operators)
     };
     let same_key = table.key.iter().map(equal).collect::<Vec<_>>().join(" AND ");
-    if first.action != Action::Write {
+    if first.action != RowAction::Write {
         return delete(table, Some(&source), &same_key);
     }
     let names = list("", columns.iter().map(|column| &column.name));

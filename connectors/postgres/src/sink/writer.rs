@@ -9,7 +9,7 @@ use tidemill::{Spread, UserError, permanent};
 use super::Options;
 use super::exact::cut_interval;
 use super::rows::{RecordMapping, Row};
-use super::staged::Action;
+use super::staged::RowAction;
 use super::statements::statements;
 use crate::error::{ErrorClass, causes};
 use crate::table::Table;
@@ -96,7 +96,7 @@ impl Writer {
             return Err(format!("cannot write to table {}: {reason}", table.name).into());
         }
         let rows = options.mapping.rows(staged, &table)?;
-        if rows.windows(2).any(|pair| (pair[0].action, pair[1].action) == (Action::Delete, Action::Write)) {
+        if rows.windows(2).any(|pair| (pair[0].action, pair[1].action) == (RowAction::Delete, RowAction::Write)) {
             options.refuse_cascades(&table)?;
         }
         if options.spread == Spread::Arbitrary && options.mapping.upserts {
@@ -151,7 +151,7 @@ impl BatchApplier<'_, '_> {
         match (rows, &self.rejects) {
             ([row], Some(rejects)) => {
                 let insert = format!("INSERT INTO {} (record, reason) VALUES ($1, $2)", rejects.name);
-                let reason = format!("{}{reason}", if row.action == Action::Write { "" } else { "delete: " });
+                let reason = format!("{}{reason}", if row.action == RowAction::Write { "" } else { "delete: " });
                 self.transaction.query_typed(&insert, &[(&row.json, Type::TEXT), (&reason, Type::TEXT)])?;
                 Ok(())
             }

@@ -75,7 +75,7 @@ impl SourceFixture for PostgresTableFixture {
     }
 }
 
-impl SourceFixture for Files {
+impl SourceFixture for FolderSourceFixture {
     type Source = FolderSource<u64, Lines<Json<u64>>>;
 
     fn create(&mut self, numbers: Range<u64>) -> Self::Source {
@@ -104,7 +104,7 @@ fn postgres_source_meets_the_contract() {
 
 #[test]
 fn folder_source_meets_the_contract() {
-    check_source(Files(Folder::default()));
+    check_source(FolderSourceFixture(Folder::default()));
 }
 
 struct TopicSinkFixture(Vec<CommittedConsumer>);
@@ -153,7 +153,7 @@ impl MarkedFixture for PostgresTableFixture {
     }
 }
 
-struct Files(Folder);
+struct FolderSourceFixture(Folder);
 
 /// Folders below a location whose name needs escaping.
 struct FolderSinkFixture<F>(F);

@@ -77,16 +77,16 @@ fn times_keep_their_unit() {
 fn no_format_rounds_a_decimal_or_drops_a_float() {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
     #[serde(tag = "type")]
-    enum Tagged {
+    enum InternallyTaggedEnum {
         Sale { price: Decimal, rate: f64 },
     }
     #[derive(Clone, Serialize, Deserialize)]
-    struct Flat {
+    struct FlattenedRow {
         #[serde(flatten)]
         row: Row<Decimal>,
     }
     assert_fails(
-        read(FolderSource::new(format!("{}/long.parquet", *THEIRS), Parquet::<Flat>::new())),
+        read(FolderSource::new(format!("{}/long.parquet", *THEIRS), Parquet::<FlattenedRow>::new())),
         &["more digits"],
     );
     assert_fails(theirs::<Decimal>("tiny.parquet"), &["more digits"]);
@@ -98,14 +98,15 @@ fn no_format_rounds_a_decimal_or_drops_a_float() {
     assert_eq!(serde_json::to_string(&values.unwrap()).unwrap(), r#"[["007","NaN",1.5]]"#);
     let sale =
         |price: &str| format!(r#"{{"type": "Sale", "rate": 0.10000000000000001, "price": {price}, "x": {long}}}"#);
-    let exact = Tagged::Sale { price: long.parse().unwrap(), rate: 0.1 };
+    let exact = InternallyTaggedEnum::Sale { price: long.parse().unwrap(), rate: 0.1 };
     assert_eq!(Json::new().decode(sale(long).as_bytes()).unwrap(), Some(exact.clone()));
     assert_eq!(
-        read(FolderSource::<Tagged, _>::new(folder.write("json", sale(long)), JsonOptions::default())).unwrap(),
+        read(FolderSource::<InternallyTaggedEnum, _>::new(folder.write("json", sale(long)), JsonOptions::default()))
+            .unwrap(),
         [exact]
     );
     for price in ["1e-30", &format!("\"0.{}\"", "1".repeat(29))] {
-        assert_fails(Json::<Tagged>::new().decode(sale(price).as_bytes()), &["more digits"]);
+        assert_fails(Json::<InternallyTaggedEnum>::new().decode(sale(price).as_bytes()), &["more digits"]);
     }
     assert_fails(Json::new().encode(&[None, Some(f64::NAN)], &mut Vec::new()), &["NaN"]);
     Json::new().encode(&[None, Some(1.5)], &mut Vec::new()).unwrap();
@@ -123,7 +124,7 @@ fn no_format_rounds_a_decimal_or_drops_a_float() {
 #[test]
 fn a_missing_field_gets_its_default_and_a_skipped_one_null() {
     #[derive(Clone, Serialize, Deserialize)]
-    struct Sparse {
+    struct RowWithSkippedField {
         #[serde(skip_serializing_if = "Option::is_none")]
         skipped: Option<String>,
     }
@@ -131,7 +132,7 @@ fn a_missing_field_gets_its_default_and_a_skipped_one_null() {
     let schema =
         format!(r#"{{"type": "record", "name": "S", "fields": [{}, {}]}}"#, field("skipped"), field("missing"));
     let mut bytes = Vec::new();
-    Avro::new(&schema).unwrap().encode(&Sparse { skipped: None }, &mut bytes).unwrap();
+    Avro::new(&schema).unwrap().encode(&RowWithSkippedField { skipped: None }, &mut bytes).unwrap();
     assert_eq!(bytes, b"\x02\x00\x02x");
 }
 

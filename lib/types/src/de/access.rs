@@ -2,15 +2,15 @@
 
 use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
 
-use super::{Reader, RecordTypeInfo};
+use super::{RecordTypeInfo, ValueDeserializer};
 use crate::{Error, Shape, Value};
 
-pub(super) struct Items<'a, I> {
+pub(super) struct SeqDeserializer<'a, I> {
     items: I,
     conversion: &'a RecordTypeInfo,
 }
 
-impl<'a, I: ExactSizeIterator<Item = Value<'a>>> Items<'a, I> {
+impl<'a, I: ExactSizeIterator<Item = Value<'a>>> SeqDeserializer<'a, I> {
     pub(super) fn visit<'de, V: Visitor<'de>>(
         items: I,
         conversion: &'a RecordTypeInfo,
@@ -25,11 +25,14 @@ impl<'a, I: ExactSizeIterator<Item = Value<'a>>> Items<'a, I> {
     }
 }
 
-impl<'de, 'a, I: ExactSizeIterator<Item = Value<'a>>> de::SeqAccess<'de> for Items<'a, I> {
+impl<'de, 'a, I: ExactSizeIterator<Item = Value<'a>>> de::SeqAccess<'de> for SeqDeserializer<'a, I> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        self.items.next().map(|value| seed.deserialize(Reader { value, conversion: self.conversion })).transpose()
+        self.items
+            .next()
+            .map(|value| seed.deserialize(ValueDeserializer { value, conversion: self.conversion }))
+            .transpose()
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -37,45 +40,51 @@ impl<'de, 'a, I: ExactSizeIterator<Item = Value<'a>>> de::SeqAccess<'de> for Ite
     }
 }
 
-pub(super) struct Entries<'a, I> {
+pub(super) struct MapDeserializer<'a, I> {
     entries: I,
     /// The entry whose key was read.
     current: (Value<'a>, Value<'a>),
     conversion: &'a RecordTypeInfo,
 }
 
-impl<'a, I> Entries<'a, I> {
+impl<'a, I> MapDeserializer<'a, I> {
     pub(super) fn new(entries: I, conversion: &'a RecordTypeInfo) -> Self {
         Self { entries, current: (Value::Null, Value::Null), conversion }
     }
 }
 
-impl<'de, 'a, I: Iterator<Item = (Value<'a>, Value<'a>)>> de::MapAccess<'de> for Entries<'a, I> {
+impl<'de, 'a, I: Iterator<Item = (Value<'a>, Value<'a>)>> de::MapAccess<'de> for MapDeserializer<'a, I> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
         let Some(entry) = self.entries.next() else { return Ok(None) };
         self.current = entry;
-        seed.deserialize(Reader { value: self.current.0.clone(), conversion: self.conversion }).map(Some)
+        seed.deserialize(ValueDeserializer { value: self.current.0.clone(), conversion: self.conversion }).map(Some)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         let value = std::mem::replace(&mut self.current.1, Value::Null);
-        seed.deserialize(Reader { value, conversion: self.conversion }).map_err(|error| match &self.current.0 {
-            Value::Text(name) => error.within(name),
-            _ => error,
+        seed.deserialize(ValueDeserializer { value, conversion: self.conversion }).map_err(|error| {
+            match &self.current.0 {
+                Value::Text(name) => error.within(name),
+                _ => error,
+            }
         })
     }
 }
 
-pub(super) struct Variant<'a> {
+pub(super) struct VariantDeserializer<'a> {
     name: &'static str,
-    data: Reader<'a>,
+    data: ValueDeserializer<'a>,
 }
 
-impl<'a> Variant<'a> {
+impl<'a> VariantDeserializer<'a> {
     /// Chooses the variant by the name of the value's type, by its symbol, or as the only variant that can hold it.
-    pub(super) fn choose(reader: Reader<'a>, name: &str, variants: &'static [&'static str]) -> Result<Self, Error> {
+    pub(super) fn choose(
+        reader: ValueDeserializer<'a>,
+        name: &str,
+        variants: &'static [&'static str],
+    ) -> Result<Self, Error> {
         let conversion = reader.conversion;
         let (branch, value) = match reader.value {
             Value::Branch(branch, value) => (Some(branch), *value),
@@ -85,7 +94,7 @@ impl<'a> Variant<'a> {
         };
         let exact = |wanted: &str| variants.iter().copied().find(|variant| *variant == wanted);
         let similar = |wanted: &str| variants.iter().copied().find(|variant| variant.eq_ignore_ascii_case(wanted));
-        let chosen = |name, value| Ok(Self { name, data: Reader { value, conversion } });
+        let chosen = |name, value| Ok(Self { name, data: ValueDeserializer { value, conversion } });
         let full = if let Value::Row(names, _) = &value { names.full_names.first() } else { None };
         let by_name = |branch| exact(branch).or_else(|| similar(branch));
         if let Some(variant) = full.and_then(|full| exact(full)).or_else(|| branch.and_then(by_name)) {
@@ -136,7 +145,7 @@ fn holds(shape: &Shape, value: &Value<'_>) -> bool {
     )
 }
 
-impl<'de> de::EnumAccess<'de> for Variant<'_> {
+impl<'de> de::EnumAccess<'de> for VariantDeserializer<'_> {
     type Error = Error;
     type Variant = Self;
 
@@ -147,11 +156,11 @@ impl<'de> de::EnumAccess<'de> for Variant<'_> {
         } else {
             Value::Text(self.name.into())
         };
-        Ok((seed.deserialize(Reader { value, conversion: self.data.conversion })?, self))
+        Ok((seed.deserialize(ValueDeserializer { value, conversion: self.data.conversion })?, self))
     }
 }
 
-impl<'de> de::VariantAccess<'de> for Variant<'_> {
+impl<'de> de::VariantAccess<'de> for VariantDeserializer<'_> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {

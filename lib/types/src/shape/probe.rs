@@ -8,12 +8,12 @@ use serde::de::value::StrDeserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
 use super::{FieldShape, Shape};
-use crate::de::Reader;
+use crate::de::ValueDeserializer;
 use crate::{DecimalText, Error, RecordTypeInfo, TimeUnit, Value};
 
 /// One step from a type to a part of it.
 #[derive(Default)]
-pub(super) struct Step {
+pub(super) struct TypePathStep {
     /// The index of the field or variant.
     index: usize,
     /// Values for the parts before it: a tuple's earlier elements, or a map's key.
@@ -39,21 +39,21 @@ struct ProbeFindings {
     field: Cell<Option<u64>>,
 }
 
-fn run<T: DeserializeOwned>(path: &[Step]) -> ProbeFindings {
+fn run<T: DeserializeOwned>(path: &[TypePathStep]) -> ProbeFindings {
     let notes = ProbeFindings::default();
-    drop(T::deserialize(Probe { path, notes: &notes }));
+    drop(T::deserialize(ProbeDeserializer { path, notes: &notes }));
     notes
 }
 
 /// Returns the shape at the end of the path. `enclosing` names the structs and enums on the way there.
-pub(super) fn explore<T: DeserializeOwned>(path: &mut Vec<Step>, enclosing: &mut Vec<&'static str>) -> Shape {
+pub(super) fn explore<T: DeserializeOwned>(path: &mut Vec<TypePathStep>, enclosing: &mut Vec<&'static str>) -> Shape {
     let Some((request, name)) = run::<T>(path).request.take() else { return Shape::Any };
     if enclosing.contains(&name) {
         return Shape::Any;
     }
     enclosing.push(name);
     let mut part = |index: usize, before: Vec<Value<'static>>| {
-        path.push(Step { index, before });
+        path.push(TypePathStep { index, before });
         let found = (explore::<T>(path, enclosing), run::<T>(path).field.get());
         path.pop();
         found
@@ -99,19 +99,24 @@ pub(super) fn explore<T: DeserializeOwned>(path: &mut Vec<Step>, enclosing: &mut
 }
 
 #[derive(Clone, Copy)]
-struct Probe<'a> {
-    path: &'a [Step],
+struct ProbeDeserializer<'a> {
+    path: &'a [TypePathStep],
     notes: &'a ProbeFindings,
 }
 
-impl<'a> Probe<'a> {
+impl<'a> ProbeDeserializer<'a> {
     /// Returns the way to the next part. At the path's end, notes the request and fails.
     fn step<T>(self, request: RequestedShape) -> Result<ProbeAccess<'a>, Error> {
         let Some((step, path)) = self.path.split_first() else {
             *self.notes.request.borrow_mut() = Some((request, type_name::<T>()));
             return Err(Error::new("probed"));
         };
-        Ok(ProbeAccess { before: step.before.iter(), index: step.index, name: None, next: Probe { path, ..self } })
+        Ok(ProbeAccess {
+            before: step.before.iter(),
+            index: step.index,
+            name: None,
+            next: ProbeDeserializer { path, ..self },
+        })
     }
 
     /// Notes a type without parts. Its name tells the types that read texts and numbers apart.
@@ -143,7 +148,7 @@ const fn int(bits: u8, is_signed: bool) -> Shape {
     Shape::Int { bits, is_signed }
 }
 
-impl<'de> Deserializer<'de> for Probe<'_> {
+impl<'de> Deserializer<'de> for ProbeDeserializer<'_> {
     type Error = Error;
 
     plain! {
@@ -219,16 +224,15 @@ struct ProbeAccess<'a> {
     index: usize,
     /// The name of the field or variant. `None` in a list or map.
     name: Option<&'static str>,
-    next: Probe<'a>,
+    next: ProbeDeserializer<'a>,
 }
 
 impl ProbeAccess<'_> {
     fn next<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         match (self.name.take(), self.before.next()) {
             (Some(name), _) => seed.deserialize(StrDeserializer::new(name)),
-            (None, Some(value)) => {
-                seed.deserialize(Reader { value: value.clone(), conversion: &RecordTypeInfo::with(Shape::Any) })
-            }
+            (None, Some(value)) => seed
+                .deserialize(ValueDeserializer { value: value.clone(), conversion: &RecordTypeInfo::with(Shape::Any) }),
             (None, None) => seed.deserialize(self.next),
         }
     }
@@ -261,14 +265,14 @@ impl<'de> de::MapAccess<'de> for ProbeAccess<'_> {
 
 impl<'de, 'a> de::EnumAccess<'de> for ProbeAccess<'a> {
     type Error = Error;
-    type Variant = Probe<'a>;
+    type Variant = ProbeDeserializer<'a>;
 
-    fn variant_seed<S: DeserializeSeed<'de>>(mut self, seed: S) -> Result<(S::Value, Probe<'a>), Error> {
+    fn variant_seed<S: DeserializeSeed<'de>>(mut self, seed: S) -> Result<(S::Value, ProbeDeserializer<'a>), Error> {
         Ok((self.next(seed)?, self.next))
     }
 }
 
-impl<'de> de::VariantAccess<'de> for Probe<'_> {
+impl<'de> de::VariantAccess<'de> for ProbeDeserializer<'_> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {

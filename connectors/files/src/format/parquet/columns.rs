@@ -10,7 +10,7 @@ pub(super) enum FieldTypeOverride {
     Decimal { precision: u8, scale: u8 },
 }
 
-struct Columns<'a> {
+struct SchemaBuilder<'a> {
     schema: Schema,
     /// The choices that have not met their field yet.
     choices: Vec<(String, FieldTypeOverride)>,
@@ -23,7 +23,7 @@ pub(super) fn schema(
     first: &Value<'_>,
     choices: &[(String, FieldTypeOverride)],
 ) -> Result<Schema, Error> {
-    let mut columns = Columns { schema: Schema::default(), choices: choices.to_vec(), conversion };
+    let mut columns = SchemaBuilder { schema: Schema::default(), choices: choices.to_vec(), conversion };
     columns.schema.root = columns.add(&conversion.shape, Some(first), "")?;
     if !matches!(columns.schema.types[columns.schema.root], Type::Record(..)) {
         return Err(Error::new("the record is not a struct"));
@@ -33,7 +33,7 @@ pub(super) fn schema(
     })
 }
 
-impl Columns<'_> {
+impl SchemaBuilder<'_> {
     fn add(&mut self, shape: &Shape, sample: Option<&Value<'_>>, path: &str) -> Result<usize, Error> {
         let items = if let Some(Value::List(items)) = sample { items.as_slice() } else { &[] };
         let entry = if let Some(Value::Map(entries)) = sample { entries.first() } else { None };

@@ -36,7 +36,7 @@ impl<'a> PlainValues<'a> {
     }
 }
 
-struct Field<'a> {
+struct FieldColumn<'a> {
     /// The name under which the struct takes the column.
     name: &'static str,
     plain: PlainValues<'a>,
@@ -47,7 +47,7 @@ struct Field<'a> {
 
 /// The columns of a batch, each of which is a field of the struct.
 pub(super) struct FastRowDecoder<'a> {
-    fields: Vec<Field<'a>>,
+    fields: Vec<FieldColumn<'a>>,
     conversion: &'a RecordTypeInfo,
 }
 
@@ -58,7 +58,7 @@ impl<'a> FastRowDecoder<'a> {
         arrays: &'a [ArrayRef],
         conversion: &'a RecordTypeInfo,
     ) -> Self {
-        let fields = names.iter().zip(&columns.parts).zip(arrays).map(|((name, column), array)| Field {
+        let fields = names.iter().zip(&columns.parts).zip(arrays).map(|((name, column), array)| FieldColumn {
             name,
             plain: PlainValues::of(array),
             nulls: array.nulls(),
@@ -71,7 +71,7 @@ impl<'a> FastRowDecoder<'a> {
     /// Returns `None` if the general way must read the row, or explain why it does not fit.
     #[inline]
     pub(super) fn read<T: DeserializeOwned>(&self, row: usize) -> Option<T> {
-        T::deserialize(Row { rest: &self.fields, conversion: self.conversion, row }).ok()
+        T::deserialize(RowDeserializer { rest: &self.fields, conversion: self.conversion, row }).ok()
     }
 }
 
@@ -93,13 +93,13 @@ impl serde::de::Error for FastPathUnsupported {
     }
 }
 
-struct Row<'a> {
-    rest: &'a [Field<'a>],
+struct RowDeserializer<'a> {
+    rest: &'a [FieldColumn<'a>],
     conversion: &'a RecordTypeInfo,
     row: usize,
 }
 
-impl<'de> Deserializer<'de> for Row<'_> {
+impl<'de> Deserializer<'de> for RowDeserializer<'_> {
     type Error = FastPathUnsupported;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, FastPathUnsupported> {
@@ -128,7 +128,7 @@ fn asks_for<S, T>() -> bool {
     type_name::<S>() == type_name::<PhantomData<T>>()
 }
 
-impl<'de> MapAccess<'de> for Row<'_> {
+impl<'de> MapAccess<'de> for RowDeserializer<'_> {
     type Error = FastPathUnsupported;
 
     #[inline(always)]

@@ -8,18 +8,18 @@ use serde::de::{Deserializer, Error as _, IntoDeserializer, Visitor};
 use serde_json::Error;
 use tidemill_types::DecimalText;
 
-use crate::table::Kind;
+use crate::table::ColumnKind;
 
 pub(super) struct ColumnText<'a> {
     /// `None` is NULL.
     text: Option<Cow<'a, str>>,
-    kind: &'a Kind,
+    kind: &'a ColumnKind,
     /// Whether the field is an `Option`, which tells JSON's null from SQL's.
     is_optional: bool,
 }
 
 impl<'a> ColumnText<'a> {
-    pub(super) fn new(text: Option<Cow<'a, str>>, kind: &'a Kind) -> Self {
+    pub(super) fn new(text: Option<Cow<'a, str>>, kind: &'a ColumnKind) -> Self {
         Self { text, kind, is_optional: false }
     }
 
@@ -35,7 +35,7 @@ impl<'a> ColumnText<'a> {
     /// Parses a float that prints as the same number.
     fn float<N: std::str::FromStr + std::fmt::LowerExp>(&self) -> Result<N, Error> {
         let (text, number) = (self.text()?, self.parse::<N>()?);
-        let is_own_type = *self.kind == Kind::Float && size_of::<N>() == 8;
+        let is_own_type = *self.kind == ColumnKind::Float && size_of::<N>() == 8;
         if is_own_type || DecimalText::parse(text).is_none() || DecimalText::prints(&number, text) {
             return Ok(number);
         }
@@ -61,7 +61,7 @@ impl<'a> ColumnText<'a> {
 }
 
 /// Splits an array of one dimension, such as `{a,"b c",NULL}`. Returns `None` for any other text.
-fn elements<'a>(text: &str, kind: &'a Kind, delimiter: char) -> Option<Vec<ColumnText<'a>>> {
+fn elements<'a>(text: &str, kind: &'a ColumnKind, delimiter: char) -> Option<Vec<ColumnText<'a>>> {
     let (mut letters, mut elements) = (text.strip_prefix('{')?.strip_suffix('}')?.chars().peekable(), Vec::new());
     while let Some(&first) = letters.peek() {
         let (mut text, mut is_quoted) = (String::new(), false);
@@ -101,24 +101,26 @@ impl<'de> Deserializer<'de> for ColumnText<'_> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.kind {
             _ if self.text.is_none() => visitor.visit_unit().map_err(|_: Error| Error::custom("NULL needs an Option")),
-            Kind::Bool => visitor.visit_bool(self.text()? == "t"),
-            Kind::Integer => self.deserialize_i64(visitor),
+            ColumnKind::Bool => visitor.visit_bool(self.text()? == "t"),
+            ColumnKind::Integer => self.deserialize_i64(visitor),
             // JSON's values would turn NaN and infinity into null.
-            Kind::Float if !self.parse::<f64>()?.is_finite() && type_name::<V::Value>().starts_with("serde_json::") => {
+            ColumnKind::Float
+                if !self.parse::<f64>()?.is_finite() && type_name::<V::Value>().starts_with("serde_json::") =>
+            {
                 self.deserialize_str(visitor)
             }
-            Kind::Float => self.deserialize_f64(visitor),
-            Kind::Json => self.json()?.deserialize_any(visitor),
-            Kind::Bytes => {
+            ColumnKind::Float => self.deserialize_f64(visitor),
+            ColumnKind::Json => self.json()?.deserialize_any(visitor),
+            ColumnKind::Bytes => {
                 let bytes = hex::decode(self.text()?.trim_start_matches("\\x")).map_err(Error::custom)?;
                 bytes.into_deserializer().deserialize_any(visitor)
             }
-            Kind::Array(kind, delimiter) => {
+            ColumnKind::Array(kind, delimiter) => {
                 let elements = elements(self.text()?, kind, *delimiter)
                     .ok_or_else(|| Error::custom("this array needs a String"))?;
                 SeqDeserializer::new(elements.into_iter()).deserialize_any(visitor)
             }
-            Kind::Timestamp | Kind::Label | Kind::Text => self.deserialize_str(visitor),
+            ColumnKind::Timestamp | ColumnKind::Label | ColumnKind::Text => self.deserialize_str(visitor),
         }
     }
 
@@ -126,7 +128,7 @@ impl<'de> Deserializer<'de> for ColumnText<'_> {
         if DecimalText::is_rust_decimal::<V::Value>() {
             DecimalText::check_rust_decimal(self.text()?).map_err(Error::custom)?;
         }
-        if *self.kind == Kind::Timestamp {
+        if *self.kind == ColumnKind::Timestamp {
             // Date libraries read RFC 3339.
             let (text, wanted) = (self.text()?.replacen(' ', "T", 1).replace("+00", "Z"), type_name::<V::Value>());
             return visitor.visit_string(match text.strip_suffix('Z') {
@@ -161,7 +163,7 @@ impl<'de> Deserializer<'de> for ColumnText<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        if *self.kind == Kind::Json {
+        if *self.kind == ColumnKind::Json {
             return self.json()?.deserialize_enum(name, variants, visitor);
         }
         visitor.visit_enum(self.text()?.into_deserializer())

@@ -84,23 +84,23 @@ fn uncommitted_files_and_s3_folder_markers_are_skipped() {
 #[test]
 fn partition_folders_fill_flattened_and_defaulted_fields() {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-    struct Outer {
+    struct FlattenedVisit {
         #[serde(flatten)]
         visit: Visit,
     }
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-    struct Timed {
+    struct TimestampedRow {
         id: i64,
         at: chrono::NaiveDateTime,
         n: Option<u8>,
     }
     let folder = Folder::default();
     put(&folder, "json/country=de/a", "{\"id\": 1}");
-    let flattened = read(FolderSource::<Outer, _>::new(folder.path("json"), JsonOptions::default()));
-    assert_eq!(flattened.unwrap(), [Outer { visit: visit(1, "de") }]);
+    let flattened = read(FolderSource::<FlattenedVisit, _>::new(folder.path("json"), JsonOptions::default()));
+    assert_eq!(flattened.unwrap(), [FlattenedVisit { visit: visit(1, "de") }]);
     put(&folder, "csv/at=2024-01-01 10%3A00%3A00/n=NULL/a", "1");
-    let timed = Timed { id: 1, at: "2024-01-01T10:00:00".parse().unwrap(), n: None };
-    assert_eq!(read(FolderSource::new(folder.path("csv"), CsvFiles::<Timed>::new())).unwrap(), [timed]);
+    let timed = TimestampedRow { id: 1, at: "2024-01-01T10:00:00".parse().unwrap(), n: None };
+    assert_eq!(read(FolderSource::new(folder.path("csv"), CsvFiles::<TimestampedRow>::new())).unwrap(), [timed]);
     let schema =
         |rest| format!(r#"{{"type": "record", "name": "V", "fields": [{{"name": "id", "type": "long"}}{rest}]}}"#);
     let sink = FolderSink::new(folder.path("avro"), AvroFiles::with_schema(schema("")));

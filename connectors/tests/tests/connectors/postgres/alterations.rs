@@ -10,13 +10,13 @@ use super::{SERVER, await_stream, database, new_table};
 use crate::{assert_fails, open};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Noted {
+struct RowWithNote {
     id: i32,
     note: Option<String>,
 }
 
 /// Returns the source of a new table with one row, and its reader behind that row.
-fn behind_first_row(name: &str) -> (PostgresSource<Noted>, <PostgresSource<Noted> as Source>::Reader) {
+fn behind_first_row(name: &str) -> (PostgresSource<RowWithNote>, <PostgresSource<RowWithNote> as Source>::Reader) {
     let source = new_table(&SERVER, name, "id int PRIMARY KEY, note text");
     let mut reader = open(&source);
     await_stream(&SERVER, name);
@@ -65,7 +65,7 @@ fn job_resumes_after_an_explicitly_accepted_schema_change() {
     let code = failure(&mut reader).to_string().rsplit('"').nth(1).unwrap().to_owned();
     SERVER.sql("ALTER TABLE accepted DROP note; INSERT INTO accepted VALUES (2)");
     let mut reader = source.accept_alteration(code).allow_missing_column("note").reader(split).unwrap();
-    assert_eq!(take(&mut reader, 1).unwrap(), [Change::Insert(Noted { id: 2, note: None })]);
+    assert_eq!(take(&mut reader, 1).unwrap(), [Change::Insert(RowWithNote { id: 2, note: None })]);
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn renamed_enum_values_and_columns_fail_the_job() {
         ("renamed", "other text", "ALTER TABLE renamed RENAME other TO note", "was renamed"),
     ];
     for (name, column, statement, reason) in cases {
-        let source = new_table::<Noted>(&SERVER, name, &format!("id int PRIMARY KEY, {column}"));
+        let source = new_table::<RowWithNote>(&SERVER, name, &format!("id int PRIMARY KEY, {column}"));
         SERVER.sql(&format!("INSERT INTO {name} VALUES (1, 'new')"));
         let mut reader = open(&source.allow_missing_column("note"));
         take(&mut reader, 1).unwrap();
@@ -88,7 +88,7 @@ fn renamed_enum_values_and_columns_fail_the_job() {
 #[test]
 fn added_enum_value_is_read_but_a_renamed_one_fails() {
     SERVER.sql("CREATE TYPE stage AS ENUM ('a')");
-    let source = new_table::<Noted>(&SERVER, "staged", "id int PRIMARY KEY, note stage");
+    let source = new_table::<RowWithNote>(&SERVER, "staged", "id int PRIMARY KEY, note stage");
     let mut reader = open(&source);
     await_stream(&SERVER, "staged");
     SERVER.sql("ALTER TYPE stage ADD VALUE 'b'; COMMIT; INSERT INTO staged VALUES (1, 'b')");
@@ -102,7 +102,7 @@ fn added_enum_value_is_read_but_a_renamed_one_fails() {
 #[test]
 fn tables_that_would_lose_rows_are_refused() {
     let refuse = |name, columns, reason| {
-        assert_fails(take(&mut open(&new_table::<Noted>(&SERVER, name, columns)), 1), &[reason])
+        assert_fails(take(&mut open(&new_table::<RowWithNote>(&SERVER, name, columns)), 1), &[reason])
     };
     refuse("deferred", "id int PRIMARY KEY DEFERRABLE, note text", "make it NOT DEFERRABLE");
     refuse("computed", "id int PRIMARY KEY, note text GENERATED ALWAYS AS ('a') STORED", "field \"note\"");
@@ -162,11 +162,11 @@ fn second_job_cannot_take_a_replication_slot_in_use() {
 
 #[test]
 fn snapshot_of_wide_rows_obeys_back_pressure() {
-    let source = new_table::<Noted>(&SERVER, "heavy", "id int PRIMARY KEY, note text");
+    let source = new_table::<RowWithNote>(&SERVER, "heavy", "id int PRIMARY KEY, note text");
     SERVER.sql("INSERT INTO heavy SELECT generate_series(1, 500), repeat('x', 262144)");
     let mut reader = open(&source);
     take(&mut reader, 1).unwrap();
     // Without a bound, the copy would have read the last row by now.
     SERVER.sql("SELECT pg_sleep(2); UPDATE heavy SET note = NULL WHERE id = 500");
-    assert!(take(&mut reader, 499).unwrap().pop() == Some(Change::Insert(Noted { id: 500, note: None })));
+    assert!(take(&mut reader, 499).unwrap().pop() == Some(Change::Insert(RowWithNote { id: 500, note: None })));
 }

@@ -93,7 +93,7 @@ fn many_types_round_trip_through_sink_snapshot_and_replication() {
         Calm,
     }
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-    struct Wide {
+    struct ManyTypesRow {
         id: u64,
         flag: bool,
         ratio: f64,
@@ -109,20 +109,20 @@ fn many_types_round_trip_through_sink_snapshot_and_replication() {
     let columns =
         "id numeric PRIMARY KEY, flag bool, ratio float8, price numeric, at timestamptz, bytes bytea, tags text[],
         nested jsonb, mood text, absent int2, large text, unread int[] DEFAULT '{{1}}'";
-    let source = new_table::<Wide>(&SERVER, "wide", columns);
+    let source = new_table::<ManyTypesRow>(&SERVER, "wide", columns);
     SERVER.sql("ALTER TABLE wide ALTER large SET STORAGE EXTERNAL");
     let row = json!({
         "id": u64::MAX, "flag": true, "ratio": 0.1 + 0.2, "price": "1.10", "at": "2026-03-01T10:00:00.5Z", "bytes": [0, 255],
         "tags": ["a", "", null, "NULL", "{\"ü\\,"], "nested": { "id": "x", "value": 1 }, "mood": "Calm", "large": "x".repeat(9000),
     });
-    let before: Wide = serde_json::from_value(row).unwrap();
+    let before: ManyTypesRow = serde_json::from_value(row).unwrap();
     write(PostgresSink::new(database(&SERVER), "wide"), vec![before.clone()]).unwrap();
     let mut reader = open(&source);
     assert_eq!(take(&mut reader, 1).unwrap(), [Change::Insert(before.clone())]);
     SERVER.sql("UPDATE wide SET flag = false; UPDATE wide SET ratio = NULL");
     assert_eq!(
         take(&mut reader, 1).unwrap(),
-        [Change::Update { after: Wide { flag: false, ..before.clone() }, before }]
+        [Change::Update { after: ManyTypesRow { flag: false, ..before.clone() }, before }]
     );
     assert_fails(
         take(&mut reader, 1),
