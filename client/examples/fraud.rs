@@ -70,7 +70,7 @@ fn main() -> Result<(), Error> {
 }
 
 #[test]
-fn only_a_large_payment_within_the_minute_alerts() -> Result<(), Error> {
+fn large_payment_alerts_only_within_a_minute_of_a_small_one() -> Result<(), Error> {
     let payment = |time, card, cents| (Payment { time, card, cents }, time);
     let mut job = tidemill::testing::TestHarness::new(alerts)?;
     job.push_all([payment(60_000, 1, 90_000), payment(60_001, 2, 90_000), payment(0, 1, 50), payment(0, 2, 50)])?;

@@ -27,7 +27,7 @@ fn main() -> Result<(), Error> {
 }
 
 #[test]
-fn an_hour_is_summed_across_a_failure() -> Result<(), Error> {
+fn hourly_sum_survives_a_failure() -> Result<(), Error> {
     let fare = |time, tip| (Fare { time, driver: 7, tip }, time);
     let mut job = tidemill::testing::TestHarness::new(hourly_tips)?;
     job.push_all([fare(0, 250), fare(3_600_000, 70)])?;

@@ -44,7 +44,7 @@ fn main() -> Result<(), Error> {
 }
 
 #[test]
-fn the_order_of_arrival_does_not_matter() -> Result<(), Error> {
+fn orders_use_the_price_at_their_event_time_in_any_arrival_order() -> Result<(), Error> {
     let mut job = tidemill::testing::TestJob::new()?;
     let ((orders, first), (prices, second)) = (job.input(), job.input());
     let output = job.output(totals(first, second).map(|(_, total)| total));

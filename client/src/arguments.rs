@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_argument_is_named() {
+    fn invalid_argument_error_names_the_option() {
         assert_eq!(
             parse("-p 0").unwrap_err().to_string(),
             "invalid arguments: --parallelism \"0\" is not a whole number of at least 1"

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn secret_outside_an_executor_explains_its_source() {
+    fn revealing_a_secret_outside_an_executor_fails_with_advice() {
         let error = |role: ProgramRole| Secret::named("db-password", &role).reveal().unwrap_err().to_string();
         assert!(error(ProgramRole::Embedded).contains("TIDEMILL_SECRET_DB_PASSWORD"));
         assert!(error(ProgramRole::Plan).contains("only executors"));

@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn only_variables_of_the_allow_list_are_recorded() {
+    fn only_allow_listed_environment_variables_are_submitted() {
         let variables = [
             ("LANG", "C.UTF-8"),
             ("LC_ALL", "C"),

@@ -134,12 +134,12 @@ fn answers(leader: Option<u64>) -> Answers {
 }
 
 #[test]
-fn the_grammar_is_consistent() {
+fn clap_definition_passes_its_debug_assertions() {
     Arguments::command().debug_assert();
 }
 
 #[test]
-fn coordinators_are_a_count_for_start_and_addresses_elsewhere() {
+fn coordinators_option_is_a_count_for_start_and_addresses_elsewhere() {
     let start = parse("tidemill cluster start --coordinators 3 --taskmanagers 2 --slots 2 --dir d -D a=b -D c=d");
     let Command::Cluster(ClusterCommand::Start(start)) = start.unwrap().command else { panic!("another command") };
     assert_eq!(start.coordinators.map(u32::from), Some(3));
@@ -186,7 +186,7 @@ fn control_characters_in_user_names_are_escaped() {
 }
 
 #[test]
-fn a_program_gets_our_options_before_its_own_arguments() {
+fn run_passes_tidemill_options_before_the_programs_arguments() {
     let words = |arguments: Vec<OsString>| arguments.join(" ".as_ref()).into_string().unwrap();
     let Command::Run(run) = parse("tidemill run -p 4 -d -D a=b ./prog -- in --overwrite -d").unwrap().command else {
         panic!("another command")

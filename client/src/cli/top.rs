@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wrapped_lines_count_against_the_screen() {
+    fn wrapped_lines_count_towards_the_screen_height() {
         assert_eq!(fitted("12345678\n\nabc\ndef\n", 5, 4), "12345678\n\nabc\n");
     }
 }

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_leader_is_asked_next_even_when_it_is_not_in_the_list() {
+    fn leader_hint_is_followed_even_outside_the_address_list() {
         let mut search = search(None);
         let first = tried(&mut search);
         search.refused(&first, RetryableFailure::NotLeader { leader: Some("new:1".to_owned()) }).unwrap();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_up_to_the_longest() {
+    fn retry_backoff_grows_to_its_maximum() {
         let mut search = search(None);
         let mut pauses = Vec::new();
         while pauses.len() < 14 {

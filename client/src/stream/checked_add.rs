@@ -27,7 +27,7 @@ fn overflow(integer: &str) -> ! {
 mod tests {
     #[test]
     #[should_panic(expected = "the result overflows u32")]
-    fn an_overflow_is_named() {
+    fn overflowing_sum_panics_with_a_clear_message() {
         super::add(&mut { u32::MAX }, 1);
     }
 }

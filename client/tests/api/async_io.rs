@@ -67,7 +67,7 @@ fn concurrent_calls_are_limited_by_the_capacity() {
 }
 
 #[test]
-fn unordered_results_pass_a_slow_call() {
+fn unordered_results_overtake_a_slow_call() {
     let env = environment_in_mode(1, "streaming");
     let gate = Arc::new(Semaphore::new(0));
     let numbers = env.generate_sequence(0..1_000, None).map_async(AsyncOptions::unordered(4), move |number: u64| {
@@ -193,7 +193,7 @@ fn a_panic_in_an_asynchronous_call_names_its_operator() {
 }
 
 #[test]
-fn a_failure_elsewhere_ends_a_task_whose_calls_never_end() {
+fn job_failure_cancels_a_task_with_hanging_async_calls() {
     let env = environment_in_mode(2, "streaming");
     let begun = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&begun);
@@ -214,7 +214,7 @@ fn a_failure_elsewhere_ends_a_task_whose_calls_never_end() {
 }
 
 #[test]
-fn any_capacity_is_accepted() {
+fn async_capacity_may_be_zero_or_usize_max() {
     for options in [AsyncOptions::ordered(usize::MAX), AsyncOptions::unordered(0)] {
         let env = environment_in_mode(1, "batch");
         let numbers = env.generate_sequence(0..100, None).map_async(options, |number| async move { Ok(number) });

@@ -54,7 +54,7 @@ fn a_slow_sink_makes_the_sources_wait() {
 const SPINS: u32 = 40_000;
 
 #[test]
-fn few_records_queue_before_a_sink_of_unknown_speed() {
+fn few_records_are_buffered_until_a_sinks_throughput_is_known() {
     let env = environment(1);
     let emitted = Arc::new(AtomicU64::new(0));
     let ahead = Arc::new(AtomicU64::new(0));

@@ -147,7 +147,7 @@ fn damaged_csv_lines_fail_the_job_or_are_counted_or_diverted() {
 }
 
 #[test]
-fn a_truncated_json_line_names_its_place_and_a_wrong_value_its_field() {
+fn json_errors_name_the_position_or_the_field() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("people.json");
     let cases = [
@@ -190,7 +190,7 @@ fn empty_files_have_no_records_and_missing_ones_are_named() {
 }
 
 #[test]
-fn a_file_that_vanishes_is_named() {
+fn vanished_input_file_is_named_in_the_error() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("a"), "one").unwrap();
     fs::write(folder.path().join("b"), "two").unwrap();
@@ -270,7 +270,7 @@ fn a_socket_is_read_line_by_line_over_several_connections() {
 }
 
 #[test]
-fn a_generator_makes_every_number_once() {
+fn generated_sequence_emits_every_number_once() {
     for parallelism in 1..=3 {
         let env = environment(parallelism);
         let squares = env.generate(3..103, |number| number * number, Some(1_000_000)).collect();

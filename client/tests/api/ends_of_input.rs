@@ -76,7 +76,7 @@ fn total(mode: &str, pipeline: fn(BoxedStream<Row>) -> BoxedStream<Row>) -> i64 
 }
 
 #[test]
-fn output_at_the_end_is_not_late() {
+fn records_emitted_at_the_end_of_input_are_not_late() {
     for mode in ["batch", "streaming"] {
         assert_eq!(total(mode, |rows| timed(rows.process(BatchingFunction::default()))), 1000, "{mode}");
         assert_eq!(total(mode, |rows| timed(rows).process(BatchingFunction::default()).boxed()), 1000, "{mode}");
@@ -92,7 +92,7 @@ fn output_at_the_end_is_not_late() {
 }
 
 #[test]
-fn a_held_watermark_survives_a_failure() {
+fn watermark_held_back_by_a_function_stays_held_after_a_restore() {
     let mut job = TestHarness::new(|rows: TestStream<Row>| rows.process(BatchingFunction::default())).unwrap();
     job.push((5, 1), 5).unwrap();
     job.checkpoint().unwrap();
@@ -126,7 +126,7 @@ impl tidemill::WatermarkGenerator<Row> for TimerPerRecord {
 }
 
 #[test]
-fn records_of_unread_tags_are_counted() {
+fn records_of_unread_side_outputs_are_counted() {
     let env = environment("streaming", 1);
     let rows = env.from_collection(vec![(500, 1), (0, 1), (700, -1)]);
     let rows = rows.try_map(|row| u8::try_from(row.1).map(|_| *row)).divert_errors(&OutputTag::new("bad"));

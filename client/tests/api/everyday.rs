@@ -114,7 +114,7 @@ fn joined_pair_gets_the_later_timestamp() {
 }
 
 #[test]
-fn each_unpaired_record_expires_by_itself() {
+fn unpaired_join_records_expire_individually() {
     let mut job = TestJob::new().unwrap();
     let ((rides, first), (fares, second)) = (job.input::<u8>(), job.input::<u8>());
     let pairs = first.key_by(|_| ()).join_once(second.key_by(|_| ()), |ride, fare| (ride, fare));
@@ -126,7 +126,7 @@ fn each_unpaired_record_expires_by_itself() {
 }
 
 #[test]
-fn unpaired_records_are_counted() {
+fn unpaired_join_records_are_counted() {
     let env = environment("streaming", 2);
     let keyed = |keys: Vec<u8>| env.from_collection(keys).key_by(|key| *key);
     keyed(vec![1, 2, 2, 3]).join_once(keyed(vec![2, 3, 4]), |key, _| key).discard();

@@ -108,7 +108,7 @@ fn program_with_its_own_arguments_becomes_an_executor() {
 }
 
 #[test]
-fn a_second_environment_in_an_executor_is_named_as_the_reason() {
+fn executor_refuses_a_second_environment_with_advice() {
     let (Event::Refused(failure), status) = answer("2") else { panic!("it executed nothing") };
     assert_eq!((failure.kind(), status), (pb::FailureKind::GraphMismatch, Some(70)));
     assert!(failure.message.contains("for the whole program"), "{}", failure.message);

@@ -334,7 +334,7 @@ fn counters_of_all_subtasks_add_up_exactly_in_each_job() {
 }
 
 #[test]
-fn a_flow_without_a_sink_and_endless_batches_are_refused() {
+fn sinkless_flows_and_unbounded_batch_jobs_are_refused() {
     let env = environment_in_mode(1, "automatic");
     drop(env.generate_sequence(0..10, None).map(|number| number));
     assert!(matches!(env.execute("nothing"), Err(Error::Flow(_))));

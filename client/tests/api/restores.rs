@@ -59,7 +59,7 @@ fn windows_refired_after_a_watermark_reset_hold_only_replayed_records() {
 }
 
 #[test]
-fn a_longer_lateness_revives_no_window() {
+fn raising_allowed_lateness_does_not_reopen_expired_windows() {
     let (strict, lenient) = (|rows| sliding(rows, 10, 10, 0), |rows| sliding(rows, 10, 10, 60));
     let stages: [Stage<'_>; 3] =
         [(&strict, &[At(1, 500), At(11, 5), Mark(15)]), (&lenient, &[Mark(25)]), (&lenient, &[At(2, 1), At(12, 1)])];
@@ -67,7 +67,7 @@ fn a_longer_lateness_revives_no_window() {
 }
 
 #[test]
-fn a_new_gap_applies_to_open_sessions() {
+fn changed_session_gap_applies_to_restored_sessions() {
     let (short, long) = (|rows| sessions(rows, 5, 0), |rows| sessions(rows, 20, 0));
     assert_eq!(across(&[(&short, &[At(0, 1), At(8, 1), Mark(1)]), (&long, &[At(20, 1)])], &[]), [(0, 40, 3)]);
     assert_eq!(across(&[(&long, &[At(0, 1), Mark(1)]), (&short, &[At(10, 1)])], &[]), [(0, 5, 1), (10, 15, 1)]);

@@ -8,7 +8,7 @@ use tidemill::{BoxedStream, Trigger, WatermarkStrategy, Windows};
 use crate::rows::{Row, Sum, environment, ms, sessions, sliding, summed, timed};
 
 #[test]
-fn nan_hides_no_maximum() {
+fn nan_does_not_mask_the_maximum() {
     let env = environment("batch", 1);
     let readings = env.from_collection(vec![(0, f64::NAN), (1, 1.0), (6, f64::NAN), (7, 9.0)]);
     let readings =
@@ -34,7 +34,7 @@ fn initial_fold_value_counts_once() {
 }
 
 #[test]
-fn windows_at_the_end_of_time_all_fire() {
+fn windows_near_the_maximum_timestamp_all_fire() {
     let mut job = TestHarness::new(|rows: TestStream<Row>| sliding(rows.boxed(), 50, 10, 0)).unwrap();
     job.push((0, 1), i64::MAX - 2).unwrap();
     job.watermark(i64::MAX - 1).unwrap();

@@ -62,7 +62,7 @@ impl tidemill::ProcessFunction<u64> for DivertOddNumbers {
 }
 
 #[test]
-fn a_side_output_follows_its_operator_to_another_vertex() -> Result<(), Error> {
+fn side_output_survives_a_parallelism_change_of_its_operator() -> Result<(), Error> {
     let env = environment("2")?;
     let tag = OutputTag::new("odd");
     let even = env.generate_sequence(0..100, None).process(DivertOddNumbers(tag.clone()));
@@ -115,7 +115,7 @@ fn refusal(env: &Environment) -> String {
 }
 
 #[test]
-fn side_output_of_an_operator_without_one_is_refused() -> Result<(), Error> {
+fn unsupported_or_mistyped_side_output_is_refused() -> Result<(), Error> {
     let env = environment("2")?;
     let numbers = env.generate_sequence(0..10, None).map(|number| number);
     numbers.side_output(&OutputTag::<u64>::new("odd")).discard();
@@ -142,7 +142,7 @@ fn side_output_of_an_operator_without_one_is_refused() -> Result<(), Error> {
 }
 
 #[test]
-fn co_location_follows_an_operator_to_another_vertex() -> Result<(), Error> {
+fn co_location_is_checked_after_a_later_parallelism_change() -> Result<(), Error> {
     let env = environment("2")?;
     let left = env.generate_sequence(0..5, None).map(|number| number);
     let right = env.generate_sequence(5..10, None).map(|number| number).co_locate_with(&left).set_parallelism(1);
@@ -159,7 +159,7 @@ fn co_location_follows_an_operator_to_another_vertex() -> Result<(), Error> {
 }
 
 #[test]
-fn a_stream_may_be_co_located_with_several() -> Result<(), Error> {
+fn repeated_co_location_checks_the_parallelism_of_every_stream() -> Result<(), Error> {
     let env = environment("2")?;
     let one = env.generate_sequence(0..5, None).set_parallelism(1);
     let two = env.generate_sequence(0..5, None);

@@ -180,7 +180,7 @@ fn sliding_windows_overlap_and_sessions_merge() {
 }
 
 #[test]
-fn each_record_may_bring_its_own_session_gap() {
+fn session_gap_may_be_computed_per_record() {
     let env = environment(1);
     let events = [event(1, 0, 10), event(1, 8, 2), event(1, 11, 1)];
     let windows = Windows::dynamic_session(|event: &Event| ms(event.value));

@@ -231,7 +231,7 @@ mod tests {
 
     #[cfg(not(feature = "failpoints"))]
     #[test]
-    fn a_default_build_has_no_points() {
+    fn default_build_has_no_fail_points() {
         let refused = FailPoint::RaftApplyPre.set("panic").expect_err("no points");
         assert!(refused.to_string().contains("this build has no fail points"), "{refused}");
         FailPoint::RaftApplyPre.check().expect("nothing happens");

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_has_each_metric_with_its_type_and_any_text_in_labels() {
+    fn metrics_page_declares_types_and_escapes_labels() {
         let mut page = MetricsPage::new("mill");
         let turns = MonotonicCounter::default();
         turns.increase();

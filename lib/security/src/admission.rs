@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_may_rewrite_the_host() {
+    fn same_origin_request_is_accepted_when_a_proxy_rewrites_host() {
         let headers = |site: &str| {
             let pairs = [("origin", "https://proxy"), ("host", "c1:8081"), ("sec-fetch-site", site)];
             HeaderMap::from_iter(pairs.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())))
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_counts_as_bearer_or_password_but_only_over_tls() {
+    fn token_is_accepted_as_bearer_or_password_only_over_tls() {
         let basic = BASE64_STANDARD.encode(format!("any:{}", token("ann")));
         for authorization in [format!("bearer {}", token("ann")), format!("Basic {basic}")] {
             assert_eq!(caller(&SecurityContext::default(), true, &authorization), Ok("ann".to_owned()));

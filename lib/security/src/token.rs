@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_read_however_it_was_saved() {
+    fn token_file_tolerates_encodings_and_whitespace() {
         assert_eq!(token().reveal(), LINE, "users have stored tokens of this format");
         let wrapped = format!("\u{feff}\r\n  \"{}\r\n{}\"\r\n\r\n", &LINE[..20], &LINE[20..]);
         let little: Vec<u8> = wrapped.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -36,7 +36,7 @@ mod tests {
     struct WrappingError(&'static str, #[source] io::Error);
 
     #[test]
-    fn cause_appears_once() {
+    fn error_chain_does_not_repeat_a_cause() {
         let check = |message| describe(&WrappingError(message, io::Error::other("disk full")));
         assert_eq!(check("cannot write"), "cannot write: disk full");
         assert_eq!(check("cannot write: disk full; free space"), "cannot write: disk full; free space");

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn both_formats_give_the_same_pairs() {
+    fn toml_and_yaml_give_the_same_settings() {
         let toml = "\"a.b\" = \"1 s\"\n[c]\nd = 3\n[c.e]\nf = [\"x:1\", \"y:2\"]\ng = 1.5\n";
         let yaml =
             "# Flink\r\na.b: 1 s\r\nc:\r\n  d: 3\r\n  e:\r\n    f: [\"x:1\", \"y:2\"]\r\n    g: 1.5\r\nempty:\r\n";

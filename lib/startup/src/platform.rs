@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machine_runs_this_program_and_no_newer_one() {
+    fn machine_rejects_programs_for_a_newer_glibc_or_another_cpu() {
         let machine = Platform::of_machine();
         let program = Platform::of_program(Path::new("/proc/self/exe")).unwrap();
         assert!(program.glibc > vec![2, 9] && machine.runs(&program), "{program} on {machine}");

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_in_a_url_are_refused_and_not_repeated() {
+    fn credentials_in_a_url_are_refused_and_not_echoed() {
         let error = CheckpointStorage::check_url("s3://id:secret@bucket/folder").unwrap_err().to_string();
         assert!(error.contains("AWS_SECRET_ACCESS_KEY") && error.contains("bucket"), "{error}");
         assert!(!error.contains("id:secret"), "{error}");
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_folder_is_checked_and_nothing_is_left_in_it() {
+    async fn storage_check_leaves_no_file_behind() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a b");
         std::fs::create_dir(&path).unwrap();

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn five_terabytes_fit_into_the_parts_that_an_object_may_have() {
+    fn five_terabytes_fit_within_the_multipart_part_limit() {
         let all: usize = (0..10_000).map(part_bytes).sum();
         assert!(all >= 5_000_000_000_000, "only {all} bytes");
         let first = part_bytes(0);

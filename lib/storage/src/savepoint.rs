@@ -192,7 +192,7 @@ mod tests {
     use tidemill_model::time::Timestamp;
 
     #[tokio::test]
-    async fn second_concurrent_stop_is_refused() {
+    async fn checkpoint_cannot_be_moved_into_two_savepoints() {
         let folder = tempfile::tempdir().unwrap();
         let file = StateHandle::File { path: "7/p".to_owned(), offset: 0, length: 0, checksum: 0 };
         let subtasks = vec![SubtaskState(vec![file])];
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn disposal_spares_a_users_files() {
+    async fn savepoint_disposal_keeps_unrelated_files() {
         let folder = tempfile::tempdir().unwrap();
         let (job, checkpoint) = (JobId(Uuid::nil()), CheckpointId(7));
         let savepoint =

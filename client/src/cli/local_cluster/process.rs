@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_brackets_does_not_shift_the_fields() {
+    fn proc_stat_parser_accepts_parentheses_in_a_process_name() {
         let stat = "12 (a) b) S 1 12 12 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 8675309 1000 200 18446744073709551615";
         assert_eq!(parse_stat(stat), Some(8_675_309));
         assert_eq!(parse_stat(&stat.replace(" S ", " Z ")), None);

@@ -100,7 +100,7 @@ async fn running_cluster_is_not_started_twice() {
 }
 
 #[tokio::test]
-async fn dropping_the_handle_kills_everything_when_asked_to() {
+async fn kill_on_drop_ends_the_clusters_processes() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = stopped(&spec(dir.path(), READY));
     cluster.start_process(ProcessName::Coordinator(1)).await.unwrap();

@@ -43,7 +43,7 @@ fn finished() -> Status {
 }
 
 #[tokio::test]
-async fn a_named_leader_is_followed_and_remembered() {
+async fn leader_hint_is_followed_and_cached() {
     let standins = FakeCluster::start(3, Leadership::Leader(2)).await;
     let client = client(&standins);
     assert_eq!(client.submit_job(&spec()).await, Ok(true));
@@ -65,7 +65,7 @@ async fn every_call_of_a_client_names_its_version() {
 }
 
 #[tokio::test]
-async fn a_dead_leader_is_replaced_by_the_one_that_the_others_name() {
+async fn client_follows_the_leader_hint_after_the_leader_dies() {
     let mut standins = FakeCluster::start(3, Leadership::Leader(0)).await;
     let client = client(&standins);
     client.list_jobs().await.unwrap();
@@ -173,7 +173,7 @@ async fn blob_is_uploaded_once_in_chunks_and_verified() {
 }
 
 #[tokio::test]
-async fn a_file_becomes_the_same_blob_as_its_bytes() {
+async fn upload_from_a_file_or_from_memory_gives_the_same_blob() {
     let standins = FakeCluster::start(1, Leadership::Leader(0)).await;
     let client = client(&standins);
     let file = tempfile::NamedTempFile::new().unwrap();

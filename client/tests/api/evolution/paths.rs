@@ -113,7 +113,7 @@ impl KeyedProcessFunction<u32, u32> for LegacyJoinFunction {
 }
 
 #[test]
-fn a_join_goes_on_from_the_state_of_the_first_release() {
+fn interval_join_restores_state_of_the_first_release() {
     for places in places() {
         let mut job = places.before(|numbers: TestStream<u32>| {
             numbers.key_by(|_| 0u32).process(LegacyJoinFunction::default()).uid("pairs")

@@ -132,7 +132,7 @@ fn windows_that_change_twice_and_back_lose_nothing() {
 }
 
 #[test]
-fn sessions_may_have_another_gap() {
+fn session_gap_may_change_at_a_restore() {
     for places in places() {
         let sessions = |gap| {
             move |sales: TestStream<Sale>| {

@@ -59,7 +59,7 @@ fn sum_never_wraps_around() {
 }
 
 #[test]
-fn a_fold_begins_anew_for_each_key() {
+fn fold_starts_from_the_initial_value_for_each_key() {
     let fold = |records: TestStream<Pair>| {
         records.key_by(|pair| pair.0).fold(Vec::new(), |list: &mut Vec<i64>, pair| list.push(pair.1))
     };
@@ -101,7 +101,7 @@ fn min_and_max_replace_only_their_field() {
 }
 
 #[test]
-fn unordered_value_never_replaces_min_or_max() {
+fn nan_never_replaces_min_or_max() {
     let least = |records: TestStream<(u8, f64)>| records.key_by(|record| record.0).min(|record| &mut record.1);
     let mut harness = TestHarness::new(least).unwrap();
     for value in [2.0, f64::NAN, 1.0, f64::NEG_INFINITY] {

@@ -76,7 +76,7 @@ fn empty_input_gives_empty_output_for_every_operator() {
 }
 
 #[test]
-fn failure_is_returned_by_its_call_and_all_later_calls() {
+fn harness_keeps_returning_an_operators_failure() {
     let explode = |numbers: TestStream<u64>| {
         numbers.rebalance().map(|number| {
             assert_ne!(number, 3, "no threes");
@@ -186,7 +186,7 @@ fn process_function_sees_time_and_feeds_its_side_output() {
 }
 
 #[test]
-fn unread_side_output_discards_and_function_errors_fail() {
+fn unread_side_output_is_discarded_and_a_function_error_fails_the_job() {
     let mut harness =
         TestHarness::new(|numbers: TestStream<u64>| numbers.process(SideOutputFunction::default())).unwrap();
     harness.push(1, None).unwrap();

@@ -37,7 +37,7 @@ fn advancing_watermarks_are_sent_every_200_ms() {
 }
 
 #[test]
-fn upstream_watermarks_are_dropped_but_idleness_and_the_end_pass() {
+fn assigner_drops_upstream_watermarks_but_forwards_idleness_and_the_end() {
     let mut harness = bounded(0, None);
     harness.push(5, 1_000).unwrap();
     harness.watermark(1_000).unwrap();
@@ -76,7 +76,7 @@ fn an_input_that_is_silent_from_the_start_becomes_idle_too() {
 }
 
 #[test]
-fn times_at_the_edges_are_kept_and_watermarks_do_not_overflow() {
+fn extreme_timestamps_are_kept_and_watermarks_do_not_overflow() {
     for bound in [0, 1, u64::MAX] {
         let mut harness = bounded(bound, None);
         harness.push(i64::MIN + 1, None).unwrap();

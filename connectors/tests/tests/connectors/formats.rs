@@ -121,7 +121,7 @@ fn assert_bad<T>(decoded: Result<Option<T>, DecodeError>, part: &str) {
 }
 
 #[test]
-fn secured_registry_resolves_kinds_types_and_references() {
+fn tls_registry_resolves_schema_types_message_types_and_references() {
     let (server, url) = Service::schema_registry();
     let guard = Service::guard(&server.address);
     let url = url.replace(&format!("http://{}", server.address), &format!("https://{}", guard.address));

@@ -155,7 +155,7 @@ fn nats_stores_each_record_once_by_its_id() {
 }
 
 #[test]
-fn nats_refuses_large_records_and_mistakes_are_named() {
+fn nats_refuses_large_records_and_reports_misconfiguration() {
     let nats = Service::nats();
     let sink = |subject: &'static str, token| {
         let certificate = nats.certificate.clone();
@@ -183,7 +183,7 @@ fn nats_takes_a_login_from_its_url_and_names_a_missing_right() {
 }
 
 #[test]
-fn http_batch_splitting_ends_under_a_rate_limit() {
+fn splitting_a_refused_http_batch_terminates_under_a_rate_limit() {
     let nginx = Service::nginx();
     let sink = HttpSink::new(format!("http://{}/picky", nginx.address), Text).header("Authorization", "mill");
     let large = "0".repeat(30);

@@ -102,7 +102,7 @@ fn a_backlog_of_many_partitions_takes_little_memory() {
 }
 
 #[test]
-fn an_expired_transactional_id_is_named_and_loses_nothing() {
+fn expired_transactional_id_is_reported_and_no_record_is_lost() {
     let settings =
         "transactional.id.expiration.ms=3000\ntransaction.remove.expired.transaction.cleanup.interval.ms=500";
     let broker = Broker::cluster(1, settings).remove(0);

@@ -228,7 +228,7 @@ fn values<T: Data>(path: &str) -> Result<Vec<T>, Error> {
 }
 
 #[test]
-fn plain_columns_are_read_exactly_or_refused() {
+fn primitive_parquet_columns_are_read_losslessly_or_refused() {
     let folder = Folder::default();
     let (numbers, texts) = (folder.path("numbers"), folder.path("texts"));
     write(FolderSink::new(&numbers, Parquet::new()), vec![Row { v: Some(-1_i64) }, Row { v: None }]).unwrap();

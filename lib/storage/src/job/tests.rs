@@ -100,7 +100,7 @@ async fn a_file_that_is_not_finished_does_not_appear() {
 }
 
 #[tokio::test]
-async fn deleting_may_be_repeated_and_takes_empty_folders_along() {
+async fn deletion_is_idempotent_and_removes_empty_folders() {
     let (_folder, storage, path) = storage();
     for file in ["7/a", "7/b", "8/a"] {
         write(&storage, file, &[b"x"]).await;

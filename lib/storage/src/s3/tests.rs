@@ -87,7 +87,7 @@ fn unsupported_aws_variables_are_named() {
 }
 
 #[tokio::test]
-async fn a_proxy_that_the_environment_names_gets_the_requests() {
+async fn requests_use_the_proxy_from_the_environment() {
     let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let variables = [
         ("AWS_ENDPOINT_URL", "http://127.0.0.1:9".to_owned()),

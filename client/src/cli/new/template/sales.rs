@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_minute_is_summed_when_it_is_over() -> Result<(), tidemill::Error> {
+    fn sales_are_summed_when_their_minute_ends() -> Result<(), tidemill::Error> {
         let order = |time, cents| Order { time, shop: "harbour".to_owned(), cents };
         let sales = |minute, orders, cents| Sales { minute, shop: "harbour".to_owned(), orders, cents };
         let mut job = TestHarness::new(|orders: TestStream<Order>| per_minute(orders))?;

@@ -237,7 +237,7 @@ fn unreadable_file_names_fail_permanently() {
 }
 
 #[test]
-fn archived_object_fails_the_job_permanently() {
+fn archived_s3_object_fails_the_job_permanently() {
     S3.request("PUT /lake/archived/a\r\nx-amz-storage-class: GLACIER", b"1");
     let source = FolderSource::new(in_s3("archived"), Lines::new(Json::<u8>::new()));
     let reader = source.reader(tidemill_contract::first_splits(&source).remove(0));

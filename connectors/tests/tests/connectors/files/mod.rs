@@ -130,7 +130,7 @@ fn every_format_returns_its_records_from_folders_by_date() {
 }
 
 #[test]
-fn mistakes_are_named_with_their_remedy() {
+fn misconfiguration_errors_state_the_remedy() {
     let folder = Folder::default();
     let parquet = |location: &str| read(FolderSource::new(location, Parquet::<Sale>::new()));
     let text = folder.write("text", "1\n\nthree is no number\n");

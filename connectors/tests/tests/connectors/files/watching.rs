@@ -95,7 +95,7 @@ fn file_rotated_before_being_read_is_found() {
 }
 
 #[test]
-fn a_damaged_file_can_be_left_out() {
+fn skip_file_skips_a_damaged_file() {
     let folder = Folder::default();
     let (mut watcher, damaged) = (RestoringSourceDriver::new(folder.path("")), put(&folder, "a", b"\x1f\x8b damaged"));
     put(&folder, "b", "1");

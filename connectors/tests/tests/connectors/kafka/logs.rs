@@ -110,7 +110,7 @@ fn a_partition_with_an_open_transaction_is_not_idle() {
 }
 
 #[test]
-fn a_message_without_a_timestamp_is_a_bad_record_for_source_times() {
+fn message_without_a_timestamp_is_bad_if_event_time_comes_from_kafka() {
     let source = new_topic("timeless", 1).bounded();
     BROKER.fill("timeless", [(0, -1, 1), (0, 5, 2)]);
     let (env, times) = (embedded(1), tidemill::WatermarkStrategy::source_times(Duration::ZERO));

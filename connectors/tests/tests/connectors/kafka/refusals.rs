@@ -23,7 +23,7 @@ fn await_texts(brokers: impl Into<Brokers>, topic: &str, texts: &[String]) {
 }
 
 #[test]
-fn batches_fit_the_topic_and_large_messages_pass() {
+fn batches_respect_the_topics_size_limit_and_large_messages_pass() {
     let texts = vec!["x".repeat(500); 2000];
     write(new_sink("narrow", ("max.message.bytes", "65536")), texts.clone()).unwrap();
     await_texts(&BROKER.address, "narrow", &texts);
@@ -68,7 +68,7 @@ fn oversized_message_is_diverted_in_truncated_form() {
 }
 
 #[test]
-fn timestamps_follow_the_rules_of_their_topic() {
+fn timestamps_obey_the_topics_timestamp_settings() {
     let write_at = |sink: KafkaSink<String, Text>, time: i64| {
         let env = embedded(1);
         let times = WatermarkStrategy::monotonous(move |_: &String| time);
@@ -89,7 +89,7 @@ fn timestamps_follow_the_rules_of_their_topic() {
 }
 
 #[test]
-fn a_topic_is_looked_up_again_before_a_record_is_skipped() {
+fn missing_topic_is_looked_up_again_before_its_record_is_skipped() {
     let sink = new_sink("present", ("cleanup.policy", "delete")).topic_by(String::clone);
     let mut sink = sink.skip_refused(embedded(1).counter("refused"));
     sink.take_over("present").unwrap();
@@ -101,7 +101,7 @@ fn a_topic_is_looked_up_again_before_a_record_is_skipped() {
 }
 
 #[test]
-fn no_transaction_stays_open() {
+fn long_linger_ms_does_not_time_out_the_transaction() {
     let _ = new_sink("lingering", ("cleanup.policy", "delete"));
     let brokers = Brokers::new(&BROKER.address).option("linger.ms", "50000");
     // Lingering twice would outlast the transaction's 60 s.

@@ -107,7 +107,7 @@ fn tls_a_password_from_a_file_compression_and_a_small_queue_work_together() {
 }
 
 #[test]
-fn mistakes_are_named_with_their_remedy() {
+fn misconfiguration_errors_state_the_remedy() {
     BROKER.create_topic("mistakes", 1);
     let write = |(key, value): (&str, &str), topic, bytes| {
         let (env, brokers) = (embedded(1), Brokers::new(&BROKER.address).option(key, value));

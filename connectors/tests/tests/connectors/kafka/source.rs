@@ -175,7 +175,7 @@ impl tidemill::SinkFunction<u32> for FailingSink {
 }
 
 #[test]
-fn latest_skips_nothing_after_an_early_restart() {
+fn start_at_latest_offsets_skips_nothing_after_an_early_restart() {
     let source = new_topic("crashing", 1).starting_offsets(StartingOffsets::Latest).values(Json::<u32>::new());
     BROKER.fill("crashing", [(0, 1, 1)]);
     let settings =

@@ -131,7 +131,7 @@ fn many_types_round_trip_through_sink_snapshot_and_replication() {
 }
 
 #[test]
-fn a_position_that_the_slot_cannot_serve_is_refused() {
+fn restore_behind_the_replication_slots_position_is_refused() {
     let server = Postgres::start();
     let source = new_table::<Value>(&server, "lost", "id int");
     assert_fails(take(&mut open(&source), 1), &["needs a primary key", "changes_only"]);

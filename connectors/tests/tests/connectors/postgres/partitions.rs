@@ -71,7 +71,7 @@ fn truncate_is_emitted_before_rows_of_a_later_attached_partition() {
 }
 
 #[test]
-fn truncating_one_partition_spares_a_new_one() {
+fn truncating_one_partition_keeps_rows_of_a_newly_attached_one() {
     let statements = "ATTACH; INSERT INTO # VALUES (11); TRUNCATE #_low; INSERT INTO # VALUES (12)";
     assert_eq!(after("rotated", statements, 2).unwrap(), [insert(11), insert(12)]);
 }

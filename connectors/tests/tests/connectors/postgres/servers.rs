@@ -31,7 +31,7 @@ fn postgres_18_publishes_generated_columns() {
 }
 
 #[test]
-fn source_allows_shutdown_and_detects_a_restored_server() {
+fn source_does_not_block_server_shutdown_and_detects_a_restored_backup() {
     let mut server = Postgres::start();
     let source = new_table::<Value>(&server, "backed", "id int PRIMARY KEY");
     let mut reader = open(&source);
@@ -50,7 +50,7 @@ fn source_allows_shutdown_and_detects_a_restored_server() {
 }
 
 #[test]
-fn sink_detects_a_restored_server() {
+fn sink_detects_a_server_restored_from_a_backup() {
     let (mut server, mut cluster) = (Postgres::start(), Cluster::start(1));
     server.sql("CREATE TABLE numbers (number bigint)");
     cluster.run(1, None, &["postgres", &server.address, &server.certificate]);
@@ -64,7 +64,7 @@ fn sink_detects_a_restored_server() {
 }
 
 #[test]
-fn timeouts_of_the_server_end_no_connection() {
+fn server_side_timeouts_do_not_close_the_connectors_connections() {
     let _ = new_table::<Value>(&SERVER, "hasty", "id int PRIMARY KEY");
     SERVER.sql(
         "CREATE ROLE hasty SUPERUSER LOGIN PASSWORD 'mill'; ALTER ROLE hasty SET statement_timeout = 500;
@@ -110,7 +110,7 @@ fn connection_strings_follow_libpq() {
 }
 
 #[test]
-fn missing_rights_and_new_columns_need_no_restart() {
+fn new_column_needs_no_restart_and_missing_rights_fail_permanently() {
     SERVER.sql("CREATE TABLE growing (id int); CREATE ROLE guest LOGIN PASSWORD 'mill'; GRANT ALL ON growing TO guest");
     let mut sink = PostgresSink::new(database(&SERVER), "growing");
     sink.take_over("growing").unwrap();

@@ -59,7 +59,7 @@ fn a_refused_row_fails_the_job_or_is_diverted() {
 }
 
 #[test]
-fn mistakes_are_named_with_their_remedy() {
+fn misconfiguration_errors_state_the_remedy() {
     let (sink, folder) = (new_table("mistakes", "number int"), Folder::default());
     let write_to = |database, table| write(PostgresSink::new(database, table), vec![json!({ "number": 1 })]);
     assert_fails(write(sink.clone(), vec![json!({ "numbre": 1 })]), &["no writable column \"numbre\""]);
