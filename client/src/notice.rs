@@ -61,8 +61,9 @@ pub(crate) fn dropped_checkpoints(name: &str, wanted: &JobSettings, runs: &JobSe
 pub(crate) fn unconfirmed_input(name: &str, flow: &Flow, runs: &JobSettings) -> Option<String> {
     (flow.confirms_positions() && runs.checkpointing.is_none()).then(|| {
         format!(
-            "warning: job {name:?} takes no checkpoints, so it commits no offsets and advances no slot, and its next run \
-             reads the same records; set execution.checkpointing.interval and execution.runtime-mode=streaming"
+            "warning: job {name:?} takes no checkpoints, so it commits no offsets or replication slot positions, \
+             and its next run reads the same records; set execution.checkpointing.interval and \
+             execution.runtime-mode=streaming"
         )
     })
 }
@@ -110,8 +111,8 @@ fn unfired_timers(name: &str, counted: &Accumulators) -> Option<String> {
 fn late_versions(name: &str, counted: &Accumulators) -> Option<String> {
     let late = counted.get(LATE_VERSIONS).filter(|count| **count > 0)?;
     Some(format!(
-        "warning: job {name:?} received {late} versions late, so join_as_of may have used earlier ones; allow for \
-         more disorder in their WatermarkStrategy"
+        "warning: job {name:?} received {late} late records on the versioned input of join_as_of, so the join may \
+         have used outdated versions; allow for more disorder in that input's WatermarkStrategy"
     ))
 }
 

@@ -52,7 +52,7 @@ impl ProgramRole {
             "the program must depend only on its arguments and its recorded environment"
         };
         self.refuse_with(format!(
-            "the program ended after {calls} execute() calls, before the one that was submitted; {advice}"
+            "the program ended after {calls} execute() calls, before the call that submitted this job; {advice}"
         ));
     }
 

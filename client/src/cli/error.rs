@@ -44,7 +44,8 @@ pub(super) enum Error {
     #[error(
         "cannot read logs of job {job}: {}; a process without output has no log, and logs expire after \
          taskmanager.logs.max-age",
-        if *others == 0 { "no log exists".to_owned() } else { format!("none of {others} fits --attempt and --taskmanager") }
+        if *others == 0 { "no log exists".to_owned() }
+        else { format!("none of its {others} logs fits --attempt and --taskmanager") }
     )]
     NoLogs {
         job: JobId,

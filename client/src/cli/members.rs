@@ -29,7 +29,7 @@ pub(super) async fn remove(before_command: Option<Vec<String>>, command: RemoveC
 pub(super) async fn replace(before_command: Option<Vec<String>>, command: ReplaceCommand) -> Result<ExitCode, Error> {
     let client = target_client(command.target, before_command)?;
     let changed = client.replace_member(&command.member, &command.raft_address).await?;
-    report(&changed, &format!("is a voter now in the place of {}", command.member), command.json)
+    report(&changed, &format!("has replaced {} as a voter", command.member), command.json)
 }
 
 pub(super) async fn transfer_leader(

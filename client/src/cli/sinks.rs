@@ -51,21 +51,21 @@ fn text(pending: &PendingSinks) -> String {
     let PendingSinks { job, status, newest, transactions } = pending;
     let mut text = match newest {
         Some(NewestCommit { checkpoint, .. }) if status.is_terminal() && !transactions.is_empty() => format!(
-            "Job {job} has ended: {status}. A job that starts from its checkpoint {checkpoint} publishes this or goes on \
-             with it.\n"
+            "Job {job} has ended: {status}. A job that starts from its checkpoint {checkpoint} commits or resumes \
+             these transactions.\n"
         ),
-        _ if status.is_terminal() => format!("Job {job} has ended: {status}. Its sinks have nothing open.\n"),
-        None => format!("Job {job} is {status} and has no completed checkpoint: nothing of its sinks is prepared.\n"),
+        _ if status.is_terminal() => format!("Job {job} has ended: {status}. No sink transaction is open.\n"),
+        None => format!("Job {job} is {status} and has no completed checkpoint: no transaction is pre-committed.\n"),
         Some(NewestCommit { checkpoint, confirmed: true }) if !transactions.is_empty() => format!(
-            "Job {job} is {status}. All that waited for checkpoint {checkpoint} is committed, and confirmed; the rest waits \
-             for the end of the job.\n"
+            "Job {job} is {status}. The transactions of checkpoint {checkpoint} are committed; the rest commit \
+             when the job ends.\n"
         ),
         Some(NewestCommit { checkpoint, confirmed: true }) => format!(
             "Job {job} is {status}. All that its sinks wrote up to checkpoint {checkpoint} is committed, and confirmed.\n"
         ),
         Some(NewestCommit { checkpoint, confirmed: false }) => format!(
-            "Job {job} is {status}. Checkpoint {checkpoint} is completed, and not all sinks have confirmed that they have \
-             committed what waited for it.\n"
+            "Job {job} is {status}. Checkpoint {checkpoint} is completed, but not all sinks have confirmed \
+             the commit of its transactions.\n"
         ),
     };
     if !transactions.is_empty() {
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn text_lists_pending_transactions_by_checkpoint() {
         expect![[r#"
-            Job 0190f3a1b2c37d4e8f00112233445566 is RUNNING. Checkpoint 7 is completed, and not all sinks have confirmed that they have committed what waited for it.
+            Job 0190f3a1b2c37d4e8f00112233445566 is RUNNING. Checkpoint 7 is completed, but not all sinks have confirmed the commit of its transactions.
 
             SINK  SUBTASK  WAITS FOR  TRANSACTION
             sink  0        7          /out/part-0-3, now .part
@@ -142,7 +142,7 @@ mod tests {
         let mut at_the_end = pending(JobStatus::Running, true);
         at_the_end.transactions.remove(0);
         expect![[r#"
-            Job 0190f3a1b2c37d4e8f00112233445566 is RUNNING. All that waited for checkpoint 7 is committed, and confirmed; the rest waits for the end of the job.
+            Job 0190f3a1b2c37d4e8f00112233445566 is RUNNING. The transactions of checkpoint 7 are committed; the rest commit when the job ends.
 
             SINK  SUBTASK  WAITS FOR  TRANSACTION
             sink  1        the end    batch 5
@@ -152,7 +152,7 @@ mod tests {
         assert!(failed.contains("starts from its checkpoint 7") && failed.contains("batch 5"), "{failed}");
         let ended = PendingSinks { status: JobStatus::Canceled, ..nothing };
         expect![[r#"
-            Job 0190f3a1b2c37d4e8f00112233445566 has ended: CANCELED. Its sinks have nothing open.
+            Job 0190f3a1b2c37d4e8f00112233445566 has ended: CANCELED. No sink transaction is open.
         "#]]
         .assert_eq(&text(&ended));
     }

@@ -41,7 +41,7 @@ pub(super) fn freshness(freshness: &Freshness) -> String {
     let index = freshness.applied_index;
     match (freshness.consistency, freshness.age) {
         (Consistency::Linearizable, _) => String::new(),
-        (Consistency::Lease, _) => format!("\nBy the leader's lease, from node {node} at log index {index}\n"),
+        (Consistency::Lease, _) => format!("\nLease read: from node {node} at log index {index}\n"),
         (Consistency::Stale, Some(age)) => format!(
             "\nStale: from node {node} at log index {index}, which last heard of a leader {} ago\n",
             duration(age)
@@ -170,7 +170,7 @@ pub(super) fn log_head(kept: &KeptLog, read: &LogText) -> String {
     let mut text = format!("==> {task_manager}, attempt {}, {} <==\n", log.attempt, log.stream);
     if read.missing_bytes > 0 {
         text +=
-            &format!("[{} before this were not kept: see taskmanager.logs.max-file-size]\n", size(read.missing_bytes));
+            &format!("[{} of older log were dropped: see taskmanager.logs.max-file-size]\n", size(read.missing_bytes));
     }
     text
 }

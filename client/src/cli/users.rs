@@ -171,7 +171,7 @@ pub(super) fn logout(given: Option<Vec<String>>, cluster: ClusterArguments) -> R
     let (ended, kept): (Vec<Token>, Vec<Token>) =
         logins::load()?.into_iter().partition(|token| logins::serves(token, &coordinators));
     if ended.is_empty() {
-        return print(&format!("there is no login to {}\n", coordinators.join(",")));
+        return print(&format!("not logged in to {}\n", coordinators.join(",")));
     }
     logins::save(&kept)?;
     print(&format!("logged out of {}\n", coordinators.join(",")))

@@ -148,7 +148,7 @@ async fn download(mut stub: Stub, id: BlobId) -> Result<Bytes, tonic::Status> {
     }
     let found = BlobId(Sha256::digest(&bytes).into());
     if found != id {
-        return Err(tonic::Status::data_loss(format!("its copy of blob {id} has the hash {found}")));
+        return Err(tonic::Status::data_loss(format!("blob {id} is corrupt: its hash is {found}")));
     }
     Ok(bytes.into())
 }

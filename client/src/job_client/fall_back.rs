@@ -71,7 +71,7 @@ impl fmt::Display for FallBack {
         let later = if later.is_empty() {
             "No later one is retained.".to_owned()
         } else {
-            format!("Later ones are retained ({}): go back no further than need be.", later.join(", "))
+            format!("Later checkpoints exist ({}): prefer the newest usable one.", later.join(", "))
         };
         write!(
             f,

@@ -139,7 +139,7 @@ impl LeaderSearch {
                 RetryableFailure::NotLeader { leader: Some(leader) } => {
                     no_leader = Some(match self.refusals.get(leader) {
                         Some(RetryableFailure::Unreachable(reason)) => format!("{address} names {leader}: {reason}"),
-                        Some(_) | None => format!("{address} names {leader}, which does not lead"),
+                        Some(_) | None => format!("{address} redirects to {leader}, which is not the leader"),
                     });
                 }
                 RetryableFailure::NoLeader(reason) => no_leader = Some(format!("{address}: {reason}")),

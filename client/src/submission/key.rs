@@ -19,7 +19,7 @@ pub(super) async fn submit(client: &JobClient, spec: &JobSpec, key: &str, is_det
         Err(Error::Refused(format!("cannot submit job: {reason}; to run the job again, use a new key")))
     };
     match ended.as_deref() {
-        None => eprintln!("job {job} has the key {key:?} already; no second job was started"),
+        None => eprintln!("job {job} was already submitted with the key {key:?}; no second job was started"),
         Some("FINISHED") if !is_detached && matches!(client.get_job(job).await, Err(Error::NotFound(_))) => {
             return refuse("which has finished, and whose result is no longer retained");
         }

@@ -57,7 +57,7 @@ impl CommitJournal {
             }
             return Ok(journal);
         }
-        Err(format!("writer {writer} keeps writing, so its job still runs").into())
+        Err(format!("cannot fence writer {writer}: another job still commits under this name; stop that job").into())
     }
 
     /// Writes files, each with its final path, in one transaction.
@@ -72,7 +72,7 @@ impl CommitJournal {
             self.store.wait(self.store.objects.put(&self.store.path(&hidden)?, bytes.into()))?;
             entry.files.push((hidden, path));
         }
-        if self.append(&entry)? { self.publish(&entry) } else { Err("a later attempt took over".into()) }
+        if self.append(&entry)? { self.publish(&entry) } else { Err("a later attempt fenced this writer".into()) }
     }
 
     fn own(&self, path: &str) -> String {

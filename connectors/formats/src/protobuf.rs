@@ -123,13 +123,14 @@ impl<T: Message + Default> ProtobufReader<T> {
             if count == 0 { Ok(vec![0]) } else { (0..count).map(|_| read_long(&mut bytes)).collect() }
         });
         let name = path.ok().and_then(|path| schema.get(&path));
-        let name = name.ok_or_else(|| DecodeError::Malformed(format!("the message names no type of schema {id}")))?;
+        let name =
+            name.ok_or_else(|| DecodeError::Malformed(format!("the message index matches no type in schema {id}")))?;
         if self.format.is_named(name) {
             let first = self.full_name.get_or_init(|| name.clone());
             if first != name && self.format.message.is_none() {
                 let advice = "give ProtobufReader::message one full name, or the short name to read both";
                 return Err(DecodeError::Failed(permanent(format!(
-                    "both {first} and {name} fit the record; {advice}"
+                    "message types {first} and {name} both match the record's type name; {advice}"
                 ))));
             }
             if self.checked.insert((id, name.clone()))
@@ -137,7 +138,7 @@ impl<T: Message + Default> ProtobufReader<T> {
             {
                 self.checked.clear();
                 return Err(DecodeError::Failed(permanent(format!(
-                    "{field} has 64 bits in schema {id}, and would be cut; generate the record's type from that schema"
+                    "{field} has 64 bits in schema {id} and would be truncated; generate the type from that schema"
                 ))));
             }
             self.accepted = whole[..whole.len() - bytes.len()].to_vec();
@@ -193,7 +194,7 @@ fn indexes<T: Message + Default>(
     };
     if let Some(field) = narrowed::<T>(&types, &all[path], true) {
         let advice = "generate the record's type from the schema";
-        return Err(permanent(format!("{field} has 32 bits in the schema, so readers would cut it; {advice}")));
+        return Err(permanent(format!("{field} has 32 bits in the schema, so readers would truncate it; {advice}")));
     }
     let (path, mut bytes) = (if *path == [0] { &[] } else { &path[..] }, Vec::new());
     [path.len()].iter().chain(path).for_each(|number| write_long(*number as u64, &mut bytes));

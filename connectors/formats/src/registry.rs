@@ -156,7 +156,8 @@ impl Registry {
         let mut url = Url::parse(&self.url).map_err(|_| invalid())?;
         url.path_segments_mut().map_err(|()| invalid())?.pop_if_empty().extend(path);
         url.set_query(query);
-        let action = format!("cannot ask the schema registry at {}{}", url.origin().ascii_serialization(), url.path());
+        let action =
+            format!("cannot query the schema registry at {}{}", url.origin().ascii_serialization(), url.path());
         let failed = |error: reqwest::Error| {
             let cause = std::iter::successors(error.source(), |&cause| cause.source()).last().unwrap_or(&error);
             format!("{action}: {cause}; check the registry and its URL")
@@ -197,7 +198,7 @@ impl Registry {
                 .filter(|_| depth < REFERENCE_DEPTH_MAX);
             let answer = answer.ok_or_else(|| {
                 permanent(format!(
-                    "version {version} of subject {subject:?} is referred to, but missing or part of a cycle"
+                    "the schema reference to version {version} of subject {subject:?} is missing or circular"
                 ))
             })?;
             let text = answer["schema"].as_str().unwrap_or_default().to_owned();

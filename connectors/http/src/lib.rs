@@ -150,7 +150,7 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
             refused_batch(format!("{reason}, for the record {:.200}", String::from_utf8_lossy(records[0])))
         };
         if !self.is_array && records.iter().any(|record| record.contains(&b'\n') || record.contains(&b'\r')) {
-            return Err(refused(&format!("cannot {action}: a line break would make two records of one")));
+            return Err(refused(&format!("cannot {action}: a record contains a line break, which would split it")));
         }
         let body = if self.is_array {
             [b"[", &records.join(&b',')[..], b"]"].concat()

@@ -135,7 +135,7 @@ pub(crate) trait KafkaClientExt {
         let fatal = self.handle().fatal_error();
         let code = fatal.as_ref().map(|(code, _)| *code).or(code_of(error));
         let cause = fatal.map(|(_, reason)| reason).or_else(|| observer.recent_warning());
-        let cause = cause.map(|cause| format!(", after: {cause}")).unwrap_or_default();
+        let cause = cause.map(|cause| format!(" (last error: {cause})")).unwrap_or_default();
         let text = format!("cannot {action} at {}: {error}{cause}; {}", observer.servers, advice(code));
         if is_refusal(code) || is_forbidden(code) { permanent(text) } else { text.into() }
     }

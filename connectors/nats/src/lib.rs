@@ -106,9 +106,9 @@ fn refusal(item: &Item, error: &PublishError, complaint: &Mutex<Option<String>>)
     }
     match &*complaint.lock().unwrap_or_else(PoisonError::into_inner) {
         Some(complaint) if complaint.to_lowercase().contains("permissions violation") => Err(permanent(format!(
-            "{reason}, after: {complaint}; let the user publish there, and subscribe to _INBOX.>"
+            "{reason} (last error: {complaint}); let the user publish to the subject and subscribe to _INBOX.>"
         ))),
-        Some(complaint) => Err(format!("{reason}, after: {complaint}").into()),
+        Some(complaint) => Err(format!("{reason} (last error: {complaint})").into()),
         None => Err(reason.into()),
     }
 }

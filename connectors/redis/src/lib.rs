@@ -142,7 +142,7 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for RedisSink<T, E> {
             match error.code() {
                 "WRONGTYPE" => Ok(Answer::Refused(reason)),
                 "NOAUTH" | "NOPERM" => Err(permanent(format!("{reason}; check the user and the password"))),
-                "MOVED" | "ASK" => Err(permanent(format!("{reason}; put a proxy before a Redis Cluster"))),
+                "MOVED" | "ASK" => Err(permanent(format!("{reason}; Redis Cluster is supported only through a proxy"))),
                 // Connect anew: the name may lead to another primary by now.
                 _ => Err(reason.into()),
             }

@@ -106,7 +106,13 @@ impl SecurityContext {
         peer.prove();
         let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
         if caller == Caller::Anonymous && access != Access::Open && !agent.starts_with(MEMBER_AGENT.as_bytes()) {
-            let note = || self.note_plain_use(&format!("{} uses the port for {}", peer.address.ip(), peer.purpose));
+            let note = || {
+                self.note_plain_use(&format!(
+                    "{} connects without credentials to the port for {}",
+                    peer.address.ip(),
+                    peer.purpose
+                ))
+            };
             peer.plain_use.get_or_init(note);
         }
         Ok(caller)

@@ -27,7 +27,10 @@ impl PemFiles {
         let key =
             key.map_err(|_| Error::content(&self.key, "the file holds no private key; save it as unencrypted PEM"))?;
         certified(certificates(&self.certificate)?, key).map_err(|error| {
-            Error::content(&self.key, format!("{error}; give the key of {}", self.certificate.display()))
+            Error::content(
+                &self.key,
+                format!("{error}; give the private key that matches {}", self.certificate.display()),
+            )
         })
     }
 

@@ -190,7 +190,7 @@ impl Port {
     pub fn new(listener: TcpListener, guard: SecurityContext, purpose: &'static str) -> Self {
         // A burst overflows the default queue, and each dropped connection waits a second. The kernel caps the value.
         if let Err(error) = rustix::net::listen(&listener, i32::MAX) {
-            tracing::warn!(purpose, "cannot lengthen the queue of new connections: {error}");
+            tracing::warn!(purpose, "cannot raise the listen backlog: {error}");
         }
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let places = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
@@ -231,7 +231,7 @@ impl Port {
                     warned = false;
                     continue;
                 }
-                Ok(_) => format!("{} are open, and others are refused; raise the limit of open files", self.places),
+                Ok(_) => format!("the limit of {} connections is reached; raise the limit of open files", self.places),
                 Err(error) => {
                     sleep(ACCEPT_PAUSE).await;
                     error.to_string()

@@ -104,7 +104,9 @@ impl ServerCertVerifier for MemberCertVerifier {
     ) -> Result<ServerCertVerified, rustls::Error> {
         match Member::verify(&self.trust, certificate, intermediates, KeyUsage::server_auth()) {
             Ok(member) if member.is(&self.expected) => Ok(ServerCertVerified::assertion()),
-            Ok(member) => Err(rustls::Error::General(format!("the server at this address is {member}"))),
+            Ok(member) => {
+                Err(rustls::Error::General(format!("unexpected server: the certificate belongs to {member}")))
+            }
             Err(reason) => Err(rustls::Error::General(reason)),
         }
     }

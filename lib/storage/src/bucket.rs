@@ -183,7 +183,7 @@ impl Drop for BucketUpload {
             let file = self.place.to_string();
             s3::in_background(async move {
                 if let Err(error) = upload.abort().await {
-                    tracing::warn!(file, %error, "parts of an unfinished file may be left in the checkpoint storage");
+                    tracing::warn!(file, %error, "cannot abort a multipart upload; its parts may remain in the bucket");
                 }
             });
         }

@@ -123,7 +123,9 @@ impl FieldNames {
                     [index] => matches[index] = Some(*name),
                     [one, other, ..] => {
                         let (one, other) = (self.name(one), self.name(other));
-                        return Err(Error::new(format!("both {one:?} and {other:?} fit the field {name}; rename it")));
+                        return Err(Error::new(format!(
+                            "both {one:?} and {other:?} match the field {name}; rename the field"
+                        )));
                     }
                 }
             }

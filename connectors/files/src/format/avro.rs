@@ -159,7 +159,7 @@ impl AvroBlockReader {
         }
         let (count, mut block): (usize, _) = (long(&mut self.input)?, bytes(&mut self.input)?);
         if take(&mut self.input, 16)? != self.marker {
-            return Err("a block lacks its marker; the file is damaged".into());
+            return Err("an Avro block lacks its sync marker; the file is damaged".into());
         }
         if !block.is_empty() {
             self.codec.decompress(&mut block)?;
@@ -185,7 +185,7 @@ impl AvroBlockReader {
             records.push(record.map_err(|error| bad_row(&self.file, self.rows, error)));
         }
         if !rest.is_empty() || records.len() < count {
-            return Err(format!("a block does not end with the {count} records that it announces").into());
+            return Err(format!("an Avro block does not hold exactly its declared {count} records").into());
         }
         Ok(Some(records))
     }

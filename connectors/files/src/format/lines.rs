@@ -66,7 +66,7 @@ impl<T, F: Encode<T>> WriteFormat<T> for Lines<F> {
         let start = out.len();
         self.format.encode(record, out)?;
         if out[start..].contains(&b'\n') || out[start..].ends_with(b"\r") {
-            return Err(permanent("a line break would make two records of one"));
+            return Err(permanent("the encoded record contains a line break, which would split it"));
         }
         out.push(b'\n');
         Ok(())

@@ -84,5 +84,9 @@ pub(super) fn sort_into<'a>(mut staged: &'a [u8], files: &mut Files<'a>) -> Resu
             folders.entry(str::from_utf8(read_bytes(&mut staged)?)?).or_default().push(read_bytes(&mut staged)?);
         }
     }
-    if staged.is_empty() { Ok(()) } else { Err("another sink or a later release staged the records".into()) }
+    if staged.is_empty() {
+        Ok(())
+    } else {
+        Err("the staged records are in the format of another sink or a later release".into())
+    }
 }

@@ -61,7 +61,9 @@ impl<T: Data, F: ReadFormat<T>> FilePartEnumerator<T, F> {
         let folder = source.store()?.name();
         if let Some(stored) = state.folder.replace(folder.clone()).filter(|stored| *stored != folder) {
             let advice = "name that folder, or give the source another uid to read this one from its start";
-            return Err(permanent(format!("cannot read {folder}: the snapshot's positions are in {stored}; {advice}")));
+            return Err(permanent(format!(
+                "cannot read {folder}: the restored state belongs to folder {stored}; {advice}"
+            )));
         }
         Ok(Self { source, state, listed_at: None, uploads: Default::default() })
     }
@@ -73,7 +75,7 @@ impl<T: Data, F: ReadFormat<T>> FilePartEnumerator<T, F> {
         let Listing { mut files, uploads, .. } = Listing::of(store, url, true)?;
         self.uploads.tell(uploads, true);
         if files.is_empty() && url.contains(['*', '?']) {
-            return Err(permanent(format!("{url} is a pattern; name a folder")));
+            return Err(permanent(format!("{url} is a pattern, but the source does not expand globs; name a folder")));
         }
         if files.is_empty() && self.listed_at.is_none() {
             // A closed log must not fail the job.

@@ -66,7 +66,7 @@ pub(super) fn prepare(
         return Ok(());
     };
     Err(permanent(format!(
-        "cannot use topic {topic:?} for marks: {problem}, or name another topic with KafkaSink::marks_topic"
+        "cannot use topic {topic:?} for commit marks: {problem}, or name another with KafkaSink::marks_topic"
     )))
 }
 
@@ -118,7 +118,7 @@ impl<'a> MarkReader<'a> {
     }
 
     fn failed(&self, error: &KafkaError) -> UserError {
-        self.client.explain(&format!("read marks in topic {:?}", self.topic), error)
+        self.client.explain(&format!("read commit marks in topic {:?}", self.topic), error)
     }
 
     /// Reads a writer's marks from `start` to `end`, and returns the last, or the first that is `enough`.
@@ -139,7 +139,7 @@ impl<'a> MarkReader<'a> {
                     if message.key() == Some(writer.as_bytes()) {
                         let foreign = || {
                             permanent(format!(
-                                "offset {} of topic {:?} holds no mark; let only sinks write there",
+                                "offset {} of topic {:?} is not a commit mark; reserve the topic for Kafka sinks",
                                 message.offset(),
                                 self.topic
                             ))
@@ -190,7 +190,10 @@ impl<'a> MarkReader<'a> {
         if self.client.find_topic(self.topic)?.is_none() {
             let advice =
                 "name the cluster and the marks topic that the savepoint's job used, or give the sink another uid";
-            return Err(permanent(format!("cannot read marks: topic {:?} does not exist; {advice}", self.topic)));
+            return Err(permanent(format!(
+                "cannot read commit marks: topic {:?} does not exist; {advice}",
+                self.topic
+            )));
         }
         self.client.fetch_watermarks(self.topic, PARTITION, REQUEST_TIME).map_err(|error| self.failed(&error))
     }

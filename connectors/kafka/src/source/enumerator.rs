@@ -57,7 +57,7 @@ impl PartitionEnumerator {
         known.retain(|topic, _| options.wants(topic));
         for reset in &options.resets {
             let unknown =
-                || permanent(format!("the reset {:?} names a partition that the source does not read", reset.label));
+                || permanent(format!("offset reset {:?} names a partition that the source does not read", reset.label));
             let Some(topic) = known.get_mut(&reset.topic) else {
                 if options.wants(&reset.topic) { continue } else { return Err(unknown()) }
             };

@@ -167,7 +167,9 @@ impl Fetcher {
             return Err(format!("cannot log in: {reason}; check the password, which a restart reads again").into());
         }
         match self.client.poll(Duration::ZERO) {
-            Some(Ok(_)) => Err("librdkafka bypassed the partition's queue; a restart reads the message again".into()),
+            Some(Ok(_)) => {
+                Err("librdkafka delivered a message outside its partition's queue; a restart reads it again".into())
+            }
             Some(Err(error @ KafkaError::MessageConsumptionFatal(_))) => Err(self.client.explain("fetch", &error)),
             Some(Err(error @ KafkaError::MessageConsumption(Code::TopicAuthorizationFailed))) => {
                 Err(self.client.explain("fetch", &error))

@@ -62,7 +62,9 @@ impl<'a> PartitionEndOffsets<'a> {
     fn or(&self, chosen: Vec<Option<i64>>, otherwise: &[i64]) -> Result<Vec<i64>, UserError> {
         let all: Option<_> =
             chosen.into_iter().enumerate().map(|(at, offset)| offset.or(otherwise.get(at).copied())).collect();
-        all.ok_or_else(|| format!("a partition of topic {:?} gave no offset; check its leader", self.topic).into())
+        all.ok_or_else(|| {
+            format!("no offset was returned for a partition of topic {:?}; check its leader", self.topic).into()
+        })
     }
 
     fn given(&self, offsets: &Offsets) -> Vec<Option<i64>> {
@@ -126,7 +128,8 @@ pub(super) fn check_given(options: &KafkaSource, topic: &str, count: i32) -> Res
     for ((name, partition), offset) in starts.into_iter().chain(ends).flatten() {
         if *offset < 0 || !options.wants(name) || name == topic && !(0..count).contains(partition) {
             return Err(permanent(format!(
-                "the source has no such partition or offset as {name}-{partition} at {offset}; correct its offsets"
+                "cannot use offset {offset} of {name}-{partition}: the source reads no such partition, or the \
+                     offset is negative; correct the starting or stopping offsets"
             )));
         }
     }

@@ -195,7 +195,10 @@ impl<U: MessageDecoder> PartitionReader<U> {
             if message.offset() < self.split.next
                 || epoch.zip(self.split.last).is_some_and(|(epoch, last)| epoch < last.1)
             {
-                return Err(self.other_log(&format!("offset {} holds another record than before", message.offset())));
+                return Err(self.other_log(&format!(
+                    "the record at offset {} differs from the one read earlier",
+                    message.offset()
+                )));
             }
             let place = TopicPartitionRef { topic: &self.topic, partition: self.split.partition };
             match (self.unpack.unpack(&place, &message), message.timestamp()) {

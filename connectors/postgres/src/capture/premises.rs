@@ -67,7 +67,7 @@ pub(super) fn check_table<E>(
     } else if lacking(5, false).is_some() {
         "other tables inherit from it, and their rows would be missing; use partitions".to_owned()
     } else if let Some(part) = lacking(4, true).filter(|_| worker.tables.is_empty()) {
-        format!("the log lacks old rows; run ALTER TABLE {part} REPLICA IDENTITY FULL")
+        format!("the WAL lacks the old values of changed rows; run ALTER TABLE {part} REPLICA IDENTITY FULL")
     } else if needs_key && table.key.is_empty() {
         "the copy, like any partitioned table, needs a primary key; add one, or use PostgresSource::changes_only"
             .to_owned()

@@ -27,7 +27,7 @@ pub(super) fn prepare<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError>
     let facts = worker.client.query_one(facts, &[&worker.options.slot, &copies])?;
     let problems = [
         "the slot's name is invalid; use up to 63 small letters, digits and underscores",
-        "the log lacks changes; set wal_level = logical and restart the server",
+        "logical decoding is off; set wal_level = logical and restart the server",
         "the server is a standby, from which no table is copied; name the primary",
     ];
     if let Some((_, problem)) = problems.iter().enumerate().find(|(column, _)| !facts.get::<_, bool>(column)) {
@@ -107,7 +107,7 @@ pub(super) fn set_back(slot: &str, evidence: &str) -> UserError {
 fn check_history<E>(worker: &mut CaptureWorker<E>) -> Result<History, UserError> {
     let mut connection = Connection::open(worker)?;
     let [system, timeline, end, ..] = &connection.query("IDENTIFY_SYSTEM")?[..] else {
-        return Err("the server does not identify itself".into());
+        return Err("the server's reply to IDENTIFY_SYSTEM is incomplete".into());
     };
     let history = History { system: system.clone(), timeline: timeline.parse()? };
     let newest = worker.position.newest.map(|newest| newest.lsn);
@@ -129,7 +129,7 @@ fn check_history<E>(worker: &mut CaptureWorker<E>) -> Result<History, UserError>
     match end {
         Some(end) if end >= position => Ok(history),
         Some(end) => {
-            Err(set_back(&worker.options.slot, &format!("the job is at {position}, but that log ends at {end}")))
+            Err(set_back(&worker.options.slot, &format!("the job is at LSN {position}, but the WAL ends at {end}")))
         }
         None => Err(set_back(&worker.options.slot, "its timeline does not descend from the job's")),
     }
@@ -144,7 +144,7 @@ fn check_ages<E>(worker: &mut CaptureWorker<E>, tables: &[Table]) -> Result<(), 
         if published.age <= slot_age {
             premises::altered(
                 worker,
-                &format!("the slot may be older than the publication of table {}", table.name),
+                &format!("the replication slot may predate the publication of table {}", table.name),
                 &published.by,
             )?;
         }

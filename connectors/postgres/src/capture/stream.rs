@@ -126,7 +126,7 @@ impl<E> ReplicationStream<'_, E> {
     fn begin(&mut self, begin: Begin) -> Result<(), UserError> {
         let commit = Commit { lsn: begin.commit_lsn, transaction: Some((begin.id, begin.time)) };
         if self.expected.take().map_or(commit.lsn < self.resumed_at, |expected| expected != commit) {
-            let evidence = format!("the job has not seen its transaction at {}", PgLsn::from(commit.lsn));
+            let evidence = format!("the WAL has a transaction at {} that the job never read", PgLsn::from(commit.lsn));
             return Err(slot::set_back(&self.worker.options.slot, &evidence));
         }
         self.is_verified |= commit.lsn >= self.resumed_at;
@@ -138,7 +138,8 @@ impl<E> ReplicationStream<'_, E> {
     fn reach(&mut self, lsn: u64) -> Result<(), UserError> {
         match self.expected {
             Some(expected) if lsn > expected.lsn => {
-                let evidence = format!("its log lacks the job's transaction at {}", PgLsn::from(expected.lsn));
+                let evidence =
+                    format!("the WAL lacks the transaction that the job read at {}", PgLsn::from(expected.lsn));
                 return Err(slot::set_back(&self.worker.options.slot, &evidence));
             }
             Some(_) => return Ok(()),

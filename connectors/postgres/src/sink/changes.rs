@@ -36,7 +36,7 @@ impl<T: Data> ChangeSink<T> {
         }
         let advice = "empty it, or use ChangeSink::allow_existing_rows";
         Err(permanent(format!(
-            "cannot mirror into table {}: the table has rows that the origin may lack; {advice}",
+            "cannot mirror into table {}: the table has rows that the source table may lack; {advice}",
             table.name
         )))
     }

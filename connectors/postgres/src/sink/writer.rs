@@ -92,7 +92,7 @@ impl Writer {
             )?
             .is_empty()
         {
-            let reason = "a later attempt took over, or the database was set back; a restart finds out";
+            let reason = "a later attempt fenced this writer, or the database was restored; a restart tells which";
             return Err(format!("cannot write to table {}: {reason}", table.name).into());
         }
         let rows = options.mapping.rows(staged, &table)?;

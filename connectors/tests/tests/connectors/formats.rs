@@ -99,7 +99,7 @@ fn registry_outage_skips_no_record_of_a_two_schema_topic() {
     let misled = Registry::new(format!("{url}/wrong")).avro_reader::<New>().decode(&first);
     assert!(matches!(misled, Err(DecodeError::Failed(_))), "{misled:?}");
     drop(server);
-    assert_fails(read(), &["ask the schema registry at", "Connection refused"]);
+    assert_fails(read(), &["query the schema registry at", "Connection refused"]);
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize, prost::Message)]
@@ -141,7 +141,7 @@ fn tls_registry_resolves_schema_types_message_types_and_references() {
     let mut reader = registry.protobuf_reader::<Old>();
     assert_fails(
         reader.decode(&payment).and_then(|_| reader.clone().decode(&other)),
-        &["both shop.Old and legacy.Old"],
+        &["shop.Old and legacy.Old both match"],
     );
     // The descriptor of a file with the empty message `Old`.
     let descriptor = encoded(registry.protobuf_writer("descriptor", "CgdhLnByb3RvIgUKA09sZGIGcHJvdG8z"), &old());

@@ -158,7 +158,7 @@ fn a_changed_password_and_missing_rights_fail_the_task() {
     rights("--add --operation Write --transactional-id tidemill- --resource-pattern-type prefixed");
     let mut opening = sink.clone();
     opening.take_over("opening").unwrap();
-    assert_fails(opening.write(&[], 0), &["read marks", "grant the rights"]);
+    assert_fails(opening.write(&[], 0), &["read commit marks", "grant the rights"]);
     rights("--add --operation Read --topic tidemill-marks");
     write(sink, vec![2]).unwrap();
     let mut reader = source().reader(reader.split()).unwrap();

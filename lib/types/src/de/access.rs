@@ -20,7 +20,7 @@ impl<'a, I: ExactSizeIterator<Item = Value<'a>>> SeqDeserializer<'a, I> {
         let list = visitor.visit_seq(&mut items)?;
         match items.items.len() {
             0 => Ok(list),
-            left => Err(Error::new(format!("the data has {left} more elements than the type"))),
+            left => Err(Error::new(format!("the list has {left} more elements than the target type takes"))),
         }
     }
 }
@@ -120,7 +120,7 @@ impl<'a> VariantDeserializer<'a> {
                     return chosen("", value);
                 }
                 let what = branch.map_or_else(|| value.describe(), |branch| format!("the type {branch}"));
-                Err(Error::new(format!("{what} fits no single variant of {name}; name one of {variants:?} like it")))
+                Err(Error::new(format!("{what} fits no single variant of {name}; rename one of {variants:?} to match")))
             }
         }
     }
@@ -166,7 +166,7 @@ impl<'de> de::VariantAccess<'de> for VariantDeserializer<'_> {
     fn unit_variant(self) -> Result<(), Error> {
         match &self.data.value {
             Value::Null | Value::Row(..) => Ok(()),
-            value => Err(Error::new(format!("the variant {} has no room for {}", self.name, value.describe()))),
+            value => Err(Error::new(format!("the unit variant {} cannot hold {}", self.name, value.describe()))),
         }
     }
 

@@ -109,7 +109,11 @@ impl<'a> Decoder<'a, '_> {
             }
             Type::Enum { name, symbols, .. } => {
                 let symbol = symbols.get(read_long::<usize>(bytes)?);
-                Value::Text(symbol.ok_or_else(|| Error::new(format!("the enum {name} has no such symbol")))?.into())
+                Value::Text(
+                    symbol
+                        .ok_or_else(|| Error::new(format!("the symbol index is out of range for enum {name}")))?
+                        .into(),
+                )
             }
             Type::List(item) => Value::List(self.blocks(|own| own.value(*item, depth + 1))?),
             Type::Map { key, value } => {

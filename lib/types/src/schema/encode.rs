@@ -180,7 +180,7 @@ impl Encoder<'_> {
         if matches!(value, Value::Int(_)) && unit != self.integer_times && nanos.abs() >= limit {
             let (what, given) = (value.describe(), self.integer_times.name());
             return Err(Error::new(format!(
-                "{what} is no {} in {given}; name its unit with integer_times",
+                "{what} is implausible as a {} in {given}; set its unit with integer_times",
                 kind.name()
             )));
         }
@@ -302,7 +302,10 @@ impl Encoder<'_> {
             _ => {}
         }
         let names: Vec<_> = branches.iter().map(|branch| types[*branch].name()).collect();
-        Err(Error::new(format!("{} fits no single branch of the union {names:?}; name it like one", value.describe())))
+        Err(Error::new(format!(
+            "{} fits no single branch of the union {names:?}; name its type after a branch",
+            value.describe()
+        )))
     }
 }
 

@@ -41,7 +41,12 @@ impl Schema {
                     (_, [only]) => inner(value, **only)?,
                     (Some(branch), _) => Value::Branch(self.types[**branch].name(), Box::new(inner(value, **branch)?)),
                     (None, _) if !matches!(value, Value::Row(..)) => value,
-                    (None, _) => return Err(Error::new(format!("the reader's union lacks {}", value.describe()))),
+                    (None, _) => {
+                        return Err(Error::new(format!(
+                            "the reader schema's union has no branch for {}",
+                            value.describe()
+                        )));
+                    }
                 }
             }
             (_, Value::Branch(_, value)) => inner(*value, of)?,
@@ -141,7 +146,10 @@ impl FieldNames {
         if continues(self, written, false) {
             return Ok(());
         }
-        Err(Error::new(format!("the record is a {}, not a {}; an alias would accept it", written.record, self.record)))
+        Err(Error::new(format!(
+            "the record is a {}, not a {}; add an alias to the reader schema",
+            written.record, self.record
+        )))
     }
 }
 

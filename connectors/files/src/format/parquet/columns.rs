@@ -29,7 +29,7 @@ pub(super) fn schema(
         return Err(Error::new("the record is not a struct"));
     }
     columns.choices.first().map_or(Ok(columns.schema), |(name, _)| {
-        Err(Error::new(format!("an option names {name:?}, which is not a field")))
+        Err(Error::new(format!("a Parquet column option names {name:?}, but the record has no such field")))
     })
 }
 

@@ -69,7 +69,7 @@ fn int96_unit(
     }
     if is_fine && is_far {
         return Err(format!(
-            "column {} has both nanoseconds, and years before 1678 or after 2261",
+            "INT96 column {} fits no 64-bit timestamp: nanosecond precision covers only the years 1678 to 2261",
             chunk.column_path()
         )
         .into());

@@ -76,7 +76,7 @@ fn renamed_and_restored_files_are_not_read_again() {
     rename("in/a", "in/c");
     assert_fails(watcher.look(), &["in/c has changed"]);
     watcher.source = watch(folder.path("old"));
-    assert_fails(watcher.look(), &["the snapshot's positions are in"]);
+    assert_fails(watcher.look(), &["the restored state belongs to folder"]);
 }
 
 #[test]
