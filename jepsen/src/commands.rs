@@ -16,7 +16,7 @@ use crate::mutants;
 use crate::process::cgroup;
 use crate::record::Run;
 use crate::report::{self, figures};
-use crate::run::{self, Setup};
+use crate::run::{self, RunSetup};
 use crate::rundir::{Environment, RunDir, Verdicts};
 use crate::schedule::{self, Schedule};
 use crate::topo::Net;
@@ -246,7 +246,7 @@ pub(crate) fn run_schedule(
     };
     let (run, hosts, spare) = (lock.run().to_owned(), run::hosts(schedule), schedule.spare());
     let plan = ClusterSpec { run, net, hosts, spare, access, containment, disk_faults: true, binaries };
-    let setup = Setup { plan, bug, folder: path.clone() };
+    let setup = RunSetup { plan, bug, folder: path.clone() };
     let mut recorded = Run::default();
     let carried = run::carry_out(setup, schedule, &mut recorded);
     cgroup::remove_all(lock.run())?;

@@ -14,26 +14,26 @@ const TRIES: u64 = 3;
 /// Exit code when the negative control goes undetected.
 const NOTHING_PROVEN: u8 = 2;
 
-struct Row {
+struct MutantCase {
     bug: Bug,
     schedule: fn(u64) -> Schedule,
     checker: &'static str,
 }
 
 /// The negative control of every smoke run.
-const UNSYNCED_LOG: Row =
-    Row { bug: Bug::Disk(DiskBug::UnsyncedLog), schedule: schedule::lose_power_of_all, checker: "K3" };
+const UNSYNCED_LOG: MutantCase =
+    MutantCase { bug: Bug::Disk(DiskBug::UnsyncedLog), schedule: schedule::lose_power_of_all, checker: "K3" };
 
-const MATRIX: [Row; 9] = [
-    Row { bug: Bug::Server(Mutant::RestartsAtTakeover), schedule: schedule::kill_once, checker: "D1" },
-    Row { bug: Bug::Server(Mutant::ReadsWithoutQuorum), schedule: schedule::pause_often, checker: "K1" },
+const MATRIX: [MutantCase; 9] = [
+    MutantCase { bug: Bug::Server(Mutant::RestartsAtTakeover), schedule: schedule::kill_once, checker: "D1" },
+    MutantCase { bug: Bug::Server(Mutant::ReadsWithoutQuorum), schedule: schedule::pause_often, checker: "K1" },
     UNSYNCED_LOG,
-    Row { bug: Bug::Disk(DiskBug::UnsyncedIdentity), schedule: schedule::lose_power_of_follower, checker: "P1" },
-    Row { bug: Bug::Server(Mutant::SourceOffsetOffByOne), schedule: sequence::kill_executors, checker: "X1" },
-    Row { bug: Bug::Server(Mutant::SinkCommitsAtBarrier), schedule: sequence::kill_executors, checker: "X1" },
-    Row { bug: Bug::Server(Mutant::RenameWithoutSync), schedule: sequence::lose_power_of_store, checker: "X1" },
-    Row { bug: Bug::Server(Mutant::RestoresSecondNewest), schedule: sequence::kill_executors, checker: "C3" },
-    Row {
+    MutantCase { bug: Bug::Disk(DiskBug::UnsyncedIdentity), schedule: schedule::lose_power_of_follower, checker: "P1" },
+    MutantCase { bug: Bug::Server(Mutant::SourceOffsetOffByOne), schedule: sequence::kill_executors, checker: "X1" },
+    MutantCase { bug: Bug::Server(Mutant::SinkCommitsAtBarrier), schedule: sequence::kill_executors, checker: "X1" },
+    MutantCase { bug: Bug::Server(Mutant::RenameWithoutSync), schedule: sequence::lose_power_of_store, checker: "X1" },
+    MutantCase { bug: Bug::Server(Mutant::RestoresSecondNewest), schedule: sequence::kill_executors, checker: "C3" },
+    MutantCase {
         bug: Bug::Server(Mutant::CheckpointCounterInMemory),
         schedule: sequence::kill_leader_and_executors,
         checker: "C1",
@@ -108,7 +108,7 @@ pub(crate) fn with_negative_control(
 }
 
 /// Runs the schedule without the bug. Returns the first violation, or `None` if there is none.
-fn control(row: &Row, seed: u64, placement: &RunLocationArguments) -> anyhow::Result<Option<String>> {
+fn control(row: &MutantCase, seed: u64, placement: &RunLocationArguments) -> anyhow::Result<Option<String>> {
     let name = format!("{}-control", row.bug);
     let verdicts = run_schedule(&(row.schedule)(seed), &placement.below(&name), None)?;
     let invalid = verdicts.findings.into_iter().find(|finding| matches!(finding.verdict, Verdict::Invalid { .. }));
@@ -116,7 +116,7 @@ fn control(row: &Row, seed: u64, placement: &RunLocationArguments) -> anyhow::Re
 }
 
 /// Runs the schedule with the bug. Returns the expected checker's finding, or `None` if the bug goes undetected.
-fn kill(row: &Row, seed: u64, placement: &RunLocationArguments) -> anyhow::Result<Option<String>> {
+fn kill(row: &MutantCase, seed: u64, placement: &RunLocationArguments) -> anyhow::Result<Option<String>> {
     for attempt in 0..TRIES {
         let seed = seed.wrapping_add(attempt);
         let folder = placement.below(&format!("{}-{seed}", row.bug));

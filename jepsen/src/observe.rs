@@ -110,12 +110,12 @@ fn job_look(details: &JobDetails) -> JobSample {
 
 /// A thread that samples the task managers and their child processes until dropped.
 #[derive(Debug)]
-pub struct ProcessWatch {
+pub struct ProcessSampler {
     over: Arc<AtomicBool>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
-impl ProcessWatch {
+impl ProcessSampler {
     /// Starts sampling. Tracks only the task manager processes that exist now.
     #[must_use]
     pub fn start(cluster: &Cluster, seen: &SampleCollector) -> Self {
@@ -150,7 +150,7 @@ impl ProcessWatch {
     }
 }
 
-impl Drop for ProcessWatch {
+impl Drop for ProcessSampler {
     fn drop(&mut self) {
         self.over.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {

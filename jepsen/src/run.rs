@@ -14,11 +14,11 @@ use crate::cluster::{Cluster, ClusterSpec, Folders, SLOTS};
 use crate::history::CallKind;
 use crate::host::{Host, Role};
 use crate::nemesis;
-use crate::observe::{self, ProcessWatch, SampleCollector};
+use crate::observe::{self, ProcessSampler, SampleCollector};
 use crate::process::{self, procfs};
 use crate::record::{PhaseTimes, Run};
 use crate::schedule::{ExpectedEnd, Fault, Phase, PhaseJob, Schedule};
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 use crate::sequence::conduct::SequenceDriver;
 use crate::workload::{WorkloadControl, metadata, registers};
 
@@ -37,7 +37,7 @@ const QUIET: Duration = Duration::from_secs(2);
 /// Time allowed for executors to exit after their job is cancelled.
 const END_LIMIT: Duration = Duration::from_secs(20);
 
-pub struct Setup {
+pub struct RunSetup {
     pub plan: ClusterSpec,
     /// Bug that the preloaded library injects; `None`: no bug.
     pub bug: Option<DiskBug>,
@@ -51,7 +51,7 @@ pub fn hosts(schedule: &Schedule) -> Vec<Host> {
 }
 
 /// Executes a schedule and records it in `run`, which keeps partial data after an error.
-pub fn carry_out(setup: Setup, schedule: &Schedule, run: &mut Run) -> anyhow::Result<()> {
+pub fn carry_out(setup: RunSetup, schedule: &Schedule, run: &mut Run) -> anyhow::Result<()> {
     process::adopt_orphans()?;
     let folder = setup.folder.clone();
     let folders = Folders::make(&folder)?;
@@ -86,8 +86,8 @@ struct PhaseRunner {
     recorder: HistoryRecorder,
     seen: SampleCollector,
     workers: Vec<tokio::task::JoinHandle<()>>,
-    watch: ProcessWatch,
-    chance: Stream,
+    watch: ProcessSampler,
+    chance: RandomStream,
 }
 
 impl PhaseRunner {
@@ -96,11 +96,11 @@ impl PhaseRunner {
         let recorder = HistoryRecorder::default();
         let seen = SampleCollector::default();
         observe::watch_cluster(cluster, job, &stage, &seen);
-        let watch = ProcessWatch::start(cluster, &seen);
+        let watch = ProcessSampler::start(cluster, &seen);
         let client = |preference| Client::new(recorder.clone(), cluster, preference);
-        let chance = |worker: &str, number: u64| Stream::new(seed.wrapping_add(number), worker);
-        let keys = registers::Keys::default();
-        let jobs = metadata::Jobs::default();
+        let chance = |worker: &str, number: u64| RandomStream::new(seed.wrapping_add(number), worker);
+        let keys = registers::SharedCurrentKey::default();
+        let jobs = metadata::SharedCurrentJob::default();
         let mut workers = Vec::new();
         for number in 0..REGISTER_WORKERS {
             let client = client(CoordinatorChoice::Roaming);
@@ -120,7 +120,7 @@ impl PhaseRunner {
             workers.push(cluster.clients.spawn(worker));
         }
         let stream = Some(job);
-        Self { bug, folder, stream, stage, recorder, seen, workers, watch, chance: Stream::new(seed, "targets") }
+        Self { bug, folder, stream, stage, recorder, seen, workers, watch, chance: RandomStream::new(seed, "targets") }
     }
 
     /// Runs all phases. Keeps the recorded data even after an error.

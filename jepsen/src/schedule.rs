@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 
 mod fault;
 mod random;
@@ -152,7 +152,7 @@ impl Schedule {
 /// Range of the seeded delay added to each fault, so that runs interrupt different code.
 const JITTER_MS: u64 = 800;
 
-fn fault(chance: &mut Stream, at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> Entry {
+fn fault(chance: &mut RandomStream, at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> Entry {
     Entry::new(at_ms + chance.below(JITTER_MS), fault, target, for_ms)
 }
 
@@ -163,7 +163,7 @@ fn phase(name: &str, time_ms: u64, leader_changes: u32, faults: Vec<Entry>) -> P
 
 /// Builds the continuous integration suite: each leader fault once, with the default timers.
 pub fn smoke(seed: u64) -> Schedule {
-    let mut chance = Stream::new(seed, "schedule");
+    let mut chance = RandomStream::new(seed, "schedule");
     let chance = &mut chance;
     let kills = [1_000, 8_000, 15_000].map(|at| fault(chance, at, Fault::Kill, Target::Leader, 2_000));
     let mut phases = vec![
@@ -182,7 +182,7 @@ pub fn smoke(seed: u64) -> Schedule {
 }
 
 /// Cuts the power of the leader, then of all coordinators at once.
-fn power_loss(chance: &mut Stream) -> Phase {
+fn power_loss(chance: &mut RandomStream) -> Phase {
     let leader = fault(chance, 1_000, Fault::PowerLoss, Target::Leader, 2_000);
     let all = fault(chance, 8_000, Fault::PowerLoss, Target::AllCoordinators, 1_500);
     phase("power-loss", 18_500, 2, vec![leader, all])
@@ -190,33 +190,33 @@ fn power_loss(chance: &mut Stream) -> Phase {
 
 /// Cuts the power of all coordinators at once while clients write.
 pub fn lose_power_of_all(seed: u64) -> Schedule {
-    let mut chance = Stream::new(seed, "schedule");
+    let mut chance = RandomStream::new(seed, "schedule");
     let all = fault(&mut chance, 3_000, Fault::PowerLoss, Target::AllCoordinators, 500);
     alone(seed, phase("power-loss", 10_000, 1, vec![all]))
 }
 
 /// Cuts the power of one follower.
 pub fn lose_power_of_follower(seed: u64) -> Schedule {
-    let mut chance = Stream::new(seed, "schedule");
+    let mut chance = RandomStream::new(seed, "schedule");
     let follower = fault(&mut chance, 1_000, Fault::PowerLoss, Target::Follower, 1_000);
     alone(seed, phase("power-loss", 8_000, 0, vec![follower]))
 }
 
 /// Restores a follower's data directory from an old copy.
-fn old_folder(chance: &mut Stream) -> Phase {
+fn old_folder(chance: &mut RandomStream) -> Phase {
     let old = fault(chance, 500, Fault::OldFolder, Target::Follower, 2_000);
     phase("old-folder", 9_000, 0, vec![old])
 }
 
 pub fn kill_once(seed: u64) -> Schedule {
-    let mut chance = Stream::new(seed, "schedule");
+    let mut chance = RandomStream::new(seed, "schedule");
     let kill = fault(&mut chance, 1_000, Fault::Kill, Target::Leader, 2_000);
     alone(seed, phase("kill-leader", 12_000, 1, vec![kill]))
 }
 
 /// Repeatedly pauses the leader for long enough that another coordinator takes over.
 pub fn pause_often(seed: u64) -> Schedule {
-    let mut chance = Stream::new(seed, "schedule");
+    let mut chance = RandomStream::new(seed, "schedule");
     let pauses = (0..6).map(|number| fault(&mut chance, 1_000 + number * 6_000, Fault::Pause, Target::Leader, 3_000));
     let pauses = pauses.collect();
     alone(seed, phase("pause-leader", 42_000, 3, pauses))

@@ -2,9 +2,9 @@
 
 /// A splitmix64 stream.
 #[derive(Debug, Clone)]
-pub struct Stream(u64);
+pub struct RandomStream(u64);
 
-impl Stream {
+impl RandomStream {
     /// Derives a component's stream from the run's seed.
     #[must_use]
     pub fn new(seed: u64, component: &str) -> Self {
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn seed_and_component_select_a_random_stream() {
         let numbers = |seed, component| -> Vec<u64> {
-            let mut stream = Stream::new(seed, component);
+            let mut stream = RandomStream::new(seed, component);
             (0..4).map(|_| stream.number()).collect()
         };
         assert_eq!(numbers(1, "schedule"), numbers(1, "schedule"));
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn choice_from_an_empty_list_is_none() {
-        assert_eq!(Stream::new(0, "x").pick::<u8>(&[]), None);
-        assert_eq!(Stream::new(0, "x").pick(&[7]), Some(&7));
+        assert_eq!(RandomStream::new(0, "x").pick::<u8>(&[]), None);
+        assert_eq!(RandomStream::new(0, "x").pick(&[7]), Some(&7));
     }
 }

@@ -108,10 +108,10 @@ impl TestCluster {
     /// and the last few records for [`GatedJob::release`].
     ///
     /// The job therefore cannot finish before the test has observed it, even on a slow machine.
-    pub async fn submit_held(&self, program: &Path, output: &str, numbers: Numbers) -> Result<GatedJob> {
+    pub async fn submit_held(&self, program: &Path, output: &str, numbers: GatedJobInput) -> Result<GatedJob> {
         let gate = self.path(&format!("{output}.gate"));
         let output = self.path(output);
-        let Numbers { count, rate, parallelism } = numbers;
+        let GatedJobInput { count, rate, parallelism } = numbers;
         let [count, rate, parallelism] = [count, rate, u64::from(parallelism)].map(|number| number.to_string());
         let texts = (output.to_str().context("a UTF-8 path")?, gate.to_str().context("a UTF-8 path")?);
         let arguments = ["sequence", &count, &rate, texts.0, texts.1, "-p", &parallelism];
@@ -181,7 +181,7 @@ fn after(lines: &str, program: &Path, dir: &Path) -> Result<PathBuf> {
 
 /// Input of a held job.
 #[derive(Debug, Clone, Copy)]
-pub struct Numbers {
+pub struct GatedJobInput {
     pub count: u64,
     /// Records per second.
     pub rate: u64,

@@ -66,7 +66,7 @@ mod splits {
     #[derive(Clone)]
     pub(super) struct BackloggedSource;
 
-    pub(super) struct Once(bool);
+    pub(super) struct OneShotEnumerator(bool);
 
     /// A split's number and position.
     pub(super) struct Reader(u8, u64);
@@ -74,15 +74,15 @@ mod splits {
     impl Source for BackloggedSource {
         type Out = u64;
         type Split = (u8, u64);
-        type Enumerator = Once;
+        type Enumerator = OneShotEnumerator;
         type Reader = Reader;
 
         fn boundedness(&self) -> Boundedness {
             Boundedness::Unbounded
         }
 
-        fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<Once, UserError> {
-            Ok(Once(restored.unwrap_or(false)))
+        fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<OneShotEnumerator, UserError> {
+            Ok(OneShotEnumerator(restored.unwrap_or(false)))
         }
 
         fn reader(&self, (number, position): (u8, u64)) -> Result<Reader, UserError> {
@@ -90,7 +90,7 @@ mod splits {
         }
     }
 
-    impl SplitEnumerator for Once {
+    impl SplitEnumerator for OneShotEnumerator {
         type Split = (u8, u64);
         type State = bool;
 

@@ -16,7 +16,7 @@ use tidemill_model::security::mask_arguments;
 use tidemill_model::time::Timestamp;
 
 use crate::engine::replicated::{
-    Command, CommandBody, OperationCommand, OperationKind, Origin, Response, SecurityCommand,
+    Command, CommandBody, OperationCommand, OperationKind, RequestOrigin, Response, SecurityCommand,
 };
 
 const COMMANDS: &str = "audit.jsonl";
@@ -41,9 +41,9 @@ pub struct AuditLine {
 }
 
 impl AuditLine {
-    fn new(time: Timestamp, index: Option<u64>, origin: &Origin, texts: [&str; 3]) -> Self {
+    fn new(time: Timestamp, index: Option<u64>, origin: &RequestOrigin, texts: [&str; 3]) -> Self {
         let [action, subject, outcome] = texts.map(|text| text.chars().take(TEXT_CHARS_MAX).collect());
-        let Origin { caller, address } = origin.clone();
+        let RequestOrigin { caller, address } = origin.clone();
         Self { time_ms: time.0, index, caller, address, action, subject, outcome }
     }
 
@@ -85,7 +85,7 @@ impl AuditTrail {
         }
     }
 
-    pub fn refused(&self, time: Timestamp, origin: &Origin, path: &str, coordinator: &str, reason: &str) {
+    pub fn refused(&self, time: Timestamp, origin: &RequestOrigin, path: &str, coordinator: &str, reason: &str) {
         self.append(REFUSALS, &AuditLine::new(time, None, origin, [path, coordinator, reason]).json());
     }
 
@@ -178,7 +178,7 @@ mod tests {
     fn audit_replay_repairs_a_torn_line_without_duplicates() {
         let dir = tempfile::tempdir().unwrap();
         let name = "x\"}\n{\"caller\":\"bob";
-        let origin = Origin { caller: "ann".into(), address: "::1".into() };
+        let origin = RequestOrigin { caller: "ann".into(), address: "::1".into() };
         let body = Box::new(CommandBody::Security(SecurityCommand::Revoke { name: name.into() }));
         let command =
             Command { epoch: LeaderEpoch(1), stamp: Timestamp(5), body: CommandBody::Called { origin, body } };

@@ -59,7 +59,7 @@ pub struct JobJournal {
 
 /// A completed step in a job's life, for traces.
 #[derive(Debug, Clone)]
-pub struct Step {
+pub struct JobSpan {
     pub job: JobId,
     pub job_name: String,
     /// The leadership that has decided the step.
@@ -72,15 +72,15 @@ pub struct Step {
 }
 
 #[derive(Debug, Default)]
-struct Entries {
+struct JournalState {
     jobs: BTreeMap<JobId, JobJournal>,
     leader_started: Option<Timestamp>,
     /// `None` unless traces are exported.
-    steps: Option<mpsc::Sender<Step>>,
+    steps: Option<mpsc::Sender<JobSpan>>,
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct Journal(Arc<Mutex<Entries>>);
+pub struct Journal(Arc<Mutex<JournalState>>);
 
 fn keep<T>(entries: &mut VecDeque<T>, entry: T) {
     if entries.len() == ENTRIES_KEPT {
@@ -90,7 +90,7 @@ fn keep<T>(entries: &mut VecDeque<T>, entry: T) {
 }
 
 impl Journal {
-    fn entries(&self) -> MutexGuard<'_, Entries> {
+    fn entries(&self) -> MutexGuard<'_, JournalState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -108,7 +108,7 @@ impl Journal {
 
     /// Subscribes to later steps. Steps beyond `capacity` are dropped.
     #[must_use]
-    pub fn steps(&self, capacity: usize) -> mpsc::Receiver<Step> {
+    pub fn steps(&self, capacity: usize) -> mpsc::Receiver<JobSpan> {
         let (sender, receiver) = mpsc::channel(capacity);
         self.entries().steps = Some(sender);
         receiver
@@ -141,7 +141,7 @@ impl Journal {
         {
             let failure = if let JobStatus::Failed(cause) = &job.status { Some(cause.to_string()) } else { None };
             let (job, job_name) = (job.spec.id, job.spec.name.clone());
-            drop(steps.try_send(Step {
+            drop(steps.try_send(JobSpan {
                 job,
                 job_name,
                 epoch: state.epoch,

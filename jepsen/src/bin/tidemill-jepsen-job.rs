@@ -15,7 +15,7 @@ use tidemill::{
 use tidemill_jepsen::clock;
 use tidemill_jepsen::record::BUCKET;
 use tidemill_jepsen::sequence::source::{EndCondition, Sequence};
-use tidemill_jepsen::sequence::{COUNTS, Counted, NUMBERS, Numbered, key_of};
+use tidemill_jepsen::sequence::{COUNTS, ChecksummedNumber, KeyCount, NUMBERS, key_of};
 use tidemill_model::mutant::Mutant;
 
 /// Number of keys in the streaming job.
@@ -121,7 +121,7 @@ fn stream(env: &Environment, rate: u64, folder: PathBuf) -> anyhow::Result<()> {
 
 fn sequence(env: &Environment, source: Sequence, output: &Path) -> anyhow::Result<()> {
     let numbers = env.from_source(source).uid("sequence").share();
-    let lines = numbers.stream().map(Numbered::line).uid("lines");
+    let lines = numbers.stream().map(ChecksummedNumber::line).uid("lines");
     lines.write_as_text(output.join(NUMBERS)).rolling(PART.0, PART.1).uid("numbers");
     let counts = numbers.stream().key_by(|number| key_of(number.id)).process(CountPerKey::default()).uid("counts");
     counts.write_as_text(output.join(COUNTS)).rolling(PART.0, PART.1).uid("counts-sink");
@@ -142,7 +142,7 @@ fn planted(env: &Environment, mistake: InjectedMistake, records: Option<u64>, ou
         })
         .uid("numbers");
     let mut count = 0;
-    let value = move |number: Numbered| {
+    let value = move |number: ChecksummedNumber| {
         count += 1;
         match mistake {
             InjectedMistake::Closure => count,
@@ -165,7 +165,7 @@ fn planted(env: &Environment, mistake: InjectedMistake, records: Option<u64>, ou
 
 /// Per-key state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Seen {
+struct KeyCountState {
     count: u64,
     ballast: Vec<u8>,
 }
@@ -173,10 +173,10 @@ struct Seen {
 /// Counts the records of each key.
 #[derive(Clone, Default)]
 struct CountPerKey {
-    seen: ValueState<Seen>,
+    seen: ValueState<KeyCountState>,
 }
 
-impl KeyedProcessFunction<u64, Numbered> for CountPerKey {
+impl KeyedProcessFunction<u64, ChecksummedNumber> for CountPerKey {
     type Out = String;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -186,14 +186,14 @@ impl KeyedProcessFunction<u64, Numbered> for CountPerKey {
 
     fn process(
         &mut self,
-        number: Numbered,
+        number: ChecksummedNumber,
         context: &mut KeyedContext<'_, u64>,
         out: &mut Collector<String>,
     ) -> Result<(), UserError> {
         let seen = self.seen.get(context).cloned();
-        let mut seen = seen.unwrap_or_else(|| Seen { count: 0, ballast: vec![0; BALLAST_BYTES] });
+        let mut seen = seen.unwrap_or_else(|| KeyCountState { count: 0, ballast: vec![0; BALLAST_BYTES] });
         seen.count += 1;
-        out.emit(Counted { key: key_of(number.id), count: seen.count, id: number.id }.line());
+        out.emit(KeyCount { key: key_of(number.id), count: seen.count, id: number.id }.line());
         self.seen.set(context, seen);
         Ok(())
     }

@@ -16,14 +16,14 @@ enum SplitPosition {
 }
 
 /// A job's timeline and the notes of its readers.
-struct Job<'a> {
+struct JobReadHistory<'a> {
     timeline: Timeline<'a>,
     notes: Vec<&'a ReaderLogLine>,
 }
 
 /// Checks that each reader opened after a restore began at its split's checkpointed position.
 pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
-    let jobs: Vec<Job<'_>> = jobs(record, events);
+    let jobs: Vec<JobReadHistory<'_>> = jobs(record, events);
     let mut compared = 0;
     for (number, job) in jobs.iter().enumerate() {
         for open in job.notes.iter().filter(|note| note.did == ReaderEventKind::Open) {
@@ -52,18 +52,18 @@ pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
 }
 
 /// Assigns notes to jobs by time. The jobs of a phase run sequentially.
-fn jobs<'a>(record: &'a SequenceRecord, events: &'a [EventRecord]) -> Vec<Job<'a>> {
+fn jobs<'a>(record: &'a SequenceRecord, events: &'a [EventRecord]) -> Vec<JobReadHistory<'a>> {
     let timelines: Vec<Timeline<'a>> = record.jobs.iter().map(|job| Timeline::of(events, job.job)).collect();
     let began: Vec<u64> =
         timelines.iter().map(|timeline| timeline.deployed.values().copied().min().unwrap_or(u64::MAX)).collect();
     let job_of = |note: &ReaderLogLine| began.iter().rposition(|began| *began <= note.at);
     let of = |number: usize| record.notes.iter().filter(move |note| job_of(note) == Some(number));
     let notes: Vec<Vec<&ReaderLogLine>> = (0..timelines.len()).map(|number| of(number).collect()).collect();
-    timelines.into_iter().zip(notes).map(|(timeline, notes)| Job { timeline, notes }).collect()
+    timelines.into_iter().zip(notes).map(|(timeline, notes)| JobReadHistory { timeline, notes }).collect()
 }
 
 /// Returns the expected start position of a split for an attempt number; `None` if the logs are insufficient.
-fn begin(jobs: &[Job<'_>], number: usize, attempt: u32, split: u64) -> Option<SplitPosition> {
+fn begin(jobs: &[JobReadHistory<'_>], number: usize, attempt: u32, split: u64) -> Option<SplitPosition> {
     let timeline = &jobs.get(number)?.timeline;
     match timeline.base(attempt)? {
         Some(base) => place(jobs, number, base, split),
@@ -77,8 +77,13 @@ fn begin(jobs: &[Job<'_>], number: usize, attempt: u32, split: u64) -> Option<Sp
 }
 
 /// Returns a split's position in a checkpoint.
-fn place(jobs: &[Job<'_>], number: usize, checkpoint: CheckpointCompletion<'_>, split: u64) -> Option<SplitPosition> {
-    let Job { timeline, notes } = jobs.get(number)?;
+fn place(
+    jobs: &[JobReadHistory<'_>],
+    number: usize,
+    checkpoint: CheckpointCompletion<'_>,
+    split: u64,
+) -> Option<SplitPosition> {
+    let JobReadHistory { timeline, notes } = jobs.get(number)?;
     let attempt = timeline.attempt_at(checkpoint.at)?;
     let deployed = *timeline.deployed.get(&attempt)?;
     let triggered = timeline.triggered.get(&checkpoint.id)?.iter().map(|(at, _)| *at).min()?;

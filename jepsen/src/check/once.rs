@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::verdict::Verdict;
 use crate::schedule::ExpectedEnd;
 use crate::sequence::record::SequenceRecord;
-use crate::sequence::{Counted, Numbered, id_of, place_of};
+use crate::sequence::{ChecksummedNumber, KeyCount, id_of, place_of};
 
 /// Number of examples shown per kind of violation.
 const SHOWN: usize = 5;
@@ -74,14 +74,14 @@ fn stays(record: &SequenceRecord) -> Option<Findings> {
 fn content(record: &SequenceRecord) -> Option<Findings> {
     let mut numbers: BTreeMap<u64, u32> = BTreeMap::new();
     for (name, line) in lines(&record.numbers) {
-        match Numbered::parse(line) {
+        match ChecksummedNumber::parse(line) {
             Some(number) => *numbers.entry(number.id).or_default() += 1,
             None => return Some((format!("{name} has a line that is no number: {line:?}"), Vec::new())),
         }
     }
-    let mut counts: BTreeMap<u64, Vec<Counted>> = BTreeMap::new();
+    let mut counts: BTreeMap<u64, Vec<KeyCount>> = BTreeMap::new();
     for (name, line) in lines(&record.counts) {
-        match Counted::parse(line) {
+        match KeyCount::parse(line) {
             Some(counted) => counts.entry(counted.key).or_default().push(counted),
             None => return Some((format!("{name} has a line that is no count: {line:?}"), Vec::new())),
         }
@@ -95,8 +95,8 @@ fn half_committed(record: &SequenceRecord) -> BTreeSet<u64> {
     if record.form != ExpectedEnd::Damaged {
         return BTreeSet::new();
     }
-    let numbers = newest_lines(&record.numbers).filter_map(Numbered::parse).map(|number| number.id);
-    numbers.chain(newest_lines(&record.counts).filter_map(Counted::parse).map(|counted| counted.id)).collect()
+    let numbers = newest_lines(&record.numbers).filter_map(ChecksummedNumber::parse).map(|number| number.id);
+    numbers.chain(newest_lines(&record.counts).filter_map(KeyCount::parse).map(|counted| counted.id)).collect()
 }
 
 /// Returns the lines of each subtask's newest file. Files are named `part-SUBTASK-NUMBER`.
@@ -151,7 +151,7 @@ fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Optio
 
 /// Checks that each key's counts are 1, 2, ... and that both sinks saw the same numbers, apart from `exempt`.
 fn exact_counts(
-    counts: &mut BTreeMap<u64, Vec<Counted>>,
+    counts: &mut BTreeMap<u64, Vec<KeyCount>>,
     numbers: &BTreeMap<u64, u32>,
     exempt: &BTreeSet<u64>,
 ) -> Option<Findings> {

@@ -48,7 +48,7 @@ pub fn check<M: Model>(model: &M, operations: &[Operation<M::Input, M::Output>],
 }
 
 /// Call and return events in a doubly linked list over indices, so that backtracking can remove and reinsert them.
-struct Timeline {
+struct CallReturnList {
     /// Operation index, and whether the entry is its return.
     entries: Vec<(usize, bool)>,
     next: Vec<usize>,
@@ -60,7 +60,7 @@ struct Timeline {
 /// Index of the sentinel entry.
 const HEAD: usize = 0;
 
-impl Timeline {
+impl CallReturnList {
     fn new(intervals: &[(u64, u64)]) -> Self {
         let mut events: Vec<(u64, bool, usize)> = Vec::with_capacity(intervals.len() * 2);
         for (operation, &(call, latest)) in intervals.iter().enumerate() {
@@ -122,7 +122,7 @@ impl Timeline {
 struct Search<'a, M: Model> {
     model: &'a M,
     operations: &'a [Operation<M::Input, M::Output>],
-    timeline: Timeline,
+    timeline: CallReturnList,
     /// Number of operations with a known end that are not yet linearized.
     open: usize,
     done: Vec<u64>,
@@ -138,7 +138,7 @@ impl<'a, M: Model> Search<'a, M> {
         Self {
             model,
             operations,
-            timeline: Timeline::new(&intervals),
+            timeline: CallReturnList::new(&intervals),
             open: operations.iter().filter(|op| op.latest != u64::MAX).count(),
             done: vec![0; operations.len().div_ceil(64)],
             seen: HashSet::new(),

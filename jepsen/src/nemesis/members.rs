@@ -36,7 +36,12 @@ impl Nemesis for MembershipNemesis {
         cluster.invite(spare)?;
         cluster.start(spare)?;
         cluster.until_healthy(spare)?;
-        let change = Change { client: cluster.client(LIMIT), fault: self.fault, old, new: cluster.raft_address(spare) };
+        let change = MemberReplacement {
+            client: cluster.client(LIMIT),
+            fault: self.fault,
+            old,
+            new: cluster.raft_address(spare),
+        };
         self.change = Some(cluster.clients.spawn(change.complete()));
         Ok(Vec::new())
     }
@@ -53,7 +58,7 @@ impl Nemesis for MembershipNemesis {
     }
 }
 
-struct Change {
+struct MemberReplacement {
     client: JobClient,
     fault: Fault,
     old: NodeId,
@@ -61,7 +66,7 @@ struct Change {
     new: String,
 }
 
-impl Change {
+impl MemberReplacement {
     /// Repeats the commands until the members have changed, and returns the number of tries.
     async fn complete(self) -> anyhow::Result<u32> {
         let mut refusal = String::from("none");

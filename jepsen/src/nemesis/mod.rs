@@ -27,7 +27,7 @@ use crate::cluster::Cluster;
 use crate::host::{Host, Role};
 use crate::record::{FaultEvidence, FaultRecord};
 use crate::schedule::{Entry, Fault, Target};
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 use crate::topo::shape::LinkImpairment;
 
 /// Limit on the time from the start of a change to the fault that interrupts it.
@@ -71,7 +71,7 @@ pub fn fire(
     cluster: &mut Cluster,
     phase: &str,
     entry: &Entry,
-    chance: &mut Stream,
+    chance: &mut RandomStream,
 ) -> anyhow::Result<Vec<FaultRecord>> {
     let targets = match resolve(cluster, entry.target, chance) {
         Ok(targets) => targets,
@@ -143,7 +143,7 @@ fn not_fired(phase: &str, entry: &Entry, proof: FaultEvidence) -> FaultRecord {
 }
 
 /// Chooses the hosts that a target stands for.
-pub fn resolve(cluster: &mut Cluster, target: Target, chance: &mut Stream) -> anyhow::Result<Vec<Host>> {
+pub fn resolve(cluster: &mut Cluster, target: Target, chance: &mut RandomStream) -> anyhow::Result<Vec<Host>> {
     let coordinators = cluster.hosts(Role::Coordinator);
     Ok(match target {
         Target::Leader => vec![cluster.leader()?],
@@ -163,11 +163,11 @@ pub fn resolve(cluster: &mut Cluster, target: Target, chance: &mut Stream) -> an
     })
 }
 
-fn task_manager(cluster: &Cluster, chance: &mut Stream) -> anyhow::Result<Host> {
+fn task_manager(cluster: &Cluster, chance: &mut RandomStream) -> anyhow::Result<Host> {
     chance.pick(&cluster.hosts(Role::TaskManager)).copied().context("find a task manager")
 }
 
-fn workers(cluster: &mut Cluster, count: usize, chance: &mut Stream) -> anyhow::Result<Vec<Host>> {
+fn workers(cluster: &mut Cluster, count: usize, chance: &mut RandomStream) -> anyhow::Result<Vec<Host>> {
     let mut workers = chance.shuffled(&cluster.workers()?);
     ensure!(workers.len() >= count, "find {count} task managers of the job: it has {}", workers.len());
     workers.truncate(count);

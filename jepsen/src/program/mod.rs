@@ -33,7 +33,7 @@ use crate::cluster::{Access, Cluster, ClusterSpec, Folders, ProcessTracking};
 use crate::commands::HARNESS_ERROR;
 use crate::host::Host;
 use crate::lock::Lock;
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 use crate::topo::proxy::ProxyNet;
 
 /// Default seeds are below this, so that they are easy to type.
@@ -166,7 +166,7 @@ fn judge(
     if let Some(why) = unusable(&runs[0], arguments) {
         return Ok(SurvivalVerdict::Inconclusive(why));
     }
-    let mut faults: VecDeque<ProgramFault> = Stream::new(seed, "faults").shuffled(&arguments.faults).into();
+    let mut faults: VecDeque<ProgramFault> = RandomStream::new(seed, "faults").shuffled(&arguments.faults).into();
     if runs[0].checkpoints.is_none() && faults.contains(&ProgramFault::Rescale) {
         println!("a batch job has no savepoints, so rescale is left out");
         faults.retain(|fault| *fault != ProgramFault::Rescale);

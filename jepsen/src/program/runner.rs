@@ -17,7 +17,7 @@ use super::output::{self, PartialLinePolicy};
 use crate::clock::{self, nanos};
 use crate::cluster::Cluster;
 use crate::host::{Host, Role};
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 
 const POLL: Duration = Duration::from_millis(40);
 /// Shortest time between two readings of the output.
@@ -38,7 +38,7 @@ pub(super) struct Runner<'a> {
     folder: &'a Path,
     /// The name that marks the test's processes.
     name: &'a str,
-    chance: Stream,
+    chance: RandomStream,
     runs: u32,
     submitted: usize,
 }
@@ -68,7 +68,7 @@ impl<'a> Runner<'a> {
         (folder, name): (&'a Path, &'a str),
         seed: u64,
     ) -> Self {
-        Self { cluster, arguments, folder, name, chance: Stream::new(seed, "pace"), runs: 0, submitted: 0 }
+        Self { cluster, arguments, folder, name, chance: RandomStream::new(seed, "pace"), runs: 0, submitted: 0 }
     }
 
     /// Runs the job without faults, until it ends or `time` is over and it has completed some checkpoints.

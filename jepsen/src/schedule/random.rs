@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Entry, ExpectedEnd, Fault, JITTER_MS, MinimumCounts, Schedule, Target, phase, sequence};
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 
 /// Time without faults at the end of the streaming job's phase.
 const RECOVERY_MS: u64 = 4_000;
@@ -47,7 +47,7 @@ const OF_WORKER: [Fault; 12] = [
 pub fn random(seed: u64, time: Duration, secured: bool) -> Schedule {
     let total_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let rotations = if secured { ROTATIONS_MAX } else { 0 };
-    let mut dealer = FaultShuffler { chance: Stream::new(seed, "schedule"), deck: Vec::new(), rotations };
+    let mut dealer = FaultShuffler { chance: RandomStream::new(seed, "schedule"), deck: Vec::new(), rotations };
     let of_coordinators = |fault| [Target::Leader, Target::Leader, Target::Follower].map(|target| (fault, target));
     let mut cards: Vec<(Fault, Target)> = HARMLESS.into_iter().flat_map(of_coordinators).collect();
     cards.extend([Fault::Kill, Fault::PowerLoss].map(|fault| (fault, Target::AllCoordinators)));
@@ -88,7 +88,7 @@ fn all_cards() -> Vec<(Fault, Target)> {
 
 /// Draws faults without replacement, so that none repeats before all have come.
 struct FaultShuffler {
-    chance: Stream,
+    chance: RandomStream,
     deck: Vec<(Fault, Target)>,
     /// Number of rotations that the run may still have.
     rotations: usize,

@@ -1,11 +1,11 @@
 //! Phases in which sequence jobs lose executors, task managers and leaders.
 
 use super::{Entry, ExpectedEnd, Fault, MinimumCounts, Phase, PhaseJob, Schedule, Target, fault};
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 
 /// Builds the exactly-once phases of the smoke suite. They cover process kills, suspension with rescaling,
 /// cancellation, store power loss, two misconfigurations and a damaged checkpoint.
-pub fn phases(chance: &mut Stream) -> Vec<Phase> {
+pub fn phases(chance: &mut RandomStream) -> Vec<Phase> {
     let finished = vec![
         fault(chance, 500, Fault::Kill, Target::TaskManager, 1_000),
         fault(chance, 5_500, Fault::KillExecutor, Target::TaskManager, 100),
@@ -33,7 +33,7 @@ pub fn phases(chance: &mut Stream) -> Vec<Phase> {
 
 /// Builds the suite of task managers that are cut off or paused while a third stands free.
 pub fn workers(seed: u64) -> Schedule {
-    let chance = &mut Stream::new(seed, "schedule");
+    let chance = &mut RandomStream::new(seed, "schedule");
     let cut = vec![fault(chance, 0, Fault::CutPair, Target::TwoWorkers, 12_000)];
     let zombies = vec![
         fault(chance, 0, Fault::Pause, Target::Worker, 5_000),
@@ -50,14 +50,14 @@ pub fn workers(seed: u64) -> Schedule {
 
 /// Repeatedly kills executors of a sequence job.
 pub fn kill_executors(seed: u64) -> Schedule {
-    let mut chance = Stream::new(seed, "schedule");
+    let mut chance = RandomStream::new(seed, "schedule");
     let kill = |number: u64| fault(&mut chance, 500 + number * 2_000, Fault::KillExecutor, Target::TaskManager, 100);
     alone(seed, 12_500, (0..6).map(kill).collect(), 0)
 }
 
 /// Kills the leader and then an executor during a sequence job.
 pub fn kill_leader_and_executors(seed: u64) -> Schedule {
-    let mut chance = Stream::new(seed, "schedule");
+    let mut chance = RandomStream::new(seed, "schedule");
     let faults = vec![
         fault(&mut chance, 500, Fault::Kill, Target::Leader, 1_500),
         fault(&mut chance, 5_000, Fault::KillExecutor, Target::TaskManager, 100),
@@ -67,7 +67,7 @@ pub fn kill_leader_and_executors(seed: u64) -> Schedule {
 
 /// Repeatedly cuts the power of the shared store and all task managers during a sequence job.
 pub fn lose_power_of_store(seed: u64) -> Schedule {
-    let mut chance = Stream::new(seed, "schedule");
+    let mut chance = RandomStream::new(seed, "schedule");
     let loss =
         |number: u64| fault(&mut chance, 500 + number * 6_000, Fault::StorePowerLoss, Target::AllTaskManagers, 500);
     alone(seed, 18_500, (0..3).map(loss).collect(), 0)

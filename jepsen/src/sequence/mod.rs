@@ -22,15 +22,14 @@ pub const NOTES: &str = "notes";
 /// Marker file that lifts the source's rate limit.
 pub const RELEASE: &str = "release";
 
-/// A number with its checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Numbered {
+pub struct ChecksummedNumber {
     pub id: u64,
     /// Result of [`check_of`] for `id`.
     pub check: u32,
 }
 
-impl Numbered {
+impl ChecksummedNumber {
     #[must_use]
     pub fn new(id: u64) -> Self {
         Self { id, check: check_of(id) }
@@ -50,7 +49,7 @@ impl Numbered {
 
 /// The running count of a key after one number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Counted {
+pub struct KeyCount {
     pub key: u64,
     /// Number of records with this key, including this record.
     pub count: u64,
@@ -58,7 +57,7 @@ pub struct Counted {
     pub id: u64,
 }
 
-impl Counted {
+impl KeyCount {
     pub fn line(self) -> String {
         format!("{} {} {}", self.key, self.count, self.id)
     }
@@ -99,13 +98,13 @@ mod tests {
 
     #[test]
     fn lines_read_back_and_damage_is_seen() {
-        let record = Numbered::new(12_345);
-        assert_eq!(Numbered::parse(&record.line()), Some(record));
-        assert_eq!(Numbered::parse(&record.line()[1..]), None);
-        let counted = Counted { key: key_of(7), count: 3, id: 7 };
-        assert_eq!(Counted::parse(&counted.line()), Some(counted));
-        assert_eq!(Counted::parse(&Counted { key: key_of(7) + 1, ..counted }.line()), None);
-        assert_eq!(Counted::parse("1 2"), None);
+        let record = ChecksummedNumber::new(12_345);
+        assert_eq!(ChecksummedNumber::parse(&record.line()), Some(record));
+        assert_eq!(ChecksummedNumber::parse(&record.line()[1..]), None);
+        let counted = KeyCount { key: key_of(7), count: 3, id: 7 };
+        assert_eq!(KeyCount::parse(&counted.line()), Some(counted));
+        assert_eq!(KeyCount::parse(&KeyCount { key: key_of(7) + 1, ..counted }.line()), None);
+        assert_eq!(KeyCount::parse("1 2"), None);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tidemill::{Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnume
 use tidemill_model::mutant::{self, Mutant};
 
 use super::note::{ReaderEventKind, ReaderLogLine};
-use super::{NOTES, Numbered, RELEASE, id_of};
+use super::{ChecksummedNumber, NOTES, RELEASE, id_of};
 use crate::clock;
 
 const NUMBERS_PER_READ: u64 = 256;
@@ -47,9 +47,9 @@ pub struct SequenceSplit {
 }
 
 impl Source for Sequence {
-    type Out = Numbered;
+    type Out = ChecksummedNumber;
     type Split = SequenceSplit;
-    type Enumerator = Splits;
+    type Enumerator = SequenceEnumerator;
     type Reader = SequenceReader;
 
     fn boundedness(&self) -> Boundedness {
@@ -61,8 +61,8 @@ impl Source for Sequence {
         usize::MAX
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<u64>) -> Result<Splits, UserError> {
-        Ok(Splits { named: restored.unwrap_or(0), splits: self.splits })
+    fn enumerator(&self, _readers: u32, restored: Option<u64>) -> Result<SequenceEnumerator, UserError> {
+        Ok(SequenceEnumerator { named: restored.unwrap_or(0), splits: self.splits })
     }
 
     fn reader(&self, split: SequenceSplit) -> Result<SequenceReader, UserError> {
@@ -81,12 +81,12 @@ impl Source for Sequence {
 }
 
 /// Enumerator that emits each split once.
-pub struct Splits {
+pub struct SequenceEnumerator {
     named: u64,
     splits: u64,
 }
 
-impl SplitEnumerator for Splits {
+impl SplitEnumerator for SequenceEnumerator {
     type Split = SequenceSplit;
     type State = u64;
 
@@ -138,10 +138,10 @@ impl SequenceReader {
 }
 
 impl SplitReader for SequenceReader {
-    type Out = Numbered;
+    type Out = ChecksummedNumber;
     type Split = SequenceSplit;
 
-    fn read<O: SourceOutput<Numbered>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
+    fn read<O: SourceOutput<ChecksummedNumber>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
         if self.offset >= self.end {
             self.note(ReaderEventKind::End)?;
             return Ok(Reading::Ended);
@@ -151,7 +151,7 @@ impl SplitReader for SequenceReader {
             return Ok(Reading::Wait(REST));
         }
         while self.offset < until && !out.is_interrupted() {
-            out.emit(Numbered::new(id_of(self.split, self.offset, self.source.splits)));
+            out.emit(ChecksummedNumber::new(id_of(self.split, self.offset, self.source.splits)));
             self.offset += 1;
         }
         Ok(Reading::More)

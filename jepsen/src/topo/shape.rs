@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::clock::nanos;
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 
 /// Backlog above which a slow link drops packets.
 const QUEUE: Duration = Duration::from_millis(500);
@@ -22,14 +22,14 @@ pub(super) struct TrafficShaper {
     shape: LinkImpairment,
     /// Time at which a slow link has sent its backlog.
     free_at: u64,
-    chance: Stream,
+    chance: RandomStream,
     /// Number of delayed and dropped packets.
     affected: Arc<AtomicU64>,
 }
 
 impl TrafficShaper {
     pub(super) fn new(shape: LinkImpairment, direction: &str, affected: &Arc<AtomicU64>) -> Self {
-        Self { shape, free_at: 0, chance: Stream::new(0, direction), affected: affected.clone() }
+        Self { shape, free_at: 0, chance: RandomStream::new(0, direction), affected: affected.clone() }
     }
 
     /// Returns the arrival time of a packet sent at `now`, or `None` if it is lost.

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::WorkloadControl;
 use crate::client::{Client, Request};
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 
 /// Number of operations on a job before the workers move to the next.
 const OPS_PER_JOB: u32 = 24;
@@ -21,7 +21,7 @@ const PARALLELISM: u32 = 64;
 
 /// The current job, shared so that the workers' operations conflict.
 #[derive(Debug, Clone, Default)]
-pub struct Jobs {
+pub struct SharedCurrentJob {
     current: Arc<Mutex<Option<CurrentJob>>>,
 }
 
@@ -32,7 +32,7 @@ struct CurrentJob {
     used: u32,
 }
 
-impl Jobs {
+impl SharedCurrentJob {
     fn take(&self, phase: &str) -> CurrentJob {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let fits = |current: &&mut CurrentJob| current.phase == phase && current.used < OPS_PER_JOB;
@@ -46,7 +46,13 @@ impl Jobs {
 }
 
 /// Runs one worker until the stage is over, pausing about `pace` between operations.
-pub async fn run(mut client: Client, stage: WorkloadControl, jobs: Jobs, mut chance: Stream, pace: Duration) {
+pub async fn run(
+    mut client: Client,
+    stage: WorkloadControl,
+    jobs: SharedCurrentJob,
+    mut chance: RandomStream,
+    pace: Duration,
+) {
     while !stage.is_over() {
         let phase = stage.phase();
         let CurrentJob { job, used, .. } = jobs.take(&phase);

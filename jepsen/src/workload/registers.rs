@@ -6,14 +6,14 @@ use std::time::Duration;
 use super::WorkloadControl;
 use crate::client::{Client, Request};
 use crate::history::CallKind;
-use crate::seed::Stream;
+use crate::seed::RandomStream;
 
 /// Operations per key, register and list combined; few enough to check quickly.
 const OPS_PER_KEY: u32 = 100;
 
 /// The current key, shared so that the workers' operations conflict.
 #[derive(Debug, Clone, Default)]
-pub struct Keys {
+pub struct SharedCurrentKey {
     current: Arc<Mutex<CurrentKey>>,
 }
 
@@ -33,7 +33,7 @@ struct RegisterWrite {
     last: Option<i64>,
 }
 
-impl Keys {
+impl SharedCurrentKey {
     /// Returns the key for the next operation and a unique value.
     fn take(&self, phase: &str) -> RegisterWrite {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
@@ -57,7 +57,13 @@ impl Keys {
 }
 
 /// Runs one worker until the stage is over, pausing about `pace` between operations.
-pub async fn run(mut client: Client, stage: WorkloadControl, keys: Keys, mut chance: Stream, pace: Duration) {
+pub async fn run(
+    mut client: Client,
+    stage: WorkloadControl,
+    keys: SharedCurrentKey,
+    mut chance: RandomStream,
+    pace: Duration,
+) {
     while !stage.is_over() {
         let phase = stage.phase();
         let RegisterWrite { key, value, last } = keys.take(&phase);

@@ -3,13 +3,13 @@
 use tidemill_jepsen::check::verdict::Verdict;
 use tidemill_jepsen::check::{append, linearizable, replay};
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
-use tidemill_jepsen::seed::Stream;
+use tidemill_jepsen::seed::RandomStream;
 
 const PHASE: &str = "phase";
 const SEEDS: u64 = 40;
 
 struct HistoryGenerator {
-    chance: Stream,
+    chance: RandomStream,
     ops: Vec<Op>,
     register: Option<i64>,
     list: Vec<i64>,
@@ -21,7 +21,7 @@ struct HistoryGenerator {
 impl HistoryGenerator {
     fn history(seed: u64) -> Vec<Op> {
         let mut object = Self {
-            chance: Stream::new(seed, "object"),
+            chance: RandomStream::new(seed, "object"),
             ops: Vec::new(),
             register: None,
             list: Vec::new(),

@@ -7,7 +7,7 @@ use tidemill_jepsen::record::{FaultEvidence, Run};
 use tidemill_jepsen::schedule::{ExpectedEnd, Fault};
 use tidemill_jepsen::sequence::note::ReaderEventKind;
 use tidemill_jepsen::sequence::record::{FileSample, OutputSample};
-use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
+use tidemill_jepsen::sequence::{ChecksummedNumber, KeyCount, key_of};
 use tidemill_model::event::{EventFile, EventRecord};
 use tidemill_model::id::CheckpointId;
 
@@ -49,7 +49,9 @@ const EXACTLY_ONCE: [Case; 16] = [
         change_line(&mut run.sequences[0].numbers, |line| format!("{line}\n{line}\n"));
     }),
     ("a number that the source never emitted", "X1", "invalid", |run| {
-        change_line(&mut run.sequences[0].numbers, |line| format!("{line}\n{}\n", Numbered::new(RECORDS).line()));
+        change_line(&mut run.sequences[0].numbers, |line| {
+            format!("{line}\n{}\n", ChecksummedNumber::new(RECORDS).line())
+        });
     }),
     ("a damaged line", "X1", "invalid", |run| {
         change_line(&mut run.sequences[0].numbers, |line| format!("{}\n", &line[..line.len() - 1]));
@@ -60,15 +62,15 @@ const EXACTLY_ONCE: [Case; 16] = [
     }),
     ("a count jumps", "X1", "invalid", |run| {
         change_line(&mut run.sequences[0].counts, |line| {
-            let counted = Counted::parse(line).expect("a count");
-            format!("{}\n", Counted { count: counted.count + 1, ..counted }.line())
+            let counted = KeyCount::parse(line).expect("a count");
+            format!("{}\n", KeyCount { count: counted.count + 1, ..counted }.line())
         });
     }),
     ("a count of another number", "X1", "invalid", |run| {
         change_line(&mut run.sequences[0].counts, |line| {
-            let counted = Counted::parse(line).expect("a count");
+            let counted = KeyCount::parse(line).expect("a count");
             let other = (RECORDS..).find(|id| key_of(*id) == counted.key).expect("keys come again");
-            format!("{}\n", Counted { id: other, ..counted }.line())
+            format!("{}\n", KeyCount { id: other, ..counted }.line())
         });
     }),
     ("a committed file changes", "X1", "invalid", |run| {
@@ -215,9 +217,12 @@ fn only_a_damaged_checkpoint_may_be_half_committed() {
         let record = &mut run.sequences[0];
         record.form = form;
         let file = |name: &str, line: String| (name.to_owned(), line + "\n");
-        record.numbers =
-            [file(counted_file, Numbered::new(0).line()), file(uncounted_file, Numbered::new(1).line())].into();
-        record.counts = [file("part-0-0", Counted { key: key_of(0), count: 1, id: 0 }.line())].into();
+        record.numbers = [
+            file(counted_file, ChecksummedNumber::new(0).line()),
+            file(uncounted_file, ChecksummedNumber::new(1).line()),
+        ]
+        .into();
+        record.counts = [file("part-0-0", KeyCount { key: key_of(0), count: 1, id: 0 }.line())].into();
         verdict(&run, "X1", PHASE)
     };
     assert_eq!(with(ExpectedEnd::Damaged, "part-0-9", "part-0-10"), "valid");

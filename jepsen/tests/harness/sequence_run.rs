@@ -8,7 +8,7 @@ use tidemill_jepsen::record::{FaultEvidence, FaultRecord, PhaseTimes, Run};
 use tidemill_jepsen::schedule::{ExpectedEnd, Fault, MinimumCounts, PhaseJob};
 use tidemill_jepsen::sequence::note::{ReaderEventKind, ReaderLogLine};
 use tidemill_jepsen::sequence::record::{CheckpointSample, FileSample, JobRecord, OutputSample, SequenceRecord};
-use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
+use tidemill_jepsen::sequence::{ChecksummedNumber, KeyCount, key_of};
 use tidemill_model::event::{EventFile, EventRecord};
 use tidemill_model::id::{CheckpointId, JobId};
 
@@ -157,10 +157,10 @@ fn record() -> SequenceRecord {
     let mut seen: BTreeMap<u64, u64> = BTreeMap::new();
     for id in 0..RECORDS {
         let part = format!("part-{}-{}", id % 3, id / 500);
-        *numbers.entry(part.clone()).or_default() += &format!("{}\n", Numbered::new(id).line());
+        *numbers.entry(part.clone()).or_default() += &format!("{}\n", ChecksummedNumber::new(id).line());
         let count = seen.entry(key_of(id)).or_default();
         *count += 1;
-        *counts.entry(part).or_default() += &format!("{}\n", Counted { key: key_of(id), count: *count, id }.line());
+        *counts.entry(part).or_default() += &format!("{}\n", KeyCount { key: key_of(id), count: *count, id }.line());
     }
     let file = |bytes| Some(FileSample { bytes, hash: bytes * 7 });
     let output = |at: u64, name: &str, file| OutputSample { at, changed: [(name.to_owned(), file)].into() };

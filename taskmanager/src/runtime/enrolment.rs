@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 use tracing::{debug, info, warn};
 
 use super::coordinators::Coordinators;
-use super::gate::{AccessGate, Policy};
+use super::gate::{AccessGate, AccessPolicy};
 use super::spawn::fail;
 
 const FILE: &str = "credentials";
@@ -67,7 +67,7 @@ pub(crate) struct Enrolment {
     separate_executors: bool,
     /// Connections with the current certificate; `None` after it has changed or failed.
     channels: Option<Channels>,
-    policy: watch::Sender<Policy>,
+    policy: watch::Sender<AccessPolicy>,
     trigger: Arc<Notify>,
 }
 
@@ -214,7 +214,7 @@ impl Enrolment {
     }
 
     fn accept(&mut self, answer: pb::EnrollResponse) -> Result<(), Status> {
-        let mut policy = Policy::default();
+        let mut policy = AccessPolicy::default();
         for (name, token) in answer.viewers {
             policy.viewers.insert(convert::digest(&token, "EnrollResponse.viewers")?, name);
         }

@@ -10,13 +10,13 @@ use tracing::warn;
 
 /// The leader's last word on users and members.
 #[derive(Debug, Default)]
-pub(crate) struct Policy {
+pub(crate) struct AccessPolicy {
     /// Names by token. Other roles are not accepted, so that their tokens have no reason to reach a machine that runs jobs.
     pub(crate) viewers: BTreeMap<Digest, String>,
     pub(crate) revoked: BTreeSet<Digest>,
 }
 
-impl Accounts for Policy {
+impl Accounts for AccessPolicy {
     fn user(&self, token: &Digest) -> Option<(String, Role)> {
         self.viewers.get(token).map(|name| (name.clone(), Role::Viewer))
     }
@@ -29,7 +29,7 @@ impl Accounts for Policy {
 #[derive(Debug, Clone)]
 pub(crate) struct AccessGate {
     pub(crate) guard: SecurityContext,
-    pub(crate) policy: watch::Receiver<Policy>,
+    pub(crate) policy: watch::Receiver<AccessPolicy>,
 }
 
 impl AccessGate {

@@ -55,9 +55,9 @@ impl Logs {
     }
 
     /// Opens the logs for a new process. The returned value protects them from deletion.
-    pub(crate) fn open(self: &Arc<Self>, generation: AttemptGroupId) -> Arc<OpenLogs> {
+    pub(crate) fn open(self: &Arc<Self>, generation: AttemptGroupId) -> Arc<ProcessLogs> {
         *self.opened().entry(generation).or_default() += 1;
-        Arc::new(OpenLogs { logs: Arc::clone(self), generation })
+        Arc::new(ProcessLogs { logs: Arc::clone(self), generation })
     }
 
     /// Lists a job's logs, newest attempt first.
@@ -166,14 +166,13 @@ fn size_and_age(folder: &Path) -> io::Result<(u64, Duration)> {
     Ok((size_bytes, youngest))
 }
 
-/// The logs of a process.
 #[derive(Debug)]
-pub(crate) struct OpenLogs {
+pub(crate) struct ProcessLogs {
     logs: Arc<Logs>,
     generation: AttemptGroupId,
 }
 
-impl OpenLogs {
+impl ProcessLogs {
     /// Copies the pipes to the log files. The task ends when the last writer closes them, which may be a descendant
     /// that outlives the executor.
     pub(crate) fn keep(self: &Arc<Self>, stdout: Option<OwnedFd>, stderr: Option<OwnedFd>) -> JoinHandle<()> {
@@ -189,7 +188,7 @@ impl OpenLogs {
     }
 }
 
-impl Drop for OpenLogs {
+impl Drop for ProcessLogs {
     fn drop(&mut self) {
         let mut open = self.logs.opened();
         if let Some(count) = open.get_mut(&self.generation) {
@@ -244,7 +243,7 @@ mod tests {
         Arc::new(Logs::new(folder.path().to_owned(), &configuration))
     }
 
-    fn write(logs: &Arc<Logs>, attempt: u32, text: &str) -> Arc<OpenLogs> {
+    fn write(logs: &Arc<Logs>, attempt: u32, text: &str) -> Arc<ProcessLogs> {
         let open = logs.open(AttemptGroupId { job: JOB, attempt: AttemptNumber(attempt) });
         LogWriter::new(open.files(LogStream::Stdout), 1 << 20).write(text.as_bytes());
         open

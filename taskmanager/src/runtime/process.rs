@@ -31,11 +31,11 @@ use super::control_groups::{DelegatedCgroup, ExecutorCgroup};
 use super::directory::Directory;
 use super::executor_user::ExecutorUser;
 use super::log_files::LogFiles;
-use super::logs::{Logs, OpenLogs};
+use super::logs::{Logs, ProcessLogs};
 use super::masking::SecretMasker;
 use super::secrets::Secrets;
 use super::spawn::PanicGuard;
-use super::usage_watch::{Limits, UsageWatch};
+use super::usage_watch::{Limits, ResourceMonitor};
 use super::{confinement, frame, process_tree};
 use crate::engine::{AttemptGroupId, ExecutorExit, ExecutorStart, ExitStatus};
 
@@ -167,7 +167,7 @@ fn io_failure(message: String) -> Failure {
 fn spawn(
     start: &ExecutorStart,
     directory: &Directory,
-    logs: Arc<OpenLogs>,
+    logs: Arc<ProcessLogs>,
     task_manager: TaskManagerId,
     settings: &ExecutorSettings,
     fetched: LeaderProvidedConfig,
@@ -343,7 +343,7 @@ pub(crate) struct Process {
     child: Child,
     pid: Pid,
     pidfd: OwnedFd,
-    logs: Arc<OpenLogs>,
+    logs: Arc<ProcessLogs>,
     limits: Limits,
     /// `None` if no control group is delegated.
     group: Option<ExecutorCgroup>,
@@ -353,7 +353,7 @@ pub(crate) struct Process {
 impl Process {
     fn new(
         mut child: Child,
-        logs: Arc<OpenLogs>,
+        logs: Arc<ProcessLogs>,
         limits: Limits,
         lifeline: io::PipeWriter,
         group: Option<ExecutorCgroup>,
@@ -391,7 +391,7 @@ impl Process {
         let stdout = self.child.stdout.take();
         let stderr = self.child.stderr.take();
         let written = self.logs.keep(stdout.map(Into::into), stderr.map(Into::into));
-        let mut usage = UsageWatch::new(self.child.id(), self.limits);
+        let mut usage = ResourceMonitor::new(self.child.id(), self.limits);
         let pidfd = watch(self.pidfd.try_clone()?, Interest::READABLE)?;
         let killed = async {
             // A dropped sender also kills the process.

@@ -58,7 +58,7 @@ enum Error {
 }
 
 /// Finds the leader and maintains a session with it.
-pub(crate) struct Sessions {
+pub(crate) struct LeaderConnector {
     pub(crate) coordinators: Arc<Coordinators>,
     /// Template for `Hello`. Each session fills in the fence and the cluster.
     pub(crate) hello: TaskManagerHello,
@@ -76,7 +76,7 @@ pub(crate) struct Sessions {
     pub(crate) unauthenticated: Arc<Notify>,
 }
 
-impl Sessions {
+impl LeaderConnector {
     pub(crate) fn backoff(configuration: &Configuration) -> Backoff {
         let initial = configuration.get(&TASKMANAGER_REGISTRATION_INITIAL_BACKOFF);
         Backoff::new(initial, configuration.get(&TASKMANAGER_REGISTRATION_MAX_BACKOFF))
@@ -281,7 +281,7 @@ struct Session {
 
 impl Session {
     /// Receives commands and sends heartbeats until the session ends.
-    async fn serve(mut self, sessions: &Sessions) -> SessionEnd {
+    async fn serve(mut self, sessions: &LeaderConnector) -> SessionEnd {
         // Enforce a minimum, so that a bad interval from the leader cannot cause a busy loop.
         let every = Duration::from_millis(self.welcome.heartbeat_interval_ms.max(10));
         // If only the follower in between is silent, another way to the leader must be found before it gives up.
@@ -318,7 +318,7 @@ impl Session {
 }
 
 /// Passes a command to the agent. Skips an undecodable message, because a retransmission would fail too.
-async fn receive(message: pb::CoordinatorMessage, sessions: &Sessions) {
+async fn receive(message: pb::CoordinatorMessage, sessions: &LeaderConnector) {
     match AddressedCommand::try_from(message) {
         Ok(AddressedCommand { command: TaskManagerCommand::HeartbeatAnswer { avoided, .. }, .. }) => {
             sessions.avoided.send_replace(avoided);

@@ -40,7 +40,7 @@ use super::executor_user::{self, ExecutorUser};
 use super::logs::Logs;
 use super::metrics::Metrics;
 use super::process::{ExecutorSettings, Spawner};
-use super::session::Sessions;
+use super::session::LeaderConnector;
 use super::spawn::{TaskKind, failure, spawn};
 use super::{clock, data_port, drain, http, machine};
 use crate::engine::{Agent, Settings};
@@ -185,7 +185,7 @@ impl TaskManager {
             coordinators,
             logs: Arc::new(Logs::new(directory.logs(), configuration)),
             directory: Arc::new(directory),
-            backoff: Sessions::backoff(configuration),
+            backoff: LeaderConnector::backoff(configuration),
         })
     }
 
@@ -266,7 +266,7 @@ impl TaskManager {
         let (avoided_sender, avoided) = watch::channel(None);
         let gate = self.enrolment.gate();
         let guard = gate.guard.clone();
-        let sessions = Sessions {
+        let sessions = LeaderConnector {
             unauthenticated: self.enrolment.trigger(),
             coordinators: self.coordinators,
             hello,

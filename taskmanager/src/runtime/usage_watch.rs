@@ -25,7 +25,7 @@ pub(super) struct Limits {
     pub(super) threads: Option<u64>,
 }
 
-pub(super) struct UsageWatch {
+pub(super) struct ResourceMonitor {
     executor: u32,
     limits: Limits,
     peak_bytes: u64,
@@ -61,7 +61,7 @@ impl Usage {
     }
 }
 
-impl UsageWatch {
+impl ResourceMonitor {
     pub(super) fn new(executor: u32, limits: Limits) -> Self {
         Self { executor, limits, peak_bytes: 0 }
     }
@@ -156,7 +156,7 @@ mod tests {
     #[tokio::test]
     async fn a_stopped_executor_is_noticed() {
         let mut child = std::process::Command::new("sh").args(["-c", "kill -STOP $$"]).spawn().unwrap();
-        let reason = UsageWatch::new(child.id(), Limits { memory_bytes: None, threads: None }).excess().await;
+        let reason = ResourceMonitor::new(child.id(), Limits { memory_bytes: None, threads: None }).excess().await;
         child.kill().and_then(|()| child.wait()).unwrap();
         assert_eq!(reason.as_deref(), Some("a signal had stopped it for 10s"));
     }

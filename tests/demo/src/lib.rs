@@ -66,7 +66,7 @@ impl Demo {
 
     /// Returns the number of text copies needed for the job to outlive the kill by [`AFTER_KILL`]. An embedded run over
     /// one copy measures the machine's speed.
-    fn calibrate(&self, text: &text::Text) -> Result<u32> {
+    fn calibrate(&self, text: &text::InputFolder) -> Result<u32> {
         let begun = now();
         let output = self.dir.join("calibration");
         let status = Command::new(self.example("word_count"))

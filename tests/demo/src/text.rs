@@ -13,17 +13,16 @@ const REAL_BYTES: u64 = 32 << 20;
 /// Documentation folders on Debian.
 const REAL_FOLDERS: [&str; 2] = ["/usr/share/common-licenses", "/usr/share/doc"];
 
-/// The input folder.
-pub(super) struct Text {
+pub(super) struct InputFolder {
     folder: PathBuf,
     pub(super) real_files: usize,
     pub(super) copies: u32,
 }
 
 /// Writes the input with one copy of the generated text.
-pub(super) fn write(folder: &Path, generator: &Path) -> Result<Text> {
+pub(super) fn write(folder: &Path, generator: &Path) -> Result<InputFolder> {
     fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
-    let text = Text { folder: folder.to_owned(), real_files: copy_real(folder)?, copies: 1 };
+    let text = InputFolder { folder: folder.to_owned(), real_files: copy_real(folder)?, copies: 1 };
     let status = Command::new(generator)
         .arg(GENERATED_BYTES.to_string())
         .arg(text.generated())
@@ -71,7 +70,7 @@ fn list(folder: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
-impl Text {
+impl InputFolder {
     /// Returns the path of the first copy of the generated text.
     pub(super) fn generated(&self) -> PathBuf {
         self.copy(1)

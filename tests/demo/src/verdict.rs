@@ -7,14 +7,14 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::observe::sorted_lines;
-use crate::text::Text;
+use crate::text::InputFolder;
 
 /// Pipeline that lower-cases the text and counts words of ASCII letters, digits and underscores.
 const COUNT: &str =
     r"cat -- %FILES% | LC_ALL=C tr A-Z a-z | LC_ALL=C tr -cs 'a-z0-9_' '\n' | LC_ALL=C sort -S 2G | uniq -c";
 
 /// Compares the job's output with the count by coreutils, and prints the top words.
-pub(super) fn check_counts(text: &Text, output: &Path) -> Result<()> {
+pub(super) fn check_counts(text: &InputFolder, output: &Path) -> Result<()> {
     let generated = text.generated();
     let mut expected = count(&format!("'{}'/real-*.txt", text.folder().display()))?;
     for (word, occurrences) in count(&format!("'{}'", generated.display()))? {

@@ -7,9 +7,9 @@ mod targets;
 
 use std::sync::LazyLock;
 
-use targets::{TARGETS, Target};
+use targets::{TARGETS, FuzzTarget};
 
-static TARGET: LazyLock<Target> = LazyLock::new(|| {
+static TARGET: LazyLock<FuzzTarget> = LazyLock::new(|| {
     let name = std::env::var("FUZZ_TARGET").unwrap_or_default();
     let target = TARGETS.into_iter().find(|target| target.name == name);
     target.unwrap_or_else(|| panic!("set FUZZ_TARGET to one of {:?}", TARGETS.map(|target| target.name)))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
-use super::NewestState;
+use super::NewestReplicaState;
 use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -24,7 +24,7 @@ pub(crate) struct AcknowledgedInvariant {
 }
 
 impl AcknowledgedInvariant {
-    pub(super) fn observe(&mut self, truth: &NewestState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+    pub(super) fn observe(&mut self, truth: &NewestReplicaState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         if let ObservedEvent::SubmissionAcknowledged { job } = fact {
             self.submitted.insert(*job);
         } else if let ObservedEvent::CancellationAcknowledged { job } = fact {

@@ -16,12 +16,12 @@ pub struct Violation {
 
 /// Faults seen so far. Any fault other than a job master panic can explain a broken stream.
 #[derive(Debug, Default)]
-pub(crate) struct JobIsolation {
+pub(crate) struct JobIsolationInvariant {
     panicked: BTreeSet<JobId>,
     streams_disturbed: bool,
 }
 
-impl JobIsolation {
+impl JobIsolationInvariant {
     pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         if let ObservedEvent::MasterPanicked { job } = fact {
             self.panicked.insert(*job);

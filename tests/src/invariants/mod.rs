@@ -26,7 +26,7 @@ pub mod undisturbed;
 
 use crate::sim::fact::ObservedEvent;
 
-pub(crate) use truth::NewestState;
+pub(crate) use truth::NewestReplicaState;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -103,21 +103,21 @@ impl Violation {
 
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
-    pub(crate) truth: NewestState,
+    pub(crate) truth: NewestReplicaState,
     acknowledged: acknowledged::AcknowledgedInvariant,
     checkpoint_ids: checkpoint_ids::CheckpointIdInvariant,
     decided_first: decided_first::PersistBeforeActInvariant,
     fence: fence::FencingInvariant,
     in_office: in_office::CurrentEpochInvariant,
-    job_isolation: job_isolation::JobIsolation,
+    job_isolation: job_isolation::JobIsolationInvariant,
     no_zombie: no_zombie::NoZombieInvariant,
     one_execution: one_execution::SingleExecutionInvariant,
-    one_leader: one_leader::OneLeader,
+    one_leader: one_leader::SingleLeaderInvariant,
     output: output::OutputInvariant,
-    replicas_agree: replicas_agree::ReplicasAgree,
+    replicas_agree: replicas_agree::ReplicaAgreementInvariant,
     restores: restores::RestoreInvariant,
     terminal: terminal::TerminalStatusInvariant,
-    transactions: transactions::Transactions,
+    transactions: transactions::SinkCommitInvariant,
     undisturbed: undisturbed::NoSpuriousRestartInvariant,
 }
 

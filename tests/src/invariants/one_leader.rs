@@ -22,13 +22,13 @@ pub enum Violation {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct OneLeader {
+pub(crate) struct SingleLeaderInvariant {
     leaders: BTreeMap<LeaderEpoch, NodeId>,
     /// Epochs by the index of their `LeaderStarted` entry.
     decided: BTreeMap<u64, LeaderEpoch>,
 }
 
-impl OneLeader {
+impl SingleLeaderInvariant {
     pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         if let ObservedEvent::LeadershipBegan { node, epoch } = fact {
             return match self.leaders.insert(*epoch, *node) {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use tidemill_model::id::{ExecutionAttemptId, JobId};
 use tidemill_model::job::JobStatus;
 
-use super::NewestState;
+use super::NewestReplicaState;
 use crate::sim::fact::{ObservedEvent, WrittenRecord};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(crate) struct OutputInvariant {
 }
 
 impl OutputInvariant {
-    pub(super) fn observe(&mut self, truth: &NewestState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+    pub(super) fn observe(&mut self, truth: &NewestReplicaState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         let ObservedEvent::Published { job, attempts, content, expected } = fact else { return Ok(()) };
         let job = *job;
         if !self.published.insert(job) {

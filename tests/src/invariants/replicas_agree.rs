@@ -25,11 +25,11 @@ pub enum Violation {
 
 /// The term, command and response first applied at each index.
 #[derive(Debug, Default)]
-pub(crate) struct ReplicasAgree {
+pub(crate) struct ReplicaAgreementInvariant {
     applied: BTreeMap<u64, (u64, Command, Response)>,
 }
 
-impl ReplicasAgree {
+impl ReplicaAgreementInvariant {
     pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         let ObservedEvent::Applied { node, index, term, command, response, .. } = fact else { return Ok(()) };
         let Some((known_term, known, answer)) = self.applied.get(index) else {

@@ -20,11 +20,11 @@ pub enum Violation {
 
 /// The last committed record of each source at each sink.
 #[derive(Debug, Default)]
-pub(crate) struct Transactions {
+pub(crate) struct SinkCommitInvariant {
     last: BTreeMap<(JobId, ExecutionVertexId, u32), WrittenRecord>,
 }
 
-impl Transactions {
+impl SinkCommitInvariant {
     pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         let ObservedEvent::Committed { sink, records } = fact else { return Ok(()) };
         for &record in *records {

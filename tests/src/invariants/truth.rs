@@ -7,12 +7,12 @@ use crate::sim::fact::ObservedEvent;
 
 /// The newest state on any replica.
 #[derive(Debug, Default)]
-pub(crate) struct NewestState {
+pub(crate) struct NewestReplicaState {
     pub(crate) index: u64,
     pub(crate) state: ClusterState,
 }
 
-impl NewestState {
+impl NewestReplicaState {
     /// Updates the state. Returns true if the fact is the first application of an entry.
     pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> bool {
         if let ObservedEvent::Applied { index, after, .. } = fact

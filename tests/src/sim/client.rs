@@ -9,7 +9,7 @@ use tidemill_model::job::{JobStatus, StopMode};
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::Proposer;
-use super::event::{Actor, Event, Mail};
+use super::event::{Actor, ActorMessage, Event};
 use super::fact::ObservedEvent;
 use super::network::Process;
 use super::plan::Job;
@@ -151,7 +151,7 @@ impl World {
             NextRequest::Submit => CommandBody::SubmitJob { spec: Box::new(spec.clone()) },
             NextRequest::Cancel if self.commits(to, request.job) => {
                 self.note(&ObservedEvent::CommitUnwanted { job: request.job });
-                let event = Mail::Master(JobMasterEvent::CommitUnwanted);
+                let event = ActorMessage::Master(JobMasterEvent::CommitUnwanted);
                 self.post_later(to, epoch, Actor::Master(request.job), event);
                 return self.reply_to(&request, Reply::Again(None));
             }

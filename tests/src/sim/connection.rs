@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, SECOND, Time};
-use super::event::{Actor, ConnectionId, Event, Mail, ToCoordinator, ToTaskManager};
+use super::event::{Actor, ActorMessage, ConnectionId, Event, ToCoordinator, ToTaskManager};
 use super::network::{Direction, Pipe, Process};
 use super::raft::Node;
 use super::session::Session;
@@ -156,7 +156,7 @@ impl World {
             ToCoordinator::Hello(hello) => match leads {
                 Some(epoch) => {
                     connection.accepted = true;
-                    self.post(node, epoch, Actor::ResourceManager, Mail::Open { connection: id, hello });
+                    self.post(node, epoch, Actor::ResourceManager, ActorMessage::Open { connection: id, hello });
                 }
                 None => {
                     let leader = self.coordinators[node].replica.leader().filter(|leader| *leader != node);
@@ -165,7 +165,7 @@ impl World {
             },
             ToCoordinator::Message(message) => {
                 let Some(epoch) = leads.filter(|_| connection.accepted) else { return };
-                self.post(node, epoch, Actor::ResourceManager, Mail::Inbound { connection: id, message });
+                self.post(node, epoch, Actor::ResourceManager, ActorMessage::Inbound { connection: id, message });
             }
             ToCoordinator::End => self.upstream_ended(id),
         }
@@ -177,7 +177,7 @@ impl World {
         if std::mem::take(&mut connection.accepted)
             && let Some(epoch) = self.coordinators[node].leads()
         {
-            self.post_later(node, epoch, Actor::ResourceManager, Mail::Closed(id));
+            self.post_later(node, epoch, Actor::ResourceManager, ActorMessage::Closed(id));
         }
     }
 

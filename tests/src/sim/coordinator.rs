@@ -12,7 +12,7 @@ use tidemill_model::time::Timestamp;
 
 use super::client::{Reply, Request};
 use super::clock::{MILLISECOND, Time};
-use super::event::{Actor, Event, Mail};
+use super::event::{Actor, ActorMessage, Event};
 use super::fact::ObservedEvent;
 use super::leader::Leadership;
 use super::network::Process;
@@ -294,7 +294,7 @@ impl World {
         let Some(epoch) = self.coordinators[node].leads().filter(|epoch| *epoch == command.epoch) else { return };
         if command.body.is_followed() {
             let event = JobMasterEvent::Applied { body: command.body.clone(), stamp: now, response };
-            self.post(node, epoch, Actor::Dispatcher, Mail::Applied { index, event });
+            self.post(node, epoch, Actor::Dispatcher, ActorMessage::Applied { index, event });
         }
     }
 
@@ -331,7 +331,7 @@ impl World {
             (Proposer::Master { .. } | Proposer::Operator { .. }, Some(_)) => {}
             (Proposer::Client { epoch, request }, Some(response)) => {
                 if matches!(response, Response::Submitted { .. }) {
-                    self.post(node, epoch, Actor::Dispatcher, Mail::Submitted(request.job));
+                    self.post(node, epoch, Actor::Dispatcher, ActorMessage::Submitted(request.job));
                 }
                 self.reply_to(&request, Reply::Applied(response));
             }

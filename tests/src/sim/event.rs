@@ -42,7 +42,7 @@ pub(crate) enum Actor {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Mail {
+pub(crate) enum ActorMessage {
     /// Placeholder for the message being processed.
     UnderWay,
     /// A client's submission has been applied.
@@ -122,7 +122,7 @@ pub(crate) enum Event {
         boot: u64,
         epoch: LeaderEpoch,
         actor: Actor,
-        mail: Box<Mail>,
+        mail: Box<ActorMessage>,
     },
     ActorWakes {
         node: Node,

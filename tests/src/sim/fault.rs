@@ -23,7 +23,7 @@ pub(crate) enum Fault {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum FaultKind {
     CrashCoordinator,
     CrashLeader,
     CrashAllCoordinators,
@@ -52,22 +52,22 @@ enum WorkerFaultKind {
     FailTask,
 }
 
-const COORDINATOR_FAULTS: [(Kind, u64); 15] = [
-    (Kind::CrashCoordinator, 10),
-    (Kind::CrashLeader, 16),
-    (Kind::CrashAllCoordinators, 3),
-    (Kind::PauseCoordinator, 6),
-    (Kind::PauseLeader, 12),
-    (Kind::PauseAllCoordinators, 4),
-    (Kind::PauseFollowers, 20),
-    (Kind::IsolateCoordinator, 6),
-    (Kind::IsolateLeader, 12),
-    (Kind::OneWayCut, 8),
-    (Kind::SlowDisk, 14),
-    (Kind::Lossy, 8),
-    (Kind::ResetStream, 12),
-    (Kind::JumpWallClock, 4),
-    (Kind::PanicMaster, 8),
+const COORDINATOR_FAULTS: [(FaultKind, u64); 15] = [
+    (FaultKind::CrashCoordinator, 10),
+    (FaultKind::CrashLeader, 16),
+    (FaultKind::CrashAllCoordinators, 3),
+    (FaultKind::PauseCoordinator, 6),
+    (FaultKind::PauseLeader, 12),
+    (FaultKind::PauseAllCoordinators, 4),
+    (FaultKind::PauseFollowers, 20),
+    (FaultKind::IsolateCoordinator, 6),
+    (FaultKind::IsolateLeader, 12),
+    (FaultKind::OneWayCut, 8),
+    (FaultKind::SlowDisk, 14),
+    (FaultKind::Lossy, 8),
+    (FaultKind::ResetStream, 12),
+    (FaultKind::JumpWallClock, 4),
+    (FaultKind::PanicMaster, 8),
 ];
 
 const WORKER_FAULTS: [(WorkerFaultKind, u64); 6] = [
@@ -95,10 +95,10 @@ impl Nemesis {
         Self { random, until: plan.duration, active: true, open: Vec::new() }
     }
 
-    fn choose(&mut self, profile: FaultScope) -> Kind {
+    fn choose(&mut self, profile: FaultScope) -> FaultKind {
         let mut kinds = COORDINATOR_FAULTS.to_vec();
         if profile == FaultScope::Everything {
-            kinds.extend(WORKER_FAULTS.map(|(kind, weight)| (Kind::OfWorker(kind), weight)));
+            kinds.extend(WORKER_FAULTS.map(|(kind, weight)| (FaultKind::OfWorker(kind), weight)));
         }
         let total = kinds.iter().map(|(_, weight)| weight).sum();
         let mut drawn = self.random.below(total);
@@ -132,7 +132,7 @@ impl World {
         }
         let kind = self.nemesis.choose(self.plan.profile);
         self.watch.fault(self.now, &format!("{kind:?}"));
-        if kind != Kind::PanicMaster {
+        if kind != FaultKind::PanicMaster {
             self.note(&ObservedEvent::StreamsDisturbed);
         }
         self.inflict(kind);
@@ -156,38 +156,38 @@ impl World {
         self.leader().unwrap_or_else(|| self.some_coordinator())
     }
 
-    fn inflict(&mut self, kind: Kind) {
+    fn inflict(&mut self, kind: FaultKind) {
         let length = self.nemesis.length();
         match kind {
-            Kind::CrashCoordinator => {
+            FaultKind::CrashCoordinator => {
                 let node = self.some_coordinator();
                 self.crash_for(Process::Coordinator(node), length);
             }
-            Kind::CrashLeader => {
+            FaultKind::CrashLeader => {
                 let node = self.some_leader();
                 self.crash_for(Process::Coordinator(node), length);
             }
-            Kind::CrashAllCoordinators => {
+            FaultKind::CrashAllCoordinators => {
                 for node in 0..self.coordinators.len() {
                     self.crash_for(Process::Coordinator(node), length);
                 }
             }
-            Kind::PauseCoordinator => {
+            FaultKind::PauseCoordinator => {
                 let node = self.some_coordinator();
                 self.pause_for(Process::Coordinator(node), length);
             }
-            Kind::PauseLeader => {
+            FaultKind::PauseLeader => {
                 let node = self.some_leader();
                 self.pause_for(Process::Coordinator(node), length);
             }
-            Kind::PauseAllCoordinators => {
+            FaultKind::PauseAllCoordinators => {
                 for node in 0..self.coordinators.len() {
                     self.pause_for(Process::Coordinator(node), length);
                 }
             }
             // The lease expires without a competing election. The same node starts a new leadership while its old
             // proposals are delayed by the slow disk.
-            Kind::PauseFollowers => {
+            FaultKind::PauseFollowers => {
                 let leader = self.some_leader();
                 self.coordinators[leader].slow = true;
                 self.open_fault(Fault::SlowDisk(leader), length + 2 * SECOND);
@@ -196,40 +196,40 @@ impl World {
                     self.pause_for(Process::Coordinator(node), length);
                 }
             }
-            Kind::IsolateCoordinator => {
+            FaultKind::IsolateCoordinator => {
                 let node = self.some_coordinator();
                 self.isolate(node, length);
             }
-            Kind::IsolateLeader => {
+            FaultKind::IsolateLeader => {
                 let node = self.some_leader();
                 self.isolate(node, length);
             }
-            Kind::OneWayCut => {
+            FaultKind::OneWayCut => {
                 let from = self.some_coordinator();
                 let to = self.some_coordinator();
                 self.open_fault(Fault::Cut(vec![(Process::Coordinator(from), Process::Coordinator(to))]), length);
             }
-            Kind::SlowDisk => {
+            FaultKind::SlowDisk => {
                 let node = self.some_leader();
                 self.coordinators[node].slow = true;
                 self.open_fault(Fault::SlowDisk(node), length);
             }
-            Kind::Lossy => {
+            FaultKind::Lossy => {
                 self.network.lossy = true;
                 self.open_fault(Fault::Lossy, length);
             }
-            Kind::ResetStream => self.reset_some_stream(),
-            Kind::JumpWallClock => {
+            FaultKind::ResetStream => self.reset_some_stream(),
+            FaultKind::JumpWallClock => {
                 let node = self.some_coordinator();
                 self.coordinators[node].life.clock.behind_ms = self.nemesis.random.below(60_000);
             }
-            Kind::PanicMaster => {
+            FaultKind::PanicMaster => {
                 let node = self.some_leader();
                 let chance = self.nemesis.random.below(u64::MAX);
                 let again = if self.nemesis.random.chance(150) { 8 } else { 0 };
                 self.panic_some_master(node, chance, again);
             }
-            Kind::OfWorker(kind) => self.disturb_workers(kind, length),
+            FaultKind::OfWorker(kind) => self.disturb_workers(kind, length),
         }
     }
 

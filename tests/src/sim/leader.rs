@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tidemill_coordinator::engine::leader::{
-    DetectorSettings, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, LeaderClock, ResourceManager,
-    ResourceManagerEvent, SessionId, calls_for_master,
+    FailureDetectorSettings, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, LeaderClock,
+    ResourceManager, ResourceManagerEvent, SessionId, calls_for_master,
 };
 use tidemill_coordinator::engine::replicated::{CommandBody, JobState};
 use tidemill_model::id::{JobId, LeaderEpoch};
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::{LeadershipLoop, Proposer};
-use super::event::{Actor, ConnectionId, Event, Mail, StorageRequest, ToTaskManager};
+use super::event::{Actor, ActorMessage, ConnectionId, Event, StorageRequest, ToTaskManager};
 use super::fact::ObservedEvent;
 use super::raft::Node;
 use super::world::{World, node_id};
@@ -23,7 +23,7 @@ use super::world::{World, node_id};
 const TICK: Time = 100 * MILLISECOND;
 
 /// Failure detection with the server's default timeout and grace.
-const DETECTOR: DetectorSettings = DetectorSettings {
+const DETECTOR: FailureDetectorSettings = FailureDetectorSettings {
     timeout: Duration::from_secs(3),
     grace: Duration::from_millis(300),
     tick: Duration::from_micros(TICK),
@@ -39,7 +39,7 @@ pub(super) struct SimulatedJobMaster {
     engine: JobMaster,
     /// Applied index of the engine's initial state.
     started_at: u64,
-    pub(super) mailbox: VecDeque<Mail>,
+    pub(super) mailbox: VecDeque<ActorMessage>,
     /// True between a panic and the restart.
     pub(super) panicked: bool,
     /// Times of recent panics, carried across restarts.
@@ -52,9 +52,9 @@ pub(crate) struct Leadership {
     pub(crate) epoch: LeaderEpoch,
     pub(crate) term: u64,
     pub(super) clock: LeaderClock,
-    dispatcher: VecDeque<Mail>,
+    dispatcher: VecDeque<ActorMessage>,
     pub(super) resource_manager: ResourceManager,
-    mailbox: VecDeque<Mail>,
+    mailbox: VecDeque<ActorMessage>,
     pub(super) sessions: BTreeMap<SessionId, ConnectionId>,
     /// Includes closed sessions, whose last messages may still arrive.
     session_of: BTreeMap<ConnectionId, SessionId>,
@@ -66,7 +66,7 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    fn mailbox(&mut self, actor: Actor) -> Option<&mut VecDeque<Mail>> {
+    fn mailbox(&mut self, actor: Actor) -> Option<&mut VecDeque<ActorMessage>> {
         match actor {
             Actor::Dispatcher => Some(&mut self.dispatcher),
             Actor::ResourceManager => Some(&mut self.mailbox),
@@ -127,14 +127,14 @@ impl World {
         }
         self.tick_later(node, epoch, actor);
         let mail = match actor {
-            Actor::Master(_) => Mail::Master(JobMasterEvent::Tick),
-            Actor::ResourceManager | Actor::Dispatcher => Mail::Resources(ResourceManagerEvent::Tick),
+            Actor::Master(_) => ActorMessage::Master(JobMasterEvent::Tick),
+            Actor::ResourceManager | Actor::Dispatcher => ActorMessage::Resources(ResourceManagerEvent::Tick),
         };
         self.post(node, epoch, actor, mail);
     }
 
     /// Queues a message for an actor, or drops it if the actor has stopped.
-    pub(crate) fn post(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: Mail) {
+    pub(crate) fn post(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: ActorMessage) {
         let coordinator = &mut self.coordinators[node];
         let boot = coordinator.life.boot;
         let Some(mailbox) = coordinator.leadership(epoch).and_then(|leadership| leadership.mailbox(actor)) else {
@@ -148,13 +148,13 @@ impl World {
     }
 
     /// Queues a message after a delay, as a spawned task would.
-    pub(crate) fn post_later(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: Mail) {
+    pub(crate) fn post_later(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: ActorMessage) {
         let delay = self.moment();
         let boot = self.coordinators[node].life.boot;
         self.after(delay, Event::Mail { node, boot, epoch, actor, mail: Box::new(mail) });
     }
 
-    pub(crate) fn mail(&mut self, node: Node, boot: u64, epoch: LeaderEpoch, actor: Actor, mail: Mail) {
+    pub(crate) fn mail(&mut self, node: Node, boot: u64, epoch: LeaderEpoch, actor: Actor, mail: ActorMessage) {
         if self.coordinators[node].life.is(boot) {
             self.post(node, epoch, actor, mail);
         }
@@ -179,7 +179,7 @@ impl World {
             }
             turns -= 1;
             // The placeholder keeps the mailbox nonempty, so that `post` does not wake a busy actor.
-            let mail = std::mem::replace(front, Mail::UnderWay);
+            let mail = std::mem::replace(front, ActorMessage::UnderWay);
             self.handle(node, epoch, actor, mail);
             if let Some(mailbox) = self.coordinators[node].leadership(epoch).and_then(|all| all.mailbox(actor)) {
                 mailbox.pop_front();
@@ -187,23 +187,23 @@ impl World {
         }
     }
 
-    fn handle(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: Mail) {
+    fn handle(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: ActorMessage) {
         match mail {
-            Mail::UnderWay => {}
-            Mail::Submitted(job) => self.start_missing_master(node, epoch, job),
-            Mail::Applied { index, event } => self.decided(node, epoch, actor, index, event),
-            Mail::Ended(job) => {
+            ActorMessage::UnderWay => {}
+            ActorMessage::Submitted(job) => self.start_missing_master(node, epoch, job),
+            ActorMessage::Applied { index, event } => self.decided(node, epoch, actor, index, event),
+            ActorMessage::Ended(job) => {
                 if let Some(leadership) = self.coordinators[node].leadership(epoch) {
                     leadership.masters.remove(&job);
                 }
                 self.start_missing_master(node, epoch, job);
             }
-            Mail::Master(event) => {
+            ActorMessage::Master(event) => {
                 if let Actor::Master(job) = actor {
                     self.step_master(node, epoch, job, event);
                 }
             }
-            Mail::Open { connection, hello } => {
+            ActorMessage::Open { connection, hello } => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 if leadership.resource_manager.refusal(&hello).is_some() {
                     return self.send_down(connection, ToTaskManager::End);
@@ -213,25 +213,25 @@ impl World {
                 leadership.session_of.insert(connection, session);
                 self.step_resource_manager(node, epoch, ResourceManagerEvent::Hello { session, hello: *hello });
             }
-            Mail::Closed(connection) => {
+            ActorMessage::Closed(connection) => {
                 let Some(session) = self.session_of(node, epoch, connection) else { return };
                 if let Some(leadership) = self.coordinators[node].leadership(epoch) {
                     leadership.sessions.remove(&session);
                 }
                 self.step_resource_manager(node, epoch, ResourceManagerEvent::SessionClosed { session });
             }
-            Mail::Inbound { connection, message } => {
+            ActorMessage::Inbound { connection, message } => {
                 let Some(session) = self.session_of(node, epoch, connection) else { return };
                 self.step_resource_manager(node, epoch, ResourceManagerEvent::Message { session, message });
             }
-            Mail::Send { task_manager, command } => {
+            ActorMessage::Send { task_manager, command } => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 // Drop commands for a disconnected task manager. The job master reconciles after its next report.
                 if let Some(session) = leadership.resource_manager.session(task_manager) {
                     self.send_to(node, epoch, session, task_manager, command);
                 }
             }
-            Mail::Resources(event) => {
+            ActorMessage::Resources(event) => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 if let ResourceManagerEvent::JobStarted { job } = event
                     && !leadership.known.contains(&job)
@@ -254,7 +254,7 @@ impl World {
                 &JobMasterEvent::Applied { body: CommandBody::SetDraining { task_manager, draining }, .. },
             ) => {
                 let event = ResourceManagerEvent::DrainingSet { task_manager, draining };
-                self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event));
+                self.post(node, epoch, Actor::ResourceManager, ActorMessage::Resources(event));
             }
             (Actor::Dispatcher, JobMasterEvent::Applied { body, response, .. }) => {
                 let Some(job) = body.job() else { return };
@@ -263,7 +263,7 @@ impl World {
                 } else if matches!(body, CommandBody::FailJob { .. }) {
                     self.failure_refused(node, epoch, job);
                 }
-                self.post(node, epoch, Actor::Master(job), Mail::Applied { index, event });
+                self.post(node, epoch, Actor::Master(job), ActorMessage::Applied { index, event });
             }
             (Actor::Master(job), _) => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
@@ -297,7 +297,7 @@ impl World {
         node: Node,
         epoch: LeaderEpoch,
         job: JobState,
-        (mailbox, panics): (VecDeque<Mail>, Vec<Time>),
+        (mailbox, panics): (VecDeque<ActorMessage>, Vec<Time>),
     ) {
         let coordinator = &mut self.coordinators[node];
         let id = job.spec.id;
@@ -318,7 +318,12 @@ impl World {
         };
         leadership.masters.insert(id, master);
         // A master registers with the resource manager during startup.
-        self.post(node, epoch, Actor::ResourceManager, Mail::Resources(ResourceManagerEvent::JobStarted { job: id }));
+        self.post(
+            node,
+            epoch,
+            Actor::ResourceManager,
+            ActorMessage::Resources(ResourceManagerEvent::JobStarted { job: id }),
+        );
         self.step_master(node, epoch, id, JobMasterEvent::Started);
     }
 
@@ -331,7 +336,9 @@ impl World {
                 JobMasterAction::Propose(body) => {
                     self.propose(node, epoch, body, Proposer::Master { epoch, job });
                 }
-                JobMasterAction::Ask(event) => self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event)),
+                JobMasterAction::Ask(event) => {
+                    self.post(node, epoch, Actor::ResourceManager, ActorMessage::Resources(event))
+                }
                 JobMasterAction::DeleteFiles(garbage) => {
                     let delay = self.moment();
                     let boot = self.coordinators[node].life.boot;
@@ -352,12 +359,12 @@ impl World {
                     self.after(delay, Event::AskStorage { node, boot, epoch, job, request });
                 }
                 JobMasterAction::Send { task_manager, command } => {
-                    self.post(node, epoch, Actor::ResourceManager, Mail::Send { task_manager, command });
+                    self.post(node, epoch, Actor::ResourceManager, ActorMessage::Send { task_manager, command });
                 }
                 JobMasterAction::Ended => {
                     let event = ResourceManagerEvent::JobEnded { job };
-                    self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event));
-                    self.post(node, epoch, Actor::Dispatcher, Mail::Ended(job));
+                    self.post(node, epoch, Actor::ResourceManager, ActorMessage::Resources(event));
+                    self.post(node, epoch, Actor::Dispatcher, ActorMessage::Ended(job));
                 }
             }
         }

@@ -9,7 +9,7 @@ use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::Proposer;
-use super::event::{Actor, Event, Mail, StorageRequest, ToTaskManager};
+use super::event::{Actor, ActorMessage, Event, StorageRequest, ToTaskManager};
 use super::fact::ObservedEvent;
 use super::network::Process;
 use super::raft::Node;
@@ -66,7 +66,7 @@ impl World {
         let there = self.answers(Process::Coordinator(node), Process::TaskManager(place));
         let refused = there && !self.places[place].life.up;
         let event = ResourceManagerEvent::PortProbed { task_manager: id, refused };
-        self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event));
+        self.post(node, epoch, Actor::ResourceManager, ActorMessage::Resources(event));
     }
 
     pub(crate) fn ask_storage(
@@ -102,13 +102,13 @@ impl World {
                 StorageAnswer::Deleted(garbage)
             }
         };
-        self.post(node, epoch, Actor::Master(job), Mail::Master(JobMasterEvent::StorageAnswered(answer)));
+        self.post(node, epoch, Actor::Master(job), ActorMessage::Master(JobMasterEvent::StorageAnswered(answer)));
     }
 
     fn tell(&mut self, node: Node, epoch: LeaderEpoch, job: JobId, event: JobMasterEvent) {
         let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
         if leadership.known.contains(&job) {
-            self.post(node, epoch, Actor::Master(job), Mail::Master(event));
+            self.post(node, epoch, Actor::Master(job), ActorMessage::Master(event));
         }
     }
 

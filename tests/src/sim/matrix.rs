@@ -31,12 +31,12 @@ pub enum Verdict {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Row {
+pub struct MutantResult {
     pub mutant: Mutant,
     pub verdict: Verdict,
 }
 
-impl fmt::Display for Row {
+impl fmt::Display for MutantResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.mutant.name();
         match &self.verdict {
@@ -52,7 +52,7 @@ impl fmt::Display for Row {
     }
 }
 
-impl Row {
+impl MutantResult {
     /// Returns whether the mutant caused a violation.
     pub fn killed(&self) -> bool {
         matches!(self.verdict, Verdict::Killed { .. })
@@ -60,14 +60,14 @@ impl Row {
 }
 
 /// Searches for a scenario or seed that detects a mutant.
-pub fn hunt(mutant: Mutant, seeds: u64) -> Row {
+pub fn hunt(mutant: Mutant, seeds: u64) -> MutantResult {
     let scenarios = Scenario::ALL
         .into_iter()
         .find_map(|scenario| judge(mutant, &scenario.to_string(), || play(scenario, TraceMode::Silent)));
     let found = scenarios.or_else(|| {
         (0..seeds).find_map(|seed| judge(mutant, &format!("seed {seed}"), || simulate(seed, TraceMode::Silent)))
     });
-    Row { mutant, verdict: found.unwrap_or(Verdict::Survived { tried: seeds }) }
+    MutantResult { mutant, verdict: found.unwrap_or(Verdict::Survived { tried: seeds }) }
 }
 
 /// Runs with the mutant and, on failure, again without it. Returns `None` if the mutant passes.

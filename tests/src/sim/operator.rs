@@ -16,11 +16,11 @@ use super::world::World;
 const AGAIN: Time = 500 * MILLISECOND;
 
 #[derive(Debug)]
-pub(crate) struct Operator {
+pub(crate) struct SimulatedAdmin {
     random: SplitMix64,
 }
 
-impl Operator {
+impl SimulatedAdmin {
     pub(crate) fn new(random: SplitMix64) -> Self {
         Self { random }
     }

@@ -10,7 +10,7 @@ use tidemill_model::job_graph::Partitioning;
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::LeadershipLoop;
-use super::event::{Event, Mail};
+use super::event::{ActorMessage, Event};
 use super::fact::ObservedEvent;
 use super::network::Process;
 use super::plan::{FaultScope, SimulationPlan};
@@ -117,7 +117,8 @@ impl World {
             Scenario::LeaderStopped => self.stop_for_long(scenario, Process::Coordinator(0)),
             Scenario::JobEndedMeanwhile => self.stop_for_long(scenario, Process::TaskManager(0)),
             Scenario::MasterPanicsOverGrant => self.panic_when(scenario, 3, |_, mailbox, _| {
-                let grant = |mail: &Mail| matches!(mail, Mail::Master(JobMasterEvent::SlotsGranted { .. }));
+                let grant =
+                    |mail: &ActorMessage| matches!(mail, ActorMessage::Master(JobMasterEvent::SlotsGranted { .. }));
                 mailbox.iter().position(grant).map(|before| before + 1)
             }),
             Scenario::MasterPanicsOverCommit => {
@@ -153,7 +154,7 @@ impl World {
         &mut self,
         scenario: Scenario,
         times: usize,
-        over: impl Fn(&JobState, &VecDeque<Mail>, bool) -> Option<usize>,
+        over: impl Fn(&JobState, &VecDeque<ActorMessage>, bool) -> Option<usize>,
     ) {
         if self.now >= self.plan.duration {
             return;

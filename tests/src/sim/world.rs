@@ -13,7 +13,7 @@ use super::event::{ConnectionId, Event, ScheduledEvent};
 use super::fact::ObservedEvent;
 use super::fault::Nemesis;
 use super::network::{Network, Process};
-use super::operator::Operator;
+use super::operator::SimulatedAdmin;
 use super::plan::SimulationPlan;
 use super::raft::Node;
 use super::random::SplitMix64;
@@ -65,7 +65,7 @@ pub(crate) struct World {
     pub(crate) storage: Storage,
     pub(crate) plane: DataPlane,
     pub(crate) nemesis: Nemesis,
-    pub(crate) operator: Operator,
+    pub(crate) operator: SimulatedAdmin,
     pub(crate) echo: PastProposals,
     pub(crate) watch: Observers,
     pub(crate) last_proposal: u64,
@@ -104,7 +104,7 @@ impl World {
             plane: DataPlane::default(),
             nemesis,
             echo: PastProposals::new(SplitMix64::new(plan.seed ^ 0x00EC_4012)),
-            operator: Operator::new(SplitMix64::new(plan.seed ^ 0x0D8A_1215)),
+            operator: SimulatedAdmin::new(SplitMix64::new(plan.seed ^ 0x0D8A_1215)),
             watch,
             last_proposal: 0,
             last_connection: 0,

@@ -9,13 +9,13 @@ use tidemill::job_client::JobDetails;
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch};
 use tidemill_model::job::JobStatus;
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, sorted_lines};
+use tidemill_tests::cluster::{GatedJobInput, TestCluster, expected_sums, sorted_lines};
 use tidemill_tests::load::waiting_job;
 use tidemill_tests::orders_cluster::OrdersCluster;
 
 use crate::JOB;
 
-const NUMBERS: Numbers = Numbers { count: 20_000, rate: 40_000, parallelism: 1 };
+const NUMBERS: GatedJobInput = GatedJobInput { count: 20_000, rate: 40_000, parallelism: 1 };
 
 fn tidemill(arguments: &[&str]) -> Result<Output> {
     let program = Programs::find()?.coordinator.with_file_name("tidemill");

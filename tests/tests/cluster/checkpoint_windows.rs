@@ -33,7 +33,7 @@ const IN_EXECUTORS: [(&str, &str); 7] = [
 /// Leader fail points: at the trigger, before and after completion, and before garbage deletion.
 const IN_LEADERS: [&str; 4] = ["ckpt.trigger", "ckpt.pre_commit", "ckpt.post_commit", "gc.pre_delete"];
 
-struct Windows {
+struct CrashPointCluster {
     orders: OrdersCluster,
     restored: BTreeSet<CheckpointId>,
     crashes: u32,
@@ -43,7 +43,7 @@ fn task_managers() -> impl Iterator<Item = ProcessName> {
     (1..=TASK_MANAGERS).map(ProcessName::TaskManager)
 }
 
-impl Windows {
+impl CrashPointCluster {
     async fn start(lines: u64) -> Result<Self> {
         let cluster = TestCluster::start(3, TASK_MANAGERS, 4, &[]).await?;
         let orders = OrdersCluster::new(cluster, JOB, TASK_MANAGERS, lines)?;
@@ -140,7 +140,7 @@ impl Windows {
 
 #[tokio::test]
 async fn crashes_at_each_point_of_a_checkpoint_lose_and_repeat_nothing() -> Result<()> {
-    let mut windows = Windows::start(200_000).await?;
+    let mut windows = CrashPointCluster::start(200_000).await?;
     let submitted = windows.orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
     for (point, action) in IN_EXECUTORS {
@@ -159,7 +159,7 @@ async fn crashes_at_each_point_of_a_checkpoint_lose_and_repeat_nothing() -> Resu
 
 #[tokio::test]
 async fn killing_workers_with_the_leader_loses_and_repeats_nothing() -> Result<()> {
-    let mut windows = Windows::start(100_000).await?;
+    let mut windows = CrashPointCluster::start(100_000).await?;
     let submitted = windows.orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
     for point in ["ckpt.pre_commit", "ckpt.post_commit"] {
@@ -183,7 +183,7 @@ async fn killing_workers_with_the_leader_loses_and_repeats_nothing() -> Result<(
 
 #[tokio::test]
 async fn executors_and_the_leader_may_crash_during_the_final_commit() -> Result<()> {
-    let mut windows = Windows::start(20_000).await?;
+    let mut windows = CrashPointCluster::start(20_000).await?;
     let submitted = windows.orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
     let details = windows.until_checkpoint(job, None).await?;

@@ -9,7 +9,7 @@ use tidemill::job_client::{Error, JobDetails, TaskManagerStatus};
 use tidemill_model::execution::FailureKind;
 use tidemill_model::id::TaskManagerName;
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, sorted_lines};
+use tidemill_tests::cluster::{GatedJobInput, TestCluster, expected_sums, sorted_lines};
 
 use crate::JOB;
 
@@ -35,7 +35,7 @@ async fn listed(
 #[tokio::test]
 async fn drained_task_manager_gets_no_tasks_until_restarted() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
-    let numbers = Numbers { count: 60_000, rate: 20_000, parallelism: 2 };
+    let numbers = GatedJobInput { count: 60_000, rate: 20_000, parallelism: 2 };
     let moves = cluster.submit_held(Path::new(JOB), "moves", numbers).await?;
     let job = moves.job;
     let before = hosts(&cluster.until_flowing(job, 1_000).await?);

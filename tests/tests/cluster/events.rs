@@ -7,12 +7,12 @@ use anyhow::{Context, Result};
 use tidemill_model::event::{Event, EventRecord, EventRole};
 use tidemill_model::id::{LeaderEpoch, NodeId, TaskManagerId};
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{Numbers, TestCluster};
+use tidemill_tests::cluster::{GatedJobInput, TestCluster};
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
 
-const NUMBERS: Numbers = Numbers { count: 400_000, rate: 40_000, parallelism: 2 };
+const NUMBERS: GatedJobInput = GatedJobInput { count: 400_000, rate: 40_000, parallelism: 2 };
 
 /// Reads all records so far, sorted by monotonic time.
 fn records(dir: &Path) -> Result<Vec<EventRecord>> {

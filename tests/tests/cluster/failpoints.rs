@@ -7,11 +7,11 @@ use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{ClusterStatus, JobDetails};
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_test_servers::{http, poll};
-use tidemill_tests::cluster::{GatedJob, Numbers, TestCluster, expected_sums, sorted_lines};
+use tidemill_tests::cluster::{GatedJob, GatedJobInput, TestCluster, expected_sums, sorted_lines};
 
 use crate::JOB;
 
-const NUMBERS: Numbers = Numbers { count: 200_000, rate: 40_000, parallelism: 2 };
+const NUMBERS: GatedJobInput = GatedJobInput { count: 200_000, rate: 40_000, parallelism: 2 };
 
 fn coordinators() -> impl Iterator<Item = ProcessName> {
     (1..=3).map(ProcessName::Coordinator)

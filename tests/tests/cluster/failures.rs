@@ -9,7 +9,7 @@ use tidemill_model::execution::FailureKind;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, is_alive, sorted_lines};
+use tidemill_tests::cluster::{GatedJobInput, TestCluster, expected_sums, is_alive, sorted_lines};
 
 use crate::JOB;
 
@@ -33,7 +33,7 @@ async fn causes(cluster: &TestCluster, job: JobId) -> Result<Vec<FailureKind>> {
 #[tokio::test]
 async fn a_killed_executor_restarts_its_job_and_the_result_is_right() -> Result<()> {
     let cluster = TestCluster::start(1, 2, 2, &[]).await?;
-    let numbers = Numbers { count: 100_000, rate: 20_000, parallelism: 4 };
+    let numbers = GatedJobInput { count: 100_000, rate: 20_000, parallelism: 4 };
     let submitted = cluster.submit_held(Path::new(JOB), "sums", numbers).await?;
     let output = submitted.output.clone();
     let details = cluster.until_flowing(submitted.job, 1_000).await?;
@@ -57,7 +57,7 @@ async fn aborting_job_restarts_without_disturbing_its_neighbour() -> Result<()> 
     let cluster = TestCluster::start(1, 1, 4, &[]).await?;
     let right = cluster.path("right");
     let once = cluster.path("once");
-    let numbers = Numbers { count: 60_000, rate: 10_000, parallelism: 2 };
+    let numbers = GatedJobInput { count: 60_000, rate: 10_000, parallelism: 2 };
     let neighbour = cluster.submit_held(Path::new(JOB), "left", numbers).await?;
     cluster.until_flowing(neighbour.job, 100).await?;
     let aborts =
@@ -79,7 +79,7 @@ async fn aborting_job_restarts_without_disturbing_its_neighbour() -> Result<()> 
 #[tokio::test]
 async fn job_over_its_memory_limit_fails_alone_with_a_reason() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 4, &[]).await?;
-    let numbers = Numbers { count: 60_000, rate: 10_000, parallelism: 2 };
+    let numbers = GatedJobInput { count: 60_000, rate: 10_000, parallelism: 2 };
     let neighbour = cluster.submit_held(Path::new(JOB), "left", numbers).await?;
     let before = executors(&cluster.until_flowing(neighbour.job, 100).await?);
     let servers = [ProcessName::Coordinator(1), ProcessName::TaskManager(1)];
@@ -107,7 +107,7 @@ async fn job_over_its_memory_limit_fails_alone_with_a_reason() -> Result<()> {
 #[tokio::test]
 async fn a_killed_task_manager_restarts_the_job_on_the_slots_that_are_left() -> Result<()> {
     let mut cluster = TestCluster::start(1, 2, 2, &[]).await?;
-    let numbers = Numbers { count: 100_000, rate: 20_000, parallelism: 2 };
+    let numbers = GatedJobInput { count: 100_000, rate: 20_000, parallelism: 2 };
     let submitted = cluster.submit_held(Path::new(JOB), "sums", numbers).await?;
     let output = submitted.output.clone();
     let details = cluster.until_flowing(submitted.job, 1_000).await?;

@@ -9,12 +9,12 @@ use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::{JobClient, JobDetails};
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{GatedJob, Numbers, TestCluster, expected_sums, sorted_lines};
+use tidemill_tests::cluster::{GatedJob, GatedJobInput, TestCluster, expected_sums, sorted_lines};
 use tidemill_tests::load::JobLoadGenerator;
 
 use crate::JOB;
 
-const NUMBERS: Numbers = Numbers { count: 200_000, rate: 40_000, parallelism: 4 };
+const NUMBERS: GatedJobInput = GatedJobInput { count: 200_000, rate: 40_000, parallelism: 4 };
 
 /// Returns each attempt with its executor's process id.
 fn placements(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {

@@ -9,11 +9,11 @@ use tidemill_model::execution::ExecutionState;
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_model::job::JobStatus;
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{GatedJob, Numbers, TestCluster, expected_sums, is_alive, sorted_lines};
+use tidemill_tests::cluster::{GatedJob, GatedJobInput, TestCluster, expected_sums, is_alive, sorted_lines};
 
 use crate::JOB;
 
-const NUMBERS: Numbers = Numbers { count: 400_000, rate: 40_000, parallelism: 4 };
+const NUMBERS: GatedJobInput = GatedJobInput { count: 400_000, rate: 40_000, parallelism: 4 };
 
 /// Returns each attempt with its executor's process id.
 fn placements(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {

@@ -12,7 +12,7 @@ use tidemill_model::security::{Trust, mask_arguments};
 use tidemill_proto::pb;
 use tidemill_security::Token;
 
-pub(crate) struct Target {
+pub(crate) struct FuzzTarget {
     pub(crate) name: &'static str,
     /// Panics if a property is violated. Returns whether the parser has accepted the input.
     pub(crate) check: fn(&[u8]) -> bool,
@@ -20,13 +20,13 @@ pub(crate) struct Target {
     pub(crate) seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub(crate) const TARGETS: [Target; 6] = [
-    Target { name: "frames", check: frames, seeds: frame_seeds },
-    Target { name: "handshake", check: handshake, seeds: handshake_seeds },
-    Target { name: "configuration", check: configuration, seeds: configuration_seeds },
-    Target { name: "csv", check: csv, seeds: csv_seeds },
-    Target { name: "token", check: token, seeds: token_seeds },
-    Target { name: "arguments", check: arguments, seeds: || vec!["--pwd é pg://a:b@c/d?token=e".into()] },
+pub(crate) const TARGETS: [FuzzTarget; 6] = [
+    FuzzTarget { name: "frames", check: frames, seeds: frame_seeds },
+    FuzzTarget { name: "handshake", check: handshake, seeds: handshake_seeds },
+    FuzzTarget { name: "configuration", check: configuration, seeds: configuration_seeds },
+    FuzzTarget { name: "csv", check: csv, seeds: csv_seeds },
+    FuzzTarget { name: "token", check: token, seeds: token_seeds },
+    FuzzTarget { name: "arguments", check: arguments, seeds: || vec!["--pwd é pg://a:b@c/d?token=e".into()] },
 ];
 
 /// Returns the frames before the first error, and whether the input was whole.

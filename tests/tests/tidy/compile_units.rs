@@ -10,11 +10,11 @@ use tidemill_test_servers::poll;
 use tidemill_tests::cluster::is_alive;
 
 /// A folder with sources and the list of them.
-struct Sources {
+struct SourceFolder {
     dir: TempDir,
 }
 
-impl Sources {
+impl SourceFolder {
     fn new(files: &[(&str, &str)]) -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         files.iter().for_each(|(name, text)| fs::write(dir.path().join(name), text).expect("write a source"));
@@ -49,7 +49,7 @@ fn text(output: &Output) -> String {
 
 #[test]
 fn files_that_do_not_compile_together_are_compiled_in_halves() {
-    let sources = Sources::new(&[
+    let sources = SourceFolder::new(&[
         ("a.cc", "static int own = 1; int a() { return own; }"),
         ("b.cc", "int b() { return 2; }"),
         ("c.cc", "static int own = 3; int c() { return own; }"),
@@ -65,7 +65,7 @@ fn files_that_do_not_compile_together_are_compiled_in_halves() {
 
 #[test]
 fn compile_error_ends_the_build_with_the_compilers_message() {
-    let sources = Sources::new(&[("a.cc", "int a() { return 1; }"), ("b.cc", "int b() { return nonsense; }")]);
+    let sources = SourceFolder::new(&[("a.cc", "int a() { return 1; }"), ("b.cc", "int b() { return nonsense; }")]);
     let output = sources.build().output().expect("start the script");
     assert!(!output.status.success());
     assert!(text(&output).contains("b.cc") && text(&output).contains("nonsense"), "{}", text(&output));
@@ -75,7 +75,7 @@ fn compile_error_ends_the_build_with_the_compilers_message() {
 #[tokio::test]
 async fn a_killed_build_leaves_no_compiler_and_the_next_one_goes_on() {
     let files = ["a", "b", "c", "d", "e"].map(|name| (format!("{name}.cc"), format!("int {name}() {{ return 1; }}")));
-    let sources = Sources::new(&files.each_ref().map(|(name, code)| (name.as_str(), code.as_str())));
+    let sources = SourceFolder::new(&files.each_ref().map(|(name, code)| (name.as_str(), code.as_str())));
     // This compiler blocks on the second unit while the file `linger` exists.
     let compiler = sources.path("compiler");
     let script = "#!/bin/bash\ncd \"$(dirname \"$0\")\"\necho \"$*\" >>calls\n\

@@ -30,8 +30,8 @@ pub use self::copies::SavepointLease;
 pub use self::history::CheckpointActivity;
 
 use self::cleaning::CleanupState;
-pub(super) use self::copies::Copies;
-use self::history::History;
+pub(super) use self::copies::SavepointCopies;
+use self::history::CheckpointHistory;
 pub(super) use self::participants::Participants;
 use self::pending::PendingCheckpoint;
 pub(super) use self::request::CheckpointRequest;
@@ -71,12 +71,17 @@ pub(super) struct CheckpointCoordinator {
     notification: Option<CompletionNotification>,
     savepoint: SavepointRequestState,
     cleaning: CleanupState,
-    pub(super) copies: Copies,
-    history: History,
+    pub(super) copies: SavepointCopies,
+    history: CheckpointHistory,
 }
 
 impl CheckpointCoordinator {
-    pub(super) fn new(job: JobId, settings: CheckpointSettings, late_writes: Duration, copies: Copies) -> Self {
+    pub(super) fn new(
+        job: JobId,
+        settings: CheckpointSettings,
+        late_writes: Duration,
+        copies: SavepointCopies,
+    ) -> Self {
         Self {
             job,
             settings,
@@ -93,7 +98,7 @@ impl CheckpointCoordinator {
             savepoint: SavepointRequestState::None,
             cleaning: CleanupState::default(),
             copies,
-            history: History::default(),
+            history: CheckpointHistory::default(),
         }
     }
 

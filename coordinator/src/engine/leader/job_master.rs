@@ -37,13 +37,13 @@ pub use event::{
 
 use self::attempts::Attempts;
 use self::committing::CommitProgress;
-use self::ending::Teardown;
+use self::ending::TeardownProgress;
 pub use self::folders::MarkerFiles;
 use self::folders::SharedFolderCheck;
 use self::hosts::JobTaskManagers;
 use self::reconciliation::Reconciliation;
-use self::scheduling::Slots;
-use super::checkpoint_coordinator::{CheckpointCoordinator, Copies};
+use self::scheduling::JobSlots;
+use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopies};
 use crate::engine::replicated::{CommandBody, JobState, Response};
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ pub struct JobMaster {
     attempts: Attempts,
     /// A status change has been proposed. Further decisions wait until it is applied.
     deciding: bool,
-    slots: Slots,
+    slots: JobSlots,
     reconciliation: Option<Reconciliation>,
     /// `None`: checkpointing is disabled.
     checkpoints: Option<CheckpointCoordinator>,
@@ -63,7 +63,7 @@ pub struct JobMaster {
     last_described: Option<CheckpointId>,
     folders: SharedFolderCheck,
     committing: CommitProgress,
-    teardown: Teardown,
+    teardown: TeardownProgress,
 }
 
 impl JobMaster {
@@ -79,15 +79,20 @@ impl JobMaster {
             hosts: JobTaskManagers::inherit(&job),
             attempts,
             deciding: false,
-            slots: Slots::inherit(&job),
+            slots: JobSlots::inherit(&job),
             reconciliation,
             checkpoints: checkpoints.map(|wanted| {
-                CheckpointCoordinator::new(job.spec.id, wanted, settings.late_writes, Copies::inherit(now, &job))
+                CheckpointCoordinator::new(
+                    job.spec.id,
+                    wanted,
+                    settings.late_writes,
+                    SavepointCopies::inherit(now, &job),
+                )
             }),
             last_described: None,
             folders: SharedFolderCheck::default(),
             committing: CommitProgress::default(),
-            teardown: Teardown::default(),
+            teardown: TeardownProgress::default(),
             job,
         };
         master.inherit_failure();

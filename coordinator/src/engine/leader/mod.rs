@@ -21,6 +21,6 @@ pub use panic_response::{PanicResponse, calls_for_master};
 #[cfg(test)]
 pub(crate) use placement::place;
 pub use resource_manager::{
-    DetectorSettings, ResourceManager, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation,
+    FailureDetectorSettings, ResourceManager, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation,
 };
 pub use slot_pool::{SlotGrant, SlotPlacement, SlotPool, SlotRequestId};

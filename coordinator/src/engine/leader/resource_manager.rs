@@ -16,7 +16,7 @@ use tidemill_model::slot::SlotId;
 use tidemill_model::time::Instant;
 
 use self::names::TaskManagerNameOwners;
-pub use event::{DetectorSettings, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation};
+pub use event::{FailureDetectorSettings, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation};
 
 use super::job_master::JobMasterEvent;
 use super::message::SessionId;
@@ -46,7 +46,7 @@ struct TaskManager {
 /// The engine that tracks all task managers and allocates their slots.
 #[derive(Debug)]
 pub struct ResourceManager {
-    settings: DetectorSettings,
+    settings: FailureDetectorSettings,
     task_managers: BTreeMap<TaskManagerId, TaskManager>,
     /// Jobs that have a master, each with the task managers that reported hosting it.
     jobs: BTreeMap<JobId, BTreeSet<TaskManagerId>>,
@@ -60,7 +60,7 @@ pub struct ResourceManager {
 impl ResourceManager {
     /// Creates a resource manager. `allocated` lists the slots in the schedules of active jobs.
     #[must_use]
-    pub fn new(settings: DetectorSettings, allocated: impl IntoIterator<Item = (SlotId, JobId)>) -> Self {
+    pub fn new(settings: FailureDetectorSettings, allocated: impl IntoIterator<Item = (SlotId, JobId)>) -> Self {
         let mut pool = SlotPool::default();
         allocated.into_iter().for_each(|(slot, job)| pool.adopt(slot, job));
         let task_managers = BTreeMap::new();

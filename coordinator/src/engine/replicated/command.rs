@@ -18,7 +18,7 @@ use super::chaos::{ChaosAnswer, ChaosCommand};
 use super::checkpoints::Garbage;
 use super::job_keys::JobKey;
 use super::operations::OperationCommand;
-use super::security::{Origin, SecurityCommand};
+use super::security::{RequestOrigin, SecurityCommand};
 
 /// A log entry's payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ pub enum CommandBody {
     /// Moves the job to the terminal status that follows its current status.
     EndJob {
         job: JobId,
-        ending: Ending,
+        ending: TerminalJobStatus,
         /// Number of ended jobs to retain from now on.
         history_size: u32,
     },
@@ -153,7 +153,7 @@ pub enum CommandBody {
     Security(SecurityCommand),
     /// A command with the caller who requested it. Format version 2.
     Called {
-        origin: Origin,
+        origin: RequestOrigin,
         body: Box<CommandBody>,
     },
     /// Fails a stopping job whose newest checkpoint could not be published, and retains its checkpoints. Format
@@ -174,7 +174,7 @@ pub enum CommandBody {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ending {
+pub enum TerminalJobStatus {
     /// The job's output is published.
     Finished,
     Canceled,

@@ -16,7 +16,7 @@ pub struct JobKey {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyedJob {
+pub struct JobKeyEntry {
     pub job: JobId,
     digest: Digest,
     /// Name of the final status; `None` until the job has ended.
@@ -25,7 +25,7 @@ pub struct KeyedJob {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct JobKeys {
-    by_name: BTreeMap<String, KeyedJob>,
+    by_name: BTreeMap<String, JobKeyEntry>,
     /// The keys of ended jobs, oldest first.
     ended: VecDeque<String>,
 }
@@ -37,7 +37,7 @@ impl JobKeys {
     }
 
     /// Returns the key's job, or `None` for an unused key. An error is the reason for the caller.
-    pub fn find(&self, key: &JobKey) -> Result<Option<&KeyedJob>, String> {
+    pub fn find(&self, key: &JobKey) -> Result<Option<&JobKeyEntry>, String> {
         match self.by_name.get(&key.name) {
             Some(known) if known.digest != key.digest => Err(format!(
                 "the key {:?} belongs to job {}, which has another program, arguments or options; {}use a new key",
@@ -50,7 +50,7 @@ impl JobKeys {
     }
 
     pub(super) fn add(&mut self, key: &JobKey, job: JobId) {
-        self.by_name.insert(key.name.clone(), KeyedJob { job, digest: key.digest, ended: None });
+        self.by_name.insert(key.name.clone(), JobKeyEntry { job, digest: key.digest, ended: None });
     }
 
     pub(super) fn end(&mut self, job: JobId, status: &str) {

@@ -14,7 +14,7 @@ use tidemill_model::restart::{FailureHistory, RestartDecision};
 use tidemill_model::time::Timestamp;
 
 use super::checkpoints::Checkpoints;
-use super::command::{CommandBody, Ending, Response};
+use super::command::{CommandBody, Response, TerminalJobStatus};
 
 /// Maximum history length. The first entry (the submission) stays, and the oldest other entries are dropped.
 const HISTORY_ENTRIES: usize = 64;
@@ -322,11 +322,11 @@ impl JobState {
 
     /// Enters a terminal status, which never changes. `Finished` follows only `Committing`, so it implies committed
     /// output.
-    fn end(&mut self, ending: Ending, now: Timestamp) -> Response {
+    fn end(&mut self, ending: TerminalJobStatus, now: Timestamp) -> Response {
         let status = match (&self.status, ending) {
-            (JobStatus::Committing, Ending::Finished) => JobStatus::Finished(self.result(now)),
-            (JobStatus::Cancelling, Ending::Canceled) => JobStatus::Canceled,
-            (JobStatus::Failing(cause), Ending::Failed) => JobStatus::Failed(cause.clone()),
+            (JobStatus::Committing, TerminalJobStatus::Finished) => JobStatus::Finished(self.result(now)),
+            (JobStatus::Cancelling, TerminalJobStatus::Canceled) => JobStatus::Canceled,
+            (JobStatus::Failing(cause), TerminalJobStatus::Failed) => JobStatus::Failed(cause.clone()),
             (
                 JobStatus::Created
                 | JobStatus::Running
@@ -337,7 +337,7 @@ impl JobState {
                 | JobStatus::Finished(_)
                 | JobStatus::Canceled
                 | JobStatus::Failed(_),
-                Ending::Finished | Ending::Canceled | Ending::Failed,
+                TerminalJobStatus::Finished | TerminalJobStatus::Canceled | TerminalJobStatus::Failed,
             ) => return self.refused(),
         };
         self.drop_checkpoints(&status);

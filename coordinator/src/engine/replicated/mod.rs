@@ -12,11 +12,11 @@ mod security;
 pub use chaos::{ChaosAnswer, ChaosCommand, ChaosState};
 pub use checkpoints::{Checkpoints, Garbage};
 pub use cluster_state::{BlobState, ClusterState, Takeover};
-pub use command::{Command, CommandBody, Ending, Response};
-pub use job_keys::{JobKey, JobKeys, KeyedJob};
+pub use command::{Command, CommandBody, Response, TerminalJobStatus};
+pub use job_keys::{JobKey, JobKeyEntry, JobKeys};
 pub use job_state::JobState;
 pub use operations::{Operation, OperationCommand, OperationKind, Operations, Outcome};
-pub use security::{Enrolled, KeyChange, Origin, SecurityCommand, SecurityState, User};
+pub use security::{EnrolledTaskManager, KeyChange, RequestOrigin, SecurityCommand, SecurityState, User};
 
 #[cfg(test)]
 mod tests;

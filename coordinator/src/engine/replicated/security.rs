@@ -24,7 +24,7 @@ pub struct SecurityState {
     /// By user and name.
     pub secrets: BTreeMap<String, BTreeMap<String, Sealed>>,
     /// Task managers, by public key. A recorded key renews its certificate however old that is.
-    pub enrolled: BTreeMap<Digest, Enrolled>,
+    pub enrolled: BTreeMap<Digest, EnrolledTaskManager>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub struct User {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Enrolled {
+pub struct EnrolledTaskManager {
     pub name: String,
     /// Time of the last recorded contact.
     pub seen: Timestamp,
@@ -43,7 +43,7 @@ pub struct Enrolled {
 
 /// The caller of a request, as the audit trail shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
+pub struct RequestOrigin {
     pub caller: String,
     /// The caller's IP address.
     pub address: String,
@@ -220,7 +220,7 @@ impl SecurityState {
         if self.enrolled.get(&key).is_some_and(|known| known.revoked) {
             return Err("its key was revoked; empty its directory and join again".to_owned());
         }
-        self.enrolled.insert(key, Enrolled { name: name.to_owned(), seen: now, revoked: false });
+        self.enrolled.insert(key, EnrolledTaskManager { name: name.to_owned(), seen: now, revoked: false });
         if self.enrolled.len() > ENROLLED_MAX {
             let absent = self.enrolled.iter().min_by_key(|(_, known)| (known.revoked, known.seen)).map(|(key, _)| *key);
             self.enrolled.remove(&absent.unwrap_or(key));

@@ -11,7 +11,7 @@ use tidemill_model::job::{JobSpec, JobStatus, Program};
 use tidemill_model::time::Timestamp;
 use uuid::Uuid;
 
-use super::{ClusterState, Command, CommandBody, Ending, Response};
+use super::{ClusterState, Command, CommandBody, Response, TerminalJobStatus};
 use crate::engine::fixture::{attempt, failure, finished, job_id, schedule, spec};
 use crate::runtime::codec;
 
@@ -64,7 +64,7 @@ impl Log {
         assert_eq!(self.apply(CommandBody::RecordTerminal { job: spec.id, ended: ended.into() }), Response::Done);
     }
 
-    fn end(&mut self, spec: &JobSpec, ending: Ending, history_size: u32) -> Response {
+    fn end(&mut self, spec: &JobSpec, ending: TerminalJobStatus, history_size: u32) -> Response {
         self.apply(CommandBody::EndJob { job: spec.id, ending, history_size })
     }
 }
@@ -138,19 +138,19 @@ fn job_finishes_only_after_committing_and_stays_finished() {
     let spec = spec(5);
     log.run(&spec);
     let refused = |status: &str| Response::Refused { status: status.into() };
-    assert_eq!(log.end(&spec, Ending::Finished, 10), refused("RUNNING"));
+    assert_eq!(log.end(&spec, TerminalJobStatus::Finished, 10), refused("RUNNING"));
     assert_eq!(log.apply(CommandBody::StartCommitting { job: spec.id, checkpoint: None }), refused("RUNNING"));
     log.finish_all(&spec);
     assert_eq!(log.apply(CommandBody::StartCommitting { job: spec.id, checkpoint: None }), Response::Done);
     assert_eq!(log.apply(CommandBody::CancelJob { job: spec.id }), refused("COMMITTING"));
-    assert_eq!(log.end(&spec, Ending::Finished, 10), Response::Done);
+    assert_eq!(log.end(&spec, TerminalJobStatus::Finished, 10), Response::Done);
     let cause = failure(FailureKind::Io);
     for body in [
         CommandBody::CancelJob { job: spec.id },
         CommandBody::FailJob { job: spec.id, cause: cause.clone() },
         CommandBody::FailOver { job: spec.id, failed: one(), cause },
         CommandBody::RecordSchedule { job: spec.id, schedule: schedule(&spec, 1) },
-        CommandBody::EndJob { job: spec.id, ending: Ending::Failed, history_size: 10 },
+        CommandBody::EndJob { job: spec.id, ending: TerminalJobStatus::Failed, history_size: 10 },
     ] {
         assert_eq!(log.apply(body), refused("FINISHED"));
     }
@@ -233,7 +233,7 @@ fn ended_job_with_pending_cleanup_holds_no_slots() {
     log.apply(CommandBody::CancelJob { job: spec.id });
     log.state.jobs.get_mut(&spec.id).unwrap().checkpoints.garbage.insert("1/0/v0[0]".into(), CheckpointId(1));
     assert_eq!(log.state.scheduled_slots().count(), 4, "it is being cancelled");
-    log.end(&spec, Ending::Canceled, 10);
+    log.end(&spec, TerminalJobStatus::Canceled, 10);
     assert_eq!((log.state.unfinished().count(), log.state.scheduled_slots().count()), (1, 0));
     log.run(&later);
     assert!(log.state.scheduled_slots().all(|(_, holder)| holder == later.id), "they are another's now");
@@ -246,7 +246,7 @@ fn job_ids_older_than_the_retained_history_are_refused() {
         let spec = spec(ms);
         log.submit(&spec);
         log.apply(CommandBody::CancelJob { job: spec.id });
-        assert_eq!(log.end(&spec, Ending::Canceled, 1), Response::Done);
+        assert_eq!(log.end(&spec, TerminalJobStatus::Canceled, 1), Response::Done);
     }
     assert_eq!(log.state.jobs.keys().copied().collect::<Vec<_>>(), vec![job_id(6)]);
     assert_eq!(log.submit(&spec(5)), Response::Expired);
@@ -262,7 +262,7 @@ fn result_survives_even_a_zero_length_history() {
     for (spec, history_size) in [(uncleaned, 1), (spec(6), 1), (spec(7), 0)] {
         log.submit(&spec);
         log.apply(CommandBody::CancelJob { job: spec.id });
-        assert_eq!(log.end(&spec, Ending::Canceled, history_size), Response::Done);
+        assert_eq!(log.end(&spec, TerminalJobStatus::Canceled, history_size), Response::Done);
         assert!(log.state.jobs.contains_key(&spec.id), "its client finds its result");
     }
     assert!(log.state.jobs.keys().eq(&[5, 7].map(job_id)), "one has files to delete, the other is the last");
@@ -277,7 +277,7 @@ fn a_client_whose_clock_is_ahead_does_not_lock_out_other_clients() {
         let spec = spec(ms);
         assert_eq!(log.submit(&spec), Response::Submitted { created: true }, "made at {ms} ms");
         log.apply(CommandBody::CancelJob { job: spec.id });
-        assert_eq!(log.end(&spec, Ending::Canceled, 1), Response::Done);
+        assert_eq!(log.end(&spec, TerminalJobStatus::Canceled, 1), Response::Done);
         assert!(log.state.jobs.contains_key(&spec.id), "its client finds its result");
     }
     let early = spec(two_hours);
@@ -286,7 +286,7 @@ fn a_client_whose_clock_is_ahead_does_not_lock_out_other_clients() {
     let last = spec(1003);
     log.submit(&last);
     log.apply(CommandBody::CancelJob { job: last.id });
-    log.end(&last, Ending::Canceled, 1);
+    log.end(&last, TerminalJobStatus::Canceled, 1);
     assert_eq!(log.submit(&early), Response::Expired, "its time has come, and it is forgotten like any other");
 }
 
@@ -314,7 +314,7 @@ fn recent_unreferenced_blob_is_retained() {
     for spec in [5, 6].map(spec) {
         log.submit(&spec);
         log.apply(CommandBody::CancelJob { job: spec.id });
-        assert_eq!(log.end(&spec, Ending::Canceled, 1), Response::Done);
+        assert_eq!(log.end(&spec, TerminalJobStatus::Canceled, 1), Response::Done);
     }
     assert_eq!(log.state.blobs.keys().copied().collect::<Vec<_>>(), vec![fresh]);
 }

@@ -9,7 +9,7 @@ use tidemill_model::time::Instant;
 use tokio::sync::Notify;
 
 use super::handle::Error;
-use crate::engine::leader::{DetectorSettings, JobMasterSettings, LeaderClock, SlotPlacement};
+use crate::engine::leader::{FailureDetectorSettings, JobMasterSettings, LeaderClock, SlotPlacement};
 use crate::engine::replicated::{Command, CommandBody, JobState, Response};
 use crate::runtime::clock::Clock;
 use crate::runtime::replicated_log::{self, Leadership, ReplicatedLog};
@@ -57,8 +57,8 @@ impl Default for LeaderSettings {
 }
 
 impl LeaderSettings {
-    pub(super) fn detector(&self) -> DetectorSettings {
-        DetectorSettings { timeout: self.heartbeat_timeout, grace: self.heartbeat_grace, tick: self.tick }
+    pub(super) fn detector(&self) -> FailureDetectorSettings {
+        FailureDetectorSettings { timeout: self.heartbeat_timeout, grace: self.heartbeat_grace, tick: self.tick }
     }
 
     pub(super) fn job_master(&self) -> JobMasterSettings {

@@ -53,8 +53,7 @@ pub(super) struct JobSubmitted(pub(super) JobId);
 /// Asks for a job's master.
 pub(super) struct FindJobMaster(pub(super) JobId);
 
-/// Asks why a job has no master.
-pub(super) struct AskAbandonReason(pub(super) JobId);
+pub(super) struct GetMissingMasterReason(pub(super) JobId);
 
 /// Starts a new master for an abandoned job that was not failed.
 struct RestartJobMaster(JobId);
@@ -242,12 +241,12 @@ impl Message<MailboxOverflow> for Dispatcher {
     }
 }
 
-impl Message<AskAbandonReason> for Dispatcher {
+impl Message<GetMissingMasterReason> for Dispatcher {
     type Reply = Option<String>;
 
     async fn handle(
         &mut self,
-        AskAbandonReason(job): AskAbandonReason,
+        GetMissingMasterReason(job): GetMissingMasterReason,
         _: &mut Context<Self, Self::Reply>,
     ) -> Self::Reply {
         self.given_up.get(&job).cloned()

@@ -21,7 +21,8 @@ use crate::engine::leader::{
     TaskManagerObservation,
 };
 use crate::engine::replicated::{
-    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, JobKey, OperationCommand, Origin, Response, SecurityCommand,
+    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, JobKey, OperationCommand, RequestOrigin, Response,
+    SecurityCommand,
 };
 use crate::runtime::spawn::spawn;
 
@@ -81,7 +82,7 @@ pub struct LeaderHandle {
     pub(super) dispatcher: ActorRef<Dispatcher>,
     pub(super) resource_manager: ActorRef<ResourceManagerActor>,
     /// The caller that proposals name; `None` for the leader itself.
-    pub(super) origin: Option<Origin>,
+    pub(super) origin: Option<RequestOrigin>,
     /// Held from a stop's check to its commit.
     pub(super) stopping: Arc<tokio::sync::Mutex<()>>,
 }
@@ -89,12 +90,12 @@ pub struct LeaderHandle {
 impl LeaderHandle {
     /// Returns a handle whose proposals name their caller, once the cluster is secured.
     #[must_use]
-    pub fn on_behalf_of(self, origin: Origin) -> Self {
+    pub fn on_behalf_of(self, origin: RequestOrigin) -> Self {
         Self { origin: Some(origin), ..self }
     }
 
     #[must_use]
-    pub fn origin(&self) -> Option<&Origin> {
+    pub fn origin(&self) -> Option<&RequestOrigin> {
         self.origin.as_ref()
     }
 
@@ -311,11 +312,11 @@ impl LeaderHandle {
     /// Returns the leader's observations of a job, or `None` if the dispatcher does not manage it.
     pub async fn observe_job(&self, job: JobId) -> Option<JobObservation> {
         let Some(master) = self.dispatcher.ask(dispatcher::FindJobMaster(job)).await.ok()? else {
-            let waiting_reason = Some(self.dispatcher.ask(dispatcher::AskAbandonReason(job)).await.ok()??);
+            let waiting_reason = Some(self.dispatcher.ask(dispatcher::GetMissingMasterReason(job)).await.ok()??);
             return Some(JobObservation { waiting_reason, ..JobObservation::default() });
         };
         let mut observation = master.ask(job_master::GetJobObservation).await.ok()?;
-        if let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::AskWaitReason(job)).await {
+        if let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::GetJobWaitReason(job)).await {
             observation.waiting_reason = Some(waits_for_slots);
         }
         Some(observation)

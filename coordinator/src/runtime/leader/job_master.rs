@@ -242,7 +242,9 @@ impl JobMasterActor {
             JobMasterAction::ListFiles => self.ask_storage(Request::List, me),
             JobMasterAction::Send { task_manager, command } => {
                 tracing::debug!(task_manager_id = %task_manager, %command, "send");
-                deliver(resource_manager.tell(resource_manager::Send { task_manager, command }).try_send());
+                deliver(
+                    resource_manager.tell(resource_manager::SendToTaskManager { task_manager, command }).try_send(),
+                );
             }
             JobMasterAction::Ended => {
                 deliver(resource_manager.tell(resource_manager::JobEnded(job)).try_send());

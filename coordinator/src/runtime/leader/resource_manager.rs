@@ -61,13 +61,12 @@ pub(super) struct JobStarted {
 pub(super) struct JobEnded(pub(super) JobId);
 
 /// A job master's command for a task manager.
-pub(super) struct Send {
+pub(super) struct SendToTaskManager {
     pub(super) task_manager: TaskManagerId,
     pub(super) command: TaskManagerCommand,
 }
 
-/// Asks why a job waits.
-pub(super) struct AskWaitReason(pub(super) JobId);
+pub(super) struct GetJobWaitReason(pub(super) JobId);
 
 /// Asks for all task managers.
 pub(super) struct ListTaskManagers;
@@ -228,10 +227,14 @@ impl Message<JobEnded> for ResourceManagerActor {
     }
 }
 
-impl Message<Send> for ResourceManagerActor {
+impl Message<SendToTaskManager> for ResourceManagerActor {
     type Reply = ();
 
-    async fn handle(&mut self, Send { task_manager, command }: Send, _: &mut Context<Self, ()>) {
+    async fn handle(
+        &mut self,
+        SendToTaskManager { task_manager, command }: SendToTaskManager,
+        _: &mut Context<Self, ()>,
+    ) {
         // Drop commands for a disconnected task manager. The job master reconciles after its next report.
         if let Some(session) = self.engine.session(task_manager) {
             self.send(session, task_manager, command);
@@ -239,10 +242,14 @@ impl Message<Send> for ResourceManagerActor {
     }
 }
 
-impl Message<AskWaitReason> for ResourceManagerActor {
+impl Message<GetJobWaitReason> for ResourceManagerActor {
     type Reply = Option<String>;
 
-    async fn handle(&mut self, AskWaitReason(job): AskWaitReason, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+    async fn handle(
+        &mut self,
+        GetJobWaitReason(job): GetJobWaitReason,
+        _: &mut Context<Self, Self::Reply>,
+    ) -> Self::Reply {
         self.engine.waiting().remove(&job)
     }
 }

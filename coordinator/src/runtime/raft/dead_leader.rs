@@ -40,11 +40,11 @@ const HEAD_START: Duration = Duration::from_millis(3);
 #[derive(Debug)]
 pub(super) struct LeaderContact {
     clock: Clock,
-    state: Mutex<State>,
+    state: Mutex<LeaderContactState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct LeaderContactState {
     admitted: Instant,
     /// The term of the last dismissed leader; `None` if there is none.
     dismissed: Option<u64>,
@@ -55,7 +55,10 @@ struct State {
 impl LeaderContact {
     pub(super) fn new() -> Self {
         let clock = Clock::default();
-        Self { clock, state: Mutex::new(State { admitted: clock.now(), dismissed: None, returned: false }) }
+        Self {
+            clock,
+            state: Mutex::new(LeaderContactState { admitted: clock.now(), dismissed: None, returned: false }),
+        }
     }
 
     /// Tells whether a replica in `own_term` may pass a message of the leader of `term` to Raft.
@@ -84,7 +87,7 @@ impl LeaderContact {
         is_silent
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, LeaderContactState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -56,14 +56,14 @@ pub(crate) fn open_bytes<'a>(what: &'static str, sealed: &'a [u8]) -> Result<&'a
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DurableOwner {
+pub(crate) struct DurableLogOwner {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
 }
 
 /// A replica's count of durable writes, with the id of the process run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DurableStanding {
+pub(crate) struct DurableWriteCount {
     pub(crate) run: u64,
     pub(crate) writes: u64,
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tidemill_model::id::NodeId;
 use tokio::sync::watch;
 
-use super::leadership::Failure;
+use super::leadership::ReplicaFailure;
 use super::raft_log::RaftLog;
 use crate::runtime::spawn::spawn;
 
@@ -32,7 +32,7 @@ pub enum HealthAlarm {
 #[derive(Debug, Default)]
 pub(super) struct Health {
     /// Cause of the log's permanent stop.
-    pub(super) failure: watch::Sender<Option<Failure>>,
+    pub(super) failure: watch::Sender<Option<ReplicaFailure>>,
     /// Description of a state mismatch with other replicas.
     difference: watch::Sender<Option<String>>,
     /// Reason for excluding this replica from elections.
@@ -66,7 +66,7 @@ impl RaftLog {
 
     /// Subscribes to the cause of the log's permanent stop. The value is `None` until the log fails.
     #[must_use]
-    pub fn failure(&self) -> watch::Receiver<Option<Failure>> {
+    pub fn failure(&self) -> watch::Receiver<Option<ReplicaFailure>> {
         self.health().failure.subscribe()
     }
 
@@ -146,7 +146,7 @@ impl RaftLog {
 
     /// Stops this replica permanently, because its data has diverged from the cluster's.
     pub fn give_up(&self, reason: String) {
-        let failure = self.with_metrics(|metrics| Failure::diverged(reason, metrics));
+        let failure = self.with_metrics(|metrics| ReplicaFailure::diverged(reason, metrics));
         let first = self.health().failure.send_if_modified(|known| {
             let first = known.is_none();
             known.get_or_insert(failure);

@@ -25,12 +25,12 @@ const LEADERLESS_TICK: Duration = Duration::from_millis(20);
 pub(crate) struct LeadershipChannels {
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Cause of the log's permanent stop; `None` until the log fails.
-    pub(crate) failure: watch::Sender<Option<Failure>>,
+    pub(crate) failure: watch::Sender<Option<ReplicaFailure>>,
 }
 
 /// A failure that stops a replica until its process restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Failure {
+pub enum ReplicaFailure {
     /// A write failed for lack of space. All acknowledged writes are on disk.
     DiskFull {
         /// The operating system's error message.
@@ -46,7 +46,7 @@ pub enum Failure {
     Broken { reason: String },
 }
 
-impl Failure {
+impl ReplicaFailure {
     fn new(reason: String, metrics: &Metrics) -> Self {
         if reason.contains(DIVERGED) {
             return Self::diverged(reason, metrics);
@@ -68,7 +68,7 @@ impl Failure {
     }
 }
 
-impl std::fmt::Display for Failure {
+impl std::fmt::Display for ReplicaFailure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::DiskFull { reason } => {
@@ -177,11 +177,13 @@ fn judge(metrics: &Metrics, since_quorum_ack: Option<Duration>, lease: Duration,
 }
 
 /// Returns `None` while Raft runs, `Some(None)` after a requested stop, and `Some(Some(_))` after a failure.
-fn failure(metrics: &Metrics) -> Option<Option<Failure>> {
+fn failure(metrics: &Metrics) -> Option<Option<ReplicaFailure>> {
     let fatal: &Fatal<TypeConfig> = metrics.running_state.as_ref().err()?;
     Some(match fatal {
-        Fatal::StorageError(error) => Some(Failure::new(error.to_string(), metrics)),
-        Fatal::Panicked => Some(Failure::Broken { reason: "Raft panicked; see this coordinator's log".to_owned() }),
+        Fatal::StorageError(error) => Some(ReplicaFailure::new(error.to_string(), metrics)),
+        Fatal::Panicked => {
+            Some(ReplicaFailure::Broken { reason: "Raft panicked; see this coordinator's log".to_owned() })
+        }
         Fatal::Stopped => None,
     })
 }
@@ -227,10 +229,10 @@ mod tests {
 
     #[test]
     fn full_disk_is_distinguished_from_a_broken_one() {
-        let failure = |reason: &str| Failure::new(reason.to_owned(), &elected());
+        let failure = |reason: &str| ReplicaFailure::new(reason.to_owned(), &elected());
         let full = failure("IO error: No space left on device: While appending to file: /d/000004.log");
-        assert!(matches!(full, Failure::DiskFull { .. }), "{full}");
-        assert!(matches!(failure("Corruption: block checksum mismatch"), Failure::Broken { .. }));
+        assert!(matches!(full, ReplicaFailure::DiskFull { .. }), "{full}");
+        assert!(matches!(failure("Corruption: block checksum mismatch"), ReplicaFailure::Broken { .. }));
     }
 
     #[test]

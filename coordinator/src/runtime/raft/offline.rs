@@ -90,13 +90,13 @@ impl SurvivingReplicaData {
 
 /// Initial log position of a cluster that is recovered from another cluster's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct InitialPosition {
+pub struct InitialLogPosition {
     pub term: u64,
     /// Index of the first snapshot. Every epoch of the new cluster is greater.
     pub index: u64,
 }
 
-impl InitialPosition {
+impl InitialLogPosition {
     /// Returns a position beyond all entries that the old cluster can have committed.
     #[must_use]
     pub fn after(term: u64, last_index: u64) -> Self {
@@ -114,7 +114,7 @@ pub async fn begin_cluster(
     (cluster, node): (ClusterId, NodeId),
     member: Member,
     state: &ClusterState,
-    beginning: InitialPosition,
+    beginning: InitialLogPosition,
 ) -> Result<(), Error> {
     let storage = Storage::create(path, cluster, node)?;
     let mut log = LogStore::new(storage.clone());

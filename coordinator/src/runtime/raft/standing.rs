@@ -13,7 +13,7 @@ use tidemill_model::id::NodeId;
 use tidemill_proto::pb;
 use uuid::Uuid;
 
-use super::format::{self, DurableStanding};
+use super::format::{self, DurableWriteCount};
 use super::storage::{Storage, WeakStorage};
 
 const STANDINGS: &str = "standings";
@@ -53,7 +53,7 @@ pub(super) struct WriteCounts {
     node: NodeId,
     run: u64,
     storage: WeakStorage,
-    known: Arc<Mutex<BTreeMap<NodeId, DurableStanding>>>,
+    known: Arc<Mutex<BTreeMap<NodeId, DurableWriteCount>>>,
 }
 
 impl std::fmt::Debug for WriteCounts {
@@ -65,7 +65,7 @@ impl std::fmt::Debug for WriteCounts {
 impl WriteCounts {
     /// Loads the peers' standings and starts a new run with a synced write.
     pub(super) async fn begin(storage: &Storage, node: NodeId) -> io::Result<Self> {
-        let known = storage.get::<BTreeMap<NodeId, DurableStanding>>(STANDINGS, STANDINGS)?.unwrap_or_default();
+        let known = storage.get::<BTreeMap<NodeId, DurableWriteCount>>(STANDINGS, STANDINGS)?.unwrap_or_default();
         storage.note(STANDINGS, format::seal(&known));
         storage.write_notes();
         storage.synced().await?;
@@ -80,7 +80,7 @@ impl WriteCounts {
 
     /// Returns the standings to attach to a message.
     pub(super) fn tell(&self) -> BTreeMap<u64, pb::Standing> {
-        let standing = |&DurableStanding { run, writes }: &DurableStanding| pb::Standing { run, writes };
+        let standing = |&DurableWriteCount { run, writes }: &DurableWriteCount| pb::Standing { run, writes };
         let mut told: BTreeMap<u64, _> = self.known().iter().map(|(node, known)| (node.0, standing(known))).collect();
         if let Some(own) = self.own() {
             told.insert(self.node.0, standing(&own));
@@ -101,7 +101,7 @@ impl WriteCounts {
         let mut known = self.known();
         for (&node, &pb::Standing { run, writes }) in told {
             let node = NodeId(node);
-            let told = DurableStanding { run, writes };
+            let told = DurableWriteCount { run, writes };
             if node == self.node {
                 match self.own().and_then(|own| own.falls_short_of(told)) {
                     Some(shortfall) if run == self.run => return Err(RolledBackReplica::Rewound(shortfall)),
@@ -130,16 +130,16 @@ impl WriteCounts {
     }
 
     /// Returns this replica's standing, or `None` if the database is closed.
-    fn own(&self) -> Option<DurableStanding> {
-        Some(DurableStanding { run: self.run, writes: self.storage.upgrade()?.durable_writes() })
+    fn own(&self) -> Option<DurableWriteCount> {
+        Some(DurableWriteCount { run: self.run, writes: self.storage.upgrade()?.durable_writes() })
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<NodeId, DurableStanding>> {
+    fn known(&self) -> MutexGuard<'_, BTreeMap<NodeId, DurableWriteCount>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl DurableStanding {
+impl DurableWriteCount {
     /// Returns the shortfall against `had`, or `None` if no write was lost. An equal count from another run implies
     /// different writes.
     fn falls_short_of(self, had: Self) -> Option<WriteCountRegression> {

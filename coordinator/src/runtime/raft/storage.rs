@@ -15,7 +15,7 @@ use tidemill_model::id::{ClusterId, NodeId};
 use tokio::sync::{oneshot, watch};
 
 use super::applied::AppliedTerms;
-use super::format::{self, DurableLogId, DurableOwner};
+use super::format::{self, DurableLogId, DurableLogOwner};
 use super::group_commit::{PendingSync, SyncInProgress, SyncThreadState, UnsyncedMetadata, identity};
 use super::torn_log;
 
@@ -135,7 +135,7 @@ impl Storage {
         if storage.is_unused()? {
             let mut options = rocksdb::WriteOptions::default();
             options.set_sync(true);
-            let owner = format::seal(&DurableOwner { cluster, node });
+            let owner = format::seal(&DurableLogOwner { cluster, node });
             let written = storage.database().put_cf_opt(&storage.family(META), OWNER, owner, &options);
             written.map_err(|error| storage.failed("write owner", &error))?;
         }
@@ -256,7 +256,7 @@ impl Storage {
 
     fn check_owner(&self, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
         let expected = (cluster, node);
-        let found = self.get::<DurableOwner>("owner", OWNER)?;
+        let found = self.get::<DurableLogOwner>("owner", OWNER)?;
         match found.map(|owner| (owner.cluster, owner.node)) {
             Some(found) if found == expected => Ok(()),
             Some(found) => Err(Error::Owner { path: self.inner.path.clone(), found, expected }),

@@ -32,7 +32,7 @@ use super::raft_service::RaftService;
 use super::security::{self, JOIN_MESSAGE_BYTES_MAX, JoinService, SecurityService};
 use super::settings::CoordinatorSettings;
 use super::task_manager_service::TaskManagerService;
-use crate::runtime::raft::{Failure, Member, RAFT_MESSAGE_BYTES_MAX};
+use crate::runtime::raft::{Member, RAFT_MESSAGE_BYTES_MAX, ReplicaFailure};
 use crate::runtime::spawn::{spawn, spawn_vital, vital_task_panicked};
 
 /// Time that connections get to close during shutdown.
@@ -161,8 +161,8 @@ impl Coordinator {
                 let mut failure = replica.log.failure();
                 let failed = failure.wait_for(Option::is_some).await.ok().and_then(|failed| failed.clone());
                 match failed {
-                    Some(Failure::Broken { reason }) => return reason,
-                    Some(stopped @ (Failure::DiskFull { .. } | Failure::Diverged { .. })) => {
+                    Some(ReplicaFailure::Broken { reason }) => return reason,
+                    Some(stopped @ (ReplicaFailure::DiskFull { .. } | ReplicaFailure::Diverged { .. })) => {
                         tracing::error!("the replica has stopped: {stopped}");
                     }
                     None => {}

@@ -9,7 +9,7 @@ use tidemill_metrics::{Labels, MetricsPage, MonotonicCounter, free_bytes};
 
 use super::node::{Node, Replica};
 use crate::runtime::leader::LeaderHandle;
-use crate::runtime::raft::Failure;
+use crate::runtime::raft::ReplicaFailure;
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
 /// Statuses without jobs are exported as 0. Otherwise, an alert on an increase would miss the first job.
@@ -86,7 +86,7 @@ fn register_log(page: &mut MetricsPage, replica: &Replica) {
 fn register_health(page: &mut MetricsPage, replica: &Replica) {
     let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     let failure = replica.log.failure().borrow().clone();
-    let full = matches!(failure, Some(Failure::DiskFull { .. }));
+    let full = matches!(failure, Some(ReplicaFailure::DiskFull { .. }));
     page.gauge("alarms", "Number of active alarms; see /raft", count(replica.log.alarms().len()));
     page.gauge("replica_stopped", "1 when the log has failed permanently", u64::from(failure.is_some()));
     page.gauge("disk_full", "1 if the replica stopped because its disk is full", u64::from(full));

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::blob_store::BlobStore;
 use super::data_directory::{self, DataDirectory, Identity};
-use super::installations::Installations;
+use super::installations::TaskManagerInstallations;
 use super::log_readers::LogReaders;
 use super::security::{KeyStore, RecentRequests, TaskManagerSecurityReports};
 use super::settings::CoordinatorSettings;
@@ -73,7 +73,7 @@ pub struct Node {
     /// Channels to the other coordinators.
     channels: Channels,
     log_readers: LogReaders,
-    pub(super) installations: Installations,
+    pub(super) installations: TaskManagerInstallations,
     clock: Clock,
     keys: KeyStore,
     audit: AuditTrail,
@@ -113,7 +113,7 @@ impl Node {
             reports: TaskManagerSecurityReports::default(),
             notes: RecentRequests::default(),
             log_readers: LogReaders::default(),
-            installations: Installations::default(),
+            installations: TaskManagerInstallations::default(),
             clock: Clock::default(),
         };
         match identity.member {

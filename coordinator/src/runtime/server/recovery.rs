@@ -21,7 +21,7 @@ use super::newest_checkpoints::{JobRecoveryChoices, go_on_from_newest};
 use super::security::RestoredKeys;
 use crate::engine::replicated::{ClusterState, JobState};
 use crate::runtime::clock::Clock;
-use crate::runtime::raft::{InitialPosition, Member, Storage, StorageError, SurvivingReplicaData, begin_cluster};
+use crate::runtime::raft::{InitialLogPosition, Member, Storage, StorageError, SurvivingReplicaData, begin_cluster};
 
 /// Folder in which the new database is built.
 const FRESH: &str = "raft.new";
@@ -75,7 +75,7 @@ pub struct Plan {
     dir: PathBuf,
     member: Member,
     state: ClusterState,
-    beginning: InitialPosition,
+    beginning: InitialLogPosition,
     keys: RestoredKeys,
     backup: Option<Backup>,
 }
@@ -113,7 +113,7 @@ impl Plan {
             directory: Some(directory),
             dir: dir.to_owned(),
             member,
-            beginning: InitialPosition::after(survivor.term, survivor.last_index),
+            beginning: InitialLogPosition::after(survivor.term, survivor.last_index),
             state: survivor.state,
             backup: None,
         })
@@ -133,7 +133,7 @@ impl Plan {
             directory,
             dir: dir.to_owned(),
             member,
-            beginning: InitialPosition::after(header.term, header.index),
+            beginning: InitialLogPosition::after(header.term, header.index),
             state: backup.state.clone(),
             backup: Some(backup),
         })

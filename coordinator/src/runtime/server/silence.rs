@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 struct UnresponsiveMembers(BTreeMap<NodeId, (Instant, Duration)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Change {
+enum ReachabilityChange {
     Fell(NodeId),
     Returned(NodeId, Duration),
 }
@@ -28,18 +28,18 @@ enum Change {
 impl UnresponsiveMembers {
     /// Updates the silent members and returns the changes. `silent` holds the time since each member's last response,
     /// capped at this leadership's duration.
-    fn look(&mut self, now: Instant, silent: &BTreeMap<NodeId, Duration>) -> Vec<Change> {
+    fn look(&mut self, now: Instant, silent: &BTreeMap<NodeId, Duration>) -> Vec<ReachabilityChange> {
         // Forget removed members without reporting a return.
         self.0.retain(|node, _| silent.contains_key(node));
         let mut changes = Vec::new();
         for (&node, &silent) in silent {
             if silent > SILENT {
                 self.0.entry(node).or_insert_with(|| {
-                    changes.push(Change::Fell(node));
+                    changes.push(ReachabilityChange::Fell(node));
                     (now, silent)
                 });
             } else if let Some((noticed, before)) = self.0.remove(&node) {
-                changes.push(Change::Returned(node, now.since(noticed) + before));
+                changes.push(ReachabilityChange::Returned(node, now.since(noticed) + before));
             }
         }
         changes
@@ -61,13 +61,15 @@ pub(super) async fn watch_silence(replica: Replica, clock: Clock, mut stopping: 
         let leads = now.since(*since);
         let silent = others.map(|(id, view)| (*id, view.answered.map_or(leads, |ago| ago.min(leads)))).collect();
         for change in silence.look(now, &silent) {
-            let (Change::Fell(node) | Change::Returned(node, _)) = change;
+            let (ReachabilityChange::Fell(node) | ReachabilityChange::Returned(node, _)) = change;
             let Some(member) = members.get(&node).map(|view| &view.member) else { continue };
             let name = &member.name;
             let address = &member.raft_address;
             match change {
-                Change::Fell(_) => tracing::warn!(node_id = %node, name, address, "a coordinator does not answer"),
-                Change::Returned(_, silent) => {
+                ReachabilityChange::Fell(_) => {
+                    tracing::warn!(node_id = %node, name, address, "a coordinator does not answer")
+                }
+                ReachabilityChange::Returned(_, silent) => {
                     tracing::info!(node_id = %node, name, address, ?silent, "a coordinator answers again");
                 }
             }
@@ -87,9 +89,9 @@ mod tests {
         let mut look = |now, silent| silence.look(at(now), &BTreeMap::from([(node, Duration::from_secs(silent))]));
         assert_eq!(look(10, 0), []);
         assert_eq!(look(12, 2), []);
-        assert_eq!(look(13, 3), [Change::Fell(node)]);
+        assert_eq!(look(13, 3), [ReachabilityChange::Fell(node)]);
         assert_eq!(look(99, 89), []);
-        assert_eq!(look(100, 0), [Change::Returned(node, Duration::from_secs(90))]);
+        assert_eq!(look(100, 0), [ReachabilityChange::Returned(node, Duration::from_secs(90))]);
         assert_eq!(look(101, 1), []);
         look(110, 10);
         assert_eq!(silence.look(at(111), &BTreeMap::new()), [], "it was removed");

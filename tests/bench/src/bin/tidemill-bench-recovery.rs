@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, bail};
 use clap::Parser;
 use tidemill::cli::local_cluster::ProcessName;
-use tidemill_benchmarks::control::figures::Figures;
+use tidemill_benchmarks::control::figures::SortedSamples;
 use tidemill_demo::observe::now;
 use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_test_servers::poll;
@@ -48,9 +48,9 @@ async fn main() -> Result<()> {
     let mut bench = Bench { cluster, program, arguments, jobs: 0 };
     let (submitted, output) = bench.submit(&[]).await?;
     bench.until_full(submitted.job).await?;
-    let mut kills = Figures::default();
-    let mut savepoints = Figures::default();
-    let mut starts = Figures::default();
+    let mut kills = SortedSamples::default();
+    let mut savepoints = SortedSamples::default();
+    let mut starts = SortedSamples::default();
     for kill in 1..=bench.arguments.repetitions {
         let took = bench.kill(submitted.job, &output).await?;
         println!("kill {kill}: output of all subtasks after {took:.0} ms");

@@ -9,12 +9,12 @@ use anyhow::Result;
 use tidemill_model::event::EventRecord;
 
 /// Tails every file in a folder.
-pub(super) struct EventTail {
+pub(super) struct EventFileTailer {
     dir: PathBuf,
     positions: BTreeMap<PathBuf, u64>,
 }
 
-impl EventTail {
+impl EventFileTailer {
     pub(super) fn of(dir: PathBuf) -> Self {
         Self { dir, positions: BTreeMap::new() }
     }

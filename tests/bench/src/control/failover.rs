@@ -10,7 +10,7 @@ use tidemill_proto::pb;
 use tidemill_test_servers::{KillOnDrop, poll};
 
 use super::ControlBench;
-use super::figures::Figures;
+use super::figures::SortedSamples;
 use super::jobs::{self, Stub};
 use tidemill_demo::observe::now;
 
@@ -26,8 +26,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let mut cluster = bench.cluster("failover", 2, &[]).await?;
     let artifact = jobs::artifact(&cluster).await?;
     let (_program, job) = start_job(bench, &cluster).await?;
-    let mut writes = Figures::default();
-    let mut adoptions = Figures::default();
+    let mut writes = SortedSamples::default();
+    let mut adoptions = SortedSamples::default();
     for number in 1..=bench.repetitions {
         let addresses = cluster.addresses();
         let (victim, epoch) = jobs::leader(&addresses).await?;

@@ -4,11 +4,11 @@ use std::fmt;
 
 /// Samples of one measurement, such as milliseconds or operations per second.
 #[derive(Debug, Clone, Default)]
-pub struct Figures {
+pub struct SortedSamples {
     sorted: Vec<f64>,
 }
 
-impl Figures {
+impl SortedSamples {
     pub fn add(&mut self, value: f64) {
         let place = self.sorted.partition_point(|known| *known < value);
         self.sorted.insert(place, value);
@@ -30,7 +30,7 @@ impl Figures {
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for SortedSamples {
     /// Formats as `median (min-max)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = if self.median() < 100.0 { 2 } else { 0 };
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn the_median_lies_between_the_extremes() {
-        let mut figures = Figures::default();
+        let mut figures = SortedSamples::default();
         for value in [250.0, 120.0, 900.0, 130.0, 131.0] {
             figures.add(value);
         }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use tidemill_demo::observe::now;
 
 use super::ControlBench;
-use super::figures::Figures;
+use super::figures::SortedSamples;
 use crate::usage::processor_time;
 
 const SAMPLE: Duration = Duration::from_secs(1);
@@ -15,7 +15,7 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let mut cluster = bench.cluster("idle", 2, &[]).await?;
     let servers = cluster.layout().running();
     let used = || servers.iter().map(|(_, process)| processor_time(*process)).sum::<Result<Duration>>();
-    let mut shares = Figures::default();
+    let mut shares = SortedSamples::default();
     for _ in 0..bench.repetitions {
         let (began, before) = (now(), used()?);
         tokio::time::sleep(SAMPLE).await;

@@ -8,7 +8,7 @@ use tidemill_model::event::Event;
 use tidemill_test_servers::{KillOnDrop, poll};
 
 use super::ControlBench;
-use super::events::EventTail;
+use super::events::EventFileTailer;
 use super::jobs;
 
 const REPORT_EVERY: Duration = Duration::from_secs(60);
@@ -16,7 +16,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let dir = bench.fresh("soak-events")?;
     let mut cluster = bench.cluster("soak", 2, &[format!("events.dir={}", dir.display())]).await?;
-    let mut events = EventTail::of(dir);
+    let mut events = EventFileTailer::of(dir);
     let mut command = Command::new(bench.bin_dir.join("tidemill-test-job"));
     // Count and rate are effectively unlimited.
     command.args(["sequence", "1000000000000000", "1000000000000"]).arg(bench.dir.join("soak/sums"));

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::ControlBench;
 use super::etcd::Etcd;
-use super::figures::Figures;
+use super::figures::SortedSamples;
 use super::jobs;
 use tidemill_demo::observe::now;
 
@@ -23,14 +23,14 @@ const DISTURBANCES_MAX: usize = 20;
 /// The repetitions of one load.
 #[derive(Default)]
 struct LoadMeasurements {
-    per_second: Figures,
-    latency_p50: Figures,
-    latency_p99: Figures,
+    per_second: SortedSamples,
+    latency_p50: SortedSamples,
+    latency_p99: SortedSamples,
 }
 
 impl LoadMeasurements {
     fn add(&mut self, latencies: &[Duration], took: Duration) {
-        let mut figures = Figures::default();
+        let mut figures = SortedSamples::default();
         latencies.iter().for_each(|latency| figures.add(latency.as_secs_f64() * 1e3));
         self.per_second.add(latencies.len() as f64 / took.as_secs_f64());
         self.latency_p50.add(figures.median());

@@ -12,8 +12,8 @@ use tidemill_test_servers::poll;
 
 use super::ControlBench;
 use super::agents::Agents;
-use super::events::{EventTail, monotonic_ns};
-use super::figures::Figures;
+use super::events::{EventFileTailer, monotonic_ns};
+use super::figures::SortedSamples;
 use super::jobs;
 
 /// Number of simulated task managers.
@@ -37,8 +37,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     })
     .await?;
     println!("{} jobs with {tasks} tasks run on {AGENTS} agents", bench.jobs);
-    let mut events = EventTail::of(dir);
-    let mut figures = Figures::default();
+    let mut events = EventFileTailer::of(dir);
+    let mut figures = SortedSamples::default();
     for number in 1..=bench.repetitions {
         let (victim, epoch) = jobs::leader(&cluster.addresses()).await?;
         let name = ProcessName::Coordinator(u32::try_from(victim)? + 1);
@@ -82,7 +82,7 @@ async fn start_jobs(bench: &ControlBench, cluster: &tidemill::cli::local_cluster
 }
 
 /// Returns the monotonic time in nanoseconds at which one leader newer than `epoch` had taken over all jobs.
-async fn all_adopted(events: &mut EventTail, epoch: u64, jobs: u32) -> Result<u64> {
+async fn all_adopted(events: &mut EventFileTailer, epoch: u64, jobs: u32) -> Result<u64> {
     let wait = async {
         let mut newest = epoch;
         let mut seen: BTreeSet<JobId> = BTreeSet::new();

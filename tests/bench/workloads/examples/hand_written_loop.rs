@@ -12,14 +12,14 @@ use tidemill_workloads::digest::{Digest, text_field};
 use tidemill_workloads::events;
 use tidemill_workloads::options::Options;
 use tidemill_workloads::orders::{MINUTE, Order};
-use tidemill_workloads::plain::{self, Driver, EPOCH_MS, Operator, Results};
+use tidemill_workloads::plain::{self, EPOCH_MS, Operator, OperatorDriver, Results};
 use tidemill_workloads::report::{Report, exit_code};
 
 struct HandWrittenDriver {
     events: u64,
 }
 
-impl Driver for HandWrittenDriver {
+impl OperatorDriver for HandWrittenDriver {
     fn drive<O: Operator>(
         self,
         event: impl Fn(u64) -> O::Event + Copy,

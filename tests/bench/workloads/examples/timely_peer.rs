@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use tidemill_workloads::digest::Digest;
 use tidemill_workloads::options::Options;
-use tidemill_workloads::plain::{self, Driver, EPOCH_MS, Operator, Results};
+use tidemill_workloads::plain::{self, EPOCH_MS, Operator, OperatorDriver, Results};
 use tidemill_workloads::report::{Report, exit_code};
 use timely::container::CapacityContainerBuilder;
 use timely::dataflow::channels::pact::Exchange;
@@ -53,7 +53,7 @@ impl<O: Operator> HostedOperator<O> {
     }
 }
 
-impl Driver for TimelyDriver {
+impl OperatorDriver for TimelyDriver {
     fn drive<O: Operator>(
         self,
         event: impl Fn(u64) -> O::Event + Copy + Send + Sync + 'static,

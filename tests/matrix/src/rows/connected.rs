@@ -51,7 +51,7 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["ConnectedStreams::process"],
         run: |job| {
             let both = job.events("left").connect(job.events("right").map(text).uid("text"));
-            job.write(both.process(Times).uid("both"))
+            job.write(both.process(EventTimeCoProcess).uid("both"))
         },
         expected: |_| lines(events().iter().flat_map(|event| [event.time, -event.time])),
         ..ROW
@@ -117,9 +117,9 @@ pub(super) const ROWS: &[Row] = &[
 
 /// Emits the time of each event, and the negative time of each text.
 #[derive(Clone)]
-struct Times;
+struct EventTimeCoProcess;
 
-impl CoProcessFunction<Event, Text> for Times {
+impl CoProcessFunction<Event, Text> for EventTimeCoProcess {
     type Out = i64;
 
     fn process_left(

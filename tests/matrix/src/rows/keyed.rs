@@ -126,7 +126,9 @@ pub(super) const ROWS: &[Row] = &[
         name: "keyed process, large collections",
         tries: &["KeyedStream::process"],
         run: |job| {
-            job.write(job.events("events").key_by(|event| event.key).process(PagedCollections::default()).uid("hoard"))
+            job.write(
+                job.events("events").key_by(|event| event.key).process(PagedStateFunction::default()).uid("hoard"),
+            )
         },
         expected: |_| {
             lines(by_key().into_iter().map(|(key, events)| {
@@ -295,12 +297,12 @@ impl KeyedProcessFunction<u64, Event> for IntervalSumFunction {
 
 /// Retains each value in a list and a map, padded so that RocksDB stores them in pages. Emits both at the end.
 #[derive(Clone, Default)]
-struct PagedCollections {
+struct PagedStateFunction {
     list: ListState<(u64, String)>,
     map: MapState<usize, (u64, String)>,
 }
 
-impl KeyedProcessFunction<u64, Event> for PagedCollections {
+impl KeyedProcessFunction<u64, Event> for PagedStateFunction {
     type Out = (u64, Vec<u64>, Vec<u64>);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {

@@ -90,7 +90,7 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["DataStream::sink_in_transactions"],
         run: |job| {
             fs::create_dir_all(job.output())?;
-            let sink = Transactions { folder: job.output(), name: String::new(), count: 0 };
+            let sink = TransactionalFileSink { folder: job.output(), name: String::new(), count: 0 };
             job.events("events").sink_in_transactions(sink).uid("output");
             job.run().map(drop)
         },
@@ -267,7 +267,7 @@ impl MarkedSink<Event> for MarkFileSink {
 
 /// A file for each transaction, hidden until it is committed.
 #[derive(Clone)]
-struct Transactions {
+struct TransactionalFileSink {
     folder: PathBuf,
     /// File name prefix, unique per subtask and attempt.
     name: String,
@@ -281,7 +281,7 @@ struct Transaction {
     text: String,
 }
 
-impl TransactionalSink<Event> for Transactions {
+impl TransactionalSink<Event> for TransactionalFileSink {
     type Transaction = Transaction;
 
     fn open(&mut self, attempt: SinkAttempt) -> Result<(), UserError> {

@@ -87,7 +87,7 @@ pub(super) const ROWS: &[Row] = &[
             // The contents of each firing depend on timing, but each event appears exactly once.
             let fired = |uid: &str, windows: Windows<RegularWindows>, trigger: Trigger<Event>| {
                 let windowed = events.stream().key_by(|event| event.key).window(windows);
-                windowed.trigger(trigger.purging()).process(Numbers).uid(uid)
+                windowed.trigger(trigger.purging()).process(EventNumbersFunction).uid(uid)
             };
             let short = Windows::tumbling(ms(500));
             let long = Windows::tumbling(ms(AGES)).in_processing_time();
@@ -161,7 +161,7 @@ pub(super) const ROWS: &[Row] = &[
             let late = OutputTag::new("late");
             let windowed = timed.key_by(|event| event.key).window(Windows::tumbling(ms(100))).late_output(&late);
             let windowed = windowed.allowed_lateness(ms(50)).trigger(Trigger::event_time().purging());
-            let fired = windowed.process(Numbers).uid("windows");
+            let fired = windowed.process(EventNumbersFunction).uid("windows");
             let late = fired.side_output(&late).map(|event: Event| event.number).uid("late");
             job.write(fired.union(late))
         },
@@ -172,9 +172,9 @@ pub(super) const ROWS: &[Row] = &[
 
 /// Emits the number of each event in the window.
 #[derive(Clone)]
-struct Numbers;
+struct EventNumbersFunction;
 
-impl ProcessWindowFunction<u64, Event> for Numbers {
+impl ProcessWindowFunction<u64, Event> for EventNumbersFunction {
     type Out = u64;
 
     fn process(

@@ -9,8 +9,8 @@ use tidemill_security::Tls;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use super::probes::Probe;
-use super::site::Site;
+use super::probes::TestCaller;
+use super::site::TestDeployment;
 
 const PORTS: [(&str, &str); 5] = [("c1", "client"), ("c1", "raft"), ("c1", "http"), ("w1", "data"), ("w1", "http")];
 
@@ -42,7 +42,7 @@ fn inputs() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-fn peak_megabytes(site: &Site, server: &str) -> Result<u64> {
+fn peak_megabytes(site: &TestDeployment, server: &str) -> Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", site.running[server].0.id()))?;
     let peak = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next());
     Ok(peak.context("the server runs")?.parse::<u64>()? / 1024)
@@ -53,12 +53,12 @@ async fn bad_connections_are_closed_without_disturbing_the_cluster() -> Result<(
     let descriptors = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: descriptors, maximum: descriptors })?;
     let idle_count = descriptors.map_or(10_000, |limit| (limit / 2).min(10_000));
-    let site = &Site::secured(1, 2, &[]).await?;
+    let site = &TestDeployment::secured(1, 2, &[]).await?;
     let job = site.start_orders("admin", "JOB", "").await?;
-    let worker = Probe::worker(site, "w9").await?;
+    let worker = TestCaller::worker(site, "w9").await?;
     let before = peak_megabytes(site, "c1")? + peak_megabytes(site, "w1")?;
 
-    let strangers = [Probe::default(), Probe::with(Tls::without_certificate(site.token("admin")?.trust))];
+    let strangers = [TestCaller::default(), TestCaller::with(Tls::without_certificate(site.token("admin")?.trust))];
     let inputs = inputs();
     let mut exchanges = Vec::new();
     for (server, port) in PORTS {
@@ -70,7 +70,7 @@ async fn bad_connections_are_closed_without_disturbing_the_cluster() -> Result<(
         }
     }
     try_join_all(exchanges).await?;
-    let long = Probe::default().header("x", &"y".repeat(40_000));
+    let long = TestCaller::default().header("x", &"y".repeat(40_000));
     assert_eq!(long.get(site, "c1", "/health").await?, 431);
     assert!(worker.enroll(site, "w9", &[0; 5000]).await.is_err_and(|error| error.to_string().contains("4096")));
 

@@ -9,14 +9,14 @@ use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill_security::Token;
 use tidemill_test_servers::poll;
 
-use super::probes::Probe;
-use super::site::{REMOTE, Site};
+use super::probes::TestCaller;
+use super::site::{REMOTE, TestDeployment};
 
 const BRIEF: &str = "-Dsecurity.certificate-lifetime=5s";
 
 #[tokio::test]
 async fn init_creates_the_ca_and_machines_join_with_its_tokens() -> Result<()> {
-    let mut site = Site::new()?;
+    let mut site = TestDeployment::new()?;
     site.start("c1", &["-Dcoordinator.bind-host=0.0.0.0"]).await?;
     let first = format!("--coordinators {}", site.address("c1", "client"));
     let made: Value = serde_json::from_str(&site.run("own", "cluster init --json")?)?;
@@ -45,7 +45,7 @@ async fn init_creates_the_ca_and_machines_join_with_its_tokens() -> Result<()> {
 
 #[tokio::test]
 async fn a_local_cluster_with_tls_needs_no_login_and_starts_again() -> Result<()> {
-    let site = Site::new()?;
+    let site = TestDeployment::new()?;
     for _ in 0..2 {
         let spec = LocalClusterSpec { kill_on_drop: true, ..LocalClusterSpec::new(site.path("local"))? };
         let cluster = LocalCluster::start(spec.with_tls()?).await?;
@@ -59,9 +59,9 @@ async fn a_local_cluster_with_tls_needs_no_login_and_starts_again() -> Result<()
 
 #[tokio::test]
 async fn certificates_renew_during_a_job_and_after_a_long_outage() -> Result<()> {
-    let mut site = Site::secured(3, 2, &[BRIEF]).await?;
+    let mut site = TestDeployment::secured(3, 2, &[BRIEF]).await?;
     let job = site.start_orders("admin", "JOB", "-Dstate.backend.type=rocksdb ").await?;
-    let expiring = Probe::worker(&site, "w9").await?;
+    let expiring = TestCaller::worker(&site, "w9").await?;
     let refused =
         || async { expiring.page(&site, "w1", "/metrics").await.ok().filter(|page| page.contains("expired")) };
     poll("a certificate that is not renewed expires", refused).await?;
@@ -83,11 +83,11 @@ async fn certificates_renew_during_a_job_and_after_a_long_outage() -> Result<()>
 
 #[tokio::test]
 async fn the_ca_is_rotated_under_a_running_job_across_a_leader_change() -> Result<()> {
-    let mut site = Site::secured(3, 3, &["-Dcoordinator.raft.snapshot-every=20"]).await?;
+    let mut site = TestDeployment::secured(3, 3, &["-Dcoordinator.raft.snapshot-every=20"]).await?;
     site.run("admin", "taskmanager drain w3")?;
     site.kill("w3");
     let job = site.start_orders("admin", "JOB", "").await?;
-    let old = Probe::worker(&site, "w9").await?;
+    let old = TestCaller::worker(&site, "w9").await?;
     let first_ca = site.run("admin", "security ca")?;
 
     let stopped = site.leader().await?;
@@ -115,7 +115,7 @@ async fn the_ca_is_rotated_under_a_running_job_across_a_leader_change() -> Resul
 
 #[tokio::test]
 async fn a_restore_keeps_the_ca_and_secrets_only_with_the_cluster_key() -> Result<()> {
-    let mut site = Site::secured(1, 1, &[]).await?;
+    let mut site = TestDeployment::secured(1, 1, &[]).await?;
     site.set_secret("admin", "db", "sesame-4711")?;
     let backup: Value = serde_json::from_str(&site.run("admin", "admin backup backup --json")?)?;
     assert!(!String::from_utf8_lossy(&fs::read(site.path("backup"))?).contains("sesame-4711"));
@@ -125,7 +125,7 @@ async fn a_restore_keeps_the_ca_and_secrets_only_with_the_cluster_key() -> Resul
         backup["cluster"].as_str().context("an id")?,
         backup["log_index"]
     );
-    let restore = |site: &mut Site, key: Option<&str>| -> Result<String> {
+    let restore = |site: &mut TestDeployment, key: Option<&str>| -> Result<String> {
         site.running.clear();
         fs::remove_dir_all(site.path("c1"))?;
         fs::create_dir(site.path("c1"))?;

@@ -11,11 +11,11 @@ use tidemill_test_servers::poll;
 use tidemill_tests::cluster::is_alive;
 use tidemill_tests::skip::is_root_or_skip;
 
-use super::site::{REMOTE, Site, succeeded};
+use super::site::{REMOTE, TestDeployment, succeeded};
 
 #[tokio::test]
 async fn revoking_access_lists_affected_jobs_and_ends_streams_and_executors() -> Result<()> {
-    let mut site = Site::secured(1, 2, &[]).await?;
+    let mut site = TestDeployment::secured(1, 2, &[]).await?;
     site.add_user("ann", "submitter")?;
     site.add_user("bob", "submitter")?;
     site.set_secret("ann", "db", "sesame-4711")?;
@@ -58,13 +58,13 @@ async fn revoking_access_lists_affected_jobs_and_ends_streams_and_executors() ->
     Ok(())
 }
 
-async fn rotate(site: &Site) -> Result<()> {
+async fn rotate(site: &TestDeployment) -> Result<()> {
     poll("the rotation ends", || async { site.run("admin", "security rotate-ca").ok() }).await.map(drop)
 }
 
 #[tokio::test]
 async fn fresh_join_token_replaces_outdated_keys() -> Result<()> {
-    let mut site = Site::secured(1, 1, &[]).await?;
+    let mut site = TestDeployment::secured(1, 1, &[]).await?;
     let backup: Value = serde_json::from_str(&site.run("admin", "admin backup backup --json")?)?;
     assert_eq!(fs::metadata(site.path("backup"))?.permissions().mode() & 0o777, 0o600);
     let stored = fs::read(site.path("w1/credentials"))?;
@@ -110,7 +110,7 @@ async fn unmapped_uid_in_a_user_namespace_is_no_administrator() -> Result<()> {
     if !is_root_or_skip() {
         return Ok(());
     }
-    let mut site = Site::new()?;
+    let mut site = TestDeployment::new()?;
     let script = format!("#!/bin/sh\nexec unshare --map-user=65534 {} \"$@\"\n", site.programs.coordinator.display());
     site.write("rootless.sh", script)?;
     // A file that this process has written may still be open in another test's fork, and then cannot be executed.

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::site::{REMOTE, Site, first_line, succeeded};
+use super::site::{REMOTE, TestDeployment, first_line, succeeded};
 
 #[path = "../../../../jepsen/shim/src/layout.rs"]
 #[expect(dead_code, unreachable_pub, reason = "the file belongs to another crate")]
@@ -49,7 +49,7 @@ async fn everything_works_through_one_followers_port() -> Result<()> {
     if !is_root_or_skip() {
         return Ok(());
     }
-    let mut site = Site::secured(3, 0, &[]).await?;
+    let mut site = TestDeployment::secured(3, 0, &[]).await?;
     let follower = site.address(if site.leader().await? == "c2" { "c3" } else { "c2" }, "client");
     // The callers get a network of their own, in which no advertised address leads anywhere.
     let mut holder = Command::new("unshare");
@@ -57,7 +57,7 @@ async fn everything_works_through_one_followers_port() -> Result<()> {
     let (holder, _) = first_line(holder).await?;
     let network = std::fs::File::open(format!("/proc/{}/ns/net", holder.0.id()))?;
     let (bound, listener) = tokio::sync::oneshot::channel();
-    let callers = std::thread::spawn(move || -> Result<Site> {
+    let callers = std::thread::spawn(move || -> Result<TestDeployment> {
         move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
         let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?.to_string();
@@ -99,7 +99,7 @@ async fn everything_works_through_one_followers_port() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_survives_a_slow_link() -> Result<()> {
-    let site = Site::secured(1, 0, &[]).await?;
+    let site = TestDeployment::secured(1, 0, &[]).await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let client = JobClient::new(vec![listener.local_addr()?.to_string()]).with_token(&site.token("admin")?);
     tokio::select! {
@@ -110,7 +110,7 @@ async fn an_upload_survives_a_slow_link() -> Result<()> {
 
 #[tokio::test]
 async fn a_dead_leader_is_noticed_by_its_closed_port() -> Result<()> {
-    let mut site = Site::secured(3, 0, &[]).await?;
+    let mut site = TestDeployment::secured(3, 0, &[]).await?;
     let leader = site.leader().await?;
     site.kill(&leader);
     site.run("admin", "user add ann --role viewer")?;
@@ -124,7 +124,7 @@ async fn a_dead_leader_is_noticed_by_its_closed_port() -> Result<()> {
 
 #[tokio::test]
 async fn a_clock_that_is_days_off_raises_an_alarm() -> Result<()> {
-    let mut site = Site::secured(3, 0, &[]).await?;
+    let mut site = TestDeployment::secured(3, 0, &[]).await?;
     let library = std::path::Path::new(crate::JOB).with_file_name("libtidemill_chaos.so");
     let (variable, coordinator) = (chaos::VARIABLE, site.programs.coordinator.display());
     site.write("skewed", format!("#!/bin/sh\n{variable}=clock LD_PRELOAD={library:?} exec '{coordinator}' \"$@\"\n"))?;
@@ -144,7 +144,7 @@ async fn a_clock_that_is_days_off_raises_an_alarm() -> Result<()> {
 
 #[tokio::test]
 async fn unjoined_coordinator_does_not_end_the_leader_search() -> Result<()> {
-    let mut site = Site::secured(1, 1, &[]).await?;
+    let mut site = TestDeployment::secured(1, 1, &[]).await?;
     site.start("c2", &[REMOTE, "-Dsecurity.join-file=keys"]).await?;
     site.add_user("ann", "submitter")?;
     let (empty, leader) = (site.address("c2", "client"), site.address("c1", "client"));
@@ -158,7 +158,7 @@ async fn unjoined_coordinator_does_not_end_the_leader_search() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_joining_coordinator_does_not_advise_init() -> Result<()> {
-    let mut site = Site::secured(1, 0, &[]).await?;
+    let mut site = TestDeployment::secured(1, 0, &[]).await?;
     // The leader cannot reach this address, so the coordinator gets the keys but is never adopted.
     let advertised = format!("-Dcoordinator.host={}", site.host("unused"));
     site.start("c2", &[REMOTE, "-Dsecurity.join-file=coordinator", &advertised]).await?;

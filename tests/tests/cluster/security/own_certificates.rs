@@ -6,14 +6,14 @@ use std::process::{Command, Stdio};
 use anyhow::Result;
 use tidemill_test_servers::poll;
 
-use super::site::{REMOTE, Site, succeeded};
+use super::site::{REMOTE, TestDeployment, succeeded};
 
-fn openssl(site: &Site, words: &str) -> Result<String> {
+fn openssl(site: &TestDeployment, words: &str) -> Result<String> {
     succeeded(Command::new("openssl").args(words.split(' ')).current_dir(site.path("")).stdin(Stdio::null()).output()?)
 }
 
 /// Creates `FILE.pem` and `FILE.key` for a server.
-fn issue(site: &mut Site, file: &str, role: &str, server: &str) -> Result<String> {
+fn issue(site: &mut TestDeployment, file: &str, role: &str, server: &str) -> Result<String> {
     let host = site.host(server);
     let words = format!(
         "req -x509 -CA ca.pem -CAkey ca.key -newkey rsa:2048 -nodes -keyout {file}.key -out {file}.pem -subj /CN={file} \
@@ -23,7 +23,7 @@ fn issue(site: &mut Site, file: &str, role: &str, server: &str) -> Result<String
 }
 
 /// Returns OpenSSL's description of a strictly verified connection.
-fn connect(site: &mut Site, server: &str, port: &str) -> Result<String> {
+fn connect(site: &mut TestDeployment, server: &str, port: &str) -> Result<String> {
     let host = site.host(server);
     openssl(
         site,
@@ -34,14 +34,14 @@ fn connect(site: &mut Site, server: &str, port: &str) -> Result<String> {
     )
 }
 
-async fn start(site: &mut Site, server: &str, file: &str, options: &[&str]) -> Result<()> {
+async fn start(site: &mut TestDeployment, server: &str, file: &str, options: &[&str]) -> Result<()> {
     let files = [format!("-Dsecurity.certificate={file}.pem"), format!("-Dsecurity.key={file}.key")];
     site.start(server, &[&["-Dsecurity.ca=ca.pem", &files[0], &files[1]], options].concat()).await
 }
 
 #[tokio::test]
 async fn certificate_files_reload_and_mismatched_pairs_are_refused() -> Result<()> {
-    let mut site = Site::new()?;
+    let mut site = TestDeployment::new()?;
     openssl(&site, "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=shop")?;
     for (file, server) in [("c1", "c1"), ("c2", "c2"), ("renewed", "c1"), ("browser", "c1")] {
         issue(&mut site, file, "coordinator", server)?;
@@ -76,7 +76,7 @@ async fn certificate_files_reload_and_mismatched_pairs_are_refused() -> Result<(
 
 #[tokio::test]
 async fn openssl_verifies_certificates_across_a_ca_rotation() -> Result<()> {
-    let mut site = Site::secured(1, 1, &[]).await?;
+    let mut site = TestDeployment::secured(1, 1, &[]).await?;
     site.run("admin", "security rotate-ca")?;
     for ca in [site.text("keys/ca.pem"), site.run("admin", "security ca")?] {
         site.write("ca.pem", ca)?;

@@ -11,16 +11,16 @@ use tonic::client::Grpc;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-use super::site::Site;
+use super::site::TestDeployment;
 
 /// An identity. The default is a plain connection without a token.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Probe {
+pub(crate) struct TestCaller {
     pub(crate) guard: SecurityContext,
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
-impl Probe {
+impl TestCaller {
     pub(crate) fn user(token: &Token) -> Self {
         Self::with(Tls::without_certificate(token.trust.clone()))
             .header("authorization", &format!("Bearer {}", token.reveal()))
@@ -40,14 +40,14 @@ impl Probe {
     }
 
     /// Obtains a task manager's certificate with the site's join token.
-    pub(crate) async fn worker(site: &Site, name: &str) -> Result<Self> {
+    pub(crate) async fn worker(site: &TestDeployment, name: &str) -> Result<Self> {
         let token = Token::read(&site.path("taskmanager"))?;
         let key = PrivateKey::generate()?;
         let chain = Self::with(Tls::applicant(token.trust.clone(), &key)?).enroll(site, name, &token.secret).await?;
         Ok(Self::with(Tls::member(token.trust, &chain, &key)?))
     }
 
-    pub(crate) async fn enroll(&self, site: &Site, name: &str, secret: &[u8]) -> Result<Vec<Vec<u8>>> {
+    pub(crate) async fn enroll(&self, site: &TestDeployment, name: &str, secret: &[u8]) -> Result<Vec<Vec<u8>>> {
         let join_secret = secret.to_vec().into();
         let request =
             &pb::EnrollRequest { name: name.into(), host: "localhost".into(), join_secret, ..Default::default() };
@@ -59,7 +59,7 @@ impl Probe {
     /// Calls a gRPC method, on the port that serves it.
     pub(crate) async fn call(
         &self,
-        site: &Site,
+        site: &TestDeployment,
         server: &str,
         path: &str,
         message: impl Message + 'static,
@@ -97,14 +97,14 @@ impl Probe {
         Ok(String::from_utf8_lossy(&answer).into_owned())
     }
 
-    pub(crate) async fn page(&self, site: &Site, server: &str, path: &str) -> Result<String> {
+    pub(crate) async fn page(&self, site: &TestDeployment, server: &str, path: &str) -> Result<String> {
         let headers: String = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n");
         self.exchange(server, &site.address(server, "http"), request.as_bytes()).await
     }
 
     /// Returns a page's HTTP status.
-    pub(crate) async fn get(&self, site: &Site, server: &str, path: &str) -> Result<u16> {
+    pub(crate) async fn get(&self, site: &TestDeployment, server: &str, path: &str) -> Result<u16> {
         Ok(self.page(site, server, path).await?.split(' ').nth(1).context("a status line")?.parse()?)
     }
 }

@@ -9,13 +9,13 @@ use tidemill_model::execution::FailureKind;
 use tidemill_proto::version::RELEASE;
 use tidemill_test_servers::KillOnDrop;
 
-use super::site::{REMOTE, Site, causes, release};
+use super::site::{REMOTE, TestDeployment, causes, release};
 
 const DRAINS: &str = "-Dtaskmanager.drain-timeout=10 min";
 
 #[tokio::test]
 async fn may_stop_guards_the_quorum_and_the_jobs() -> Result<()> {
-    let mut site = Site::secured(3, 2, &[DRAINS]).await?;
+    let mut site = TestDeployment::secured(3, 2, &[DRAINS]).await?;
     site.start("w2", &[REMOTE]).await?;
     site.until_complete().await?;
     let job = site.start_orders("admin", "JOB", "").await?;
@@ -37,7 +37,7 @@ async fn may_stop_guards_the_quorum_and_the_jobs() -> Result<()> {
 
 #[tokio::test]
 async fn the_last_task_manager_stops_without_waiting_for_slots() -> Result<()> {
-    let mut site = Site::secured(1, 1, &[DRAINS]).await?;
+    let mut site = TestDeployment::secured(1, 1, &[DRAINS]).await?;
     site.run("admin", "run -d JOB -- sequence 100000 10 out")?;
     site.run("admin", "run JOB -- collect 1")?;
     site.refused("admin", "cluster may-stop w1", "would start over")?;
@@ -48,7 +48,7 @@ async fn the_last_task_manager_stops_without_waiting_for_slots() -> Result<()> {
 #[tokio::test]
 async fn the_manuals_commands_upgrade_release_0_2_during_a_job() -> Result<()> {
     let Some((released, old)) = release("4fdad5b")? else { return Ok(()) };
-    let mut site = Site::secured_with(old, 3, 2, &[]).await?;
+    let mut site = TestDeployment::secured_with(old, 3, 2, &[]).await?;
     std::os::unix::fs::symlink(released.path().join("tidemill-test-job"), site.path("old-job"))?;
     let job = site.start_orders("admin", "old-job", "").await?;
     assert_eq!(site.run("admin", "cluster members")?.matches("earlier").count(), 3);

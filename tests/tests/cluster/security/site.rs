@@ -34,7 +34,7 @@ const ORDERS: u64 = 120_000;
 static HOSTS: AtomicU8 = AtomicU8::new(1);
 
 /// Coordinators are named `c1`, `c2`, ..., and task managers `w1`, `w2`, .... Relative paths are in the site's folder.
-pub(crate) struct Site {
+pub(crate) struct TestDeployment {
     pub(crate) running: BTreeMap<String, KillOnDrop>,
     /// The servers that `start` runs.
     pub(crate) programs: Programs,
@@ -44,7 +44,7 @@ pub(crate) struct Site {
     dir: TempDir,
 }
 
-impl Site {
+impl TestDeployment {
     pub(crate) fn new() -> Result<Self> {
         let dir = tempfile::tempdir()?;
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777))?;
@@ -274,7 +274,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for TestDeployment {
     /// The test harness shows this output only after a failure.
     fn drop(&mut self) {
         for name in self.hosts.keys() {

@@ -7,12 +7,12 @@ use anyhow::{Context, Result};
 use tidemill_model::job::{ArtifactProgram, JobSpec, Program};
 use tidemill_tests::load::waiting_job;
 
-use super::site::{REMOTE, Site, succeeded};
+use super::site::{REMOTE, TestDeployment, succeeded};
 
 #[tokio::test]
 async fn a_key_starts_one_job_even_after_the_history_forgets_it() -> Result<()> {
     let options = [REMOTE, "-Dcoordinator.history.size=1", "-Dcoordinator.raft.snapshot-every=5"];
-    let mut site = Site::secured(1, 1, &options[1..]).await?;
+    let mut site = TestDeployment::secured(1, 1, &options[1..]).await?;
     let endless = "run -d --key a JOB -- sequence 100000 10 out";
     let racing = [(); 2].map(|()| site.command("admin", endless).stdout(Stdio::piped()).spawn());
     let [job, again] = racing.map(|client| succeeded(client?.wait_with_output()?));
@@ -37,7 +37,7 @@ async fn a_key_starts_one_job_even_after_the_history_forgets_it() -> Result<()> 
 
 #[tokio::test]
 async fn a_program_for_another_platform_is_refused() -> Result<()> {
-    let site = Site::secured(1, 1, &[]).await?;
+    let site = TestDeployment::secured(1, 1, &[]).await?;
     let program = std::fs::read("/bin/true")?;
     let version = program.windows(10).position(|name| name.starts_with(b"GLIBC_2.") && name[9].is_ascii_digit());
     // The patches change a needed version, and the header's processor.

@@ -4,13 +4,13 @@ use anyhow::Result;
 use tidemill_model::execution::FailureKind;
 use tidemill_test_servers::poll;
 
-use super::probes::Probe;
-use super::site::{REMOTE, Site, causes, release};
+use super::probes::TestCaller;
+use super::site::{REMOTE, TestDeployment, causes, release};
 
 const OPEN: [&str; 2] = ["--insecure", REMOTE];
 
 /// Starts an open cluster, and returns the task managers' address option.
-async fn start_open(site: &mut Site, options: &[&str]) -> Result<String> {
+async fn start_open(site: &mut TestDeployment, options: &[&str]) -> Result<String> {
     site.start("c1", options).await?;
     site.run("admin", "cluster init")?;
     for name in ["c2", "c3"] {
@@ -27,7 +27,7 @@ async fn start_open(site: &mut Site, options: &[&str]) -> Result<String> {
 #[tokio::test]
 async fn job_survives_upgrading_the_first_release_and_enabling_tls() -> Result<()> {
     let Some((released, old)) = release("840c7fd")? else { return Ok(()) };
-    let mut site = Site::new()?;
+    let mut site = TestDeployment::new()?;
     std::os::unix::fs::symlink(released.path().join("tidemill-test-job"), site.path("old-job"))?;
     let new = std::mem::replace(&mut site.programs, old.clone());
     let addresses = start_open(&mut site, &["--insecure"]).await?;
@@ -73,7 +73,7 @@ async fn job_survives_upgrading_the_first_release_and_enabling_tls() -> Result<(
 
 #[tokio::test]
 async fn enforcing_tls_ends_plain_connections_without_losing_records() -> Result<()> {
-    let mut site = Site::new()?;
+    let mut site = TestDeployment::new()?;
     start_open(&mut site, &OPEN).await?;
     let job = site.start_orders("admin", "JOB", "").await?;
     site.run("admin", "cluster secure")?;
@@ -89,11 +89,12 @@ async fn enforcing_tls_ends_plain_connections_without_losing_records() -> Result
     }
     site.until_logged("w1", "received a certificate").await?;
     site.until_logged("w2", "received a certificate").await?;
-    assert_eq!(Probe::default().get(&site, "w1", "/metrics").await?, 200);
+    assert_eq!(TestCaller::default().get(&site, "w1", "/metrics").await?, 200);
 
     site.run("admin", "cluster secure --close --force")?;
     poll("the job restarts", || async { site.client().get_job(job).await.ok().filter(|job| job.restarts > 0) }).await?;
-    let closed = || async { Probe::default().get(&site, "w1", "/metrics").await.ok().filter(|status| *status == 401) };
+    let closed =
+        || async { TestCaller::default().get(&site, "w1", "/metrics").await.ok().filter(|status| *status == 401) };
     poll("w1 is closed", closed).await?;
     site.finish_orders(job).await?;
     assert_eq!(watcher.0.wait()?.code(), Some(1), "the plain client has not seen the job's end");

@@ -13,12 +13,12 @@ use tidemill_test_servers::poll;
 use tidemill_tests::skip::is_root_or_skip;
 use tonic::Code;
 
-use super::probes::Probe;
-use super::site::{REMOTE, Site, is_stored};
+use super::probes::TestCaller;
+use super::site::{REMOTE, TestDeployment, is_stored};
 
 #[tokio::test]
 async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
-    let mut site = Site::secured(3, 2, &[]).await?;
+    let mut site = TestDeployment::secured(3, 2, &[]).await?;
     for (user, role) in [("ann", "submitter"), ("bob", "Submitter"), ("eve", "viewer")] {
         site.add_user(user, role)?;
     }
@@ -37,12 +37,12 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
     for words in ["user reset admin", "audit", "admin backup b", "taskmanager drain w1", "security join-token worker"] {
         site.refused("ann", words, "needs the role admin")?;
     }
-    let bob = Probe::user(&site.token("bob")?).header("tidemill-forward", "1");
+    let bob = TestCaller::user(&site.token("bob")?).header("tidemill-forward", "1");
     for (path, _) in TABLE.iter().filter(|(_, access)| *access == Access::JobOwner) {
         // Each of these requests begins with the job's id.
         assert_eq!(bob.call(&site, "c3", path, pb::JobId::from(job)).await?, Code::PermissionDenied, "{path}");
     }
-    let eve = Probe::user(&site.token("eve")?);
+    let eve = TestCaller::user(&site.token("eve")?);
     assert_eq!((eve.get(&site, "c2", "/metrics").await?, eve.get(&site, "c2", "/raftlog").await?), (200, 403));
     poll("w1 knows eve", || async { eve.get(&site, "w1", "/metrics").await.ok().filter(|code| *code == 200) }).await?;
 
@@ -75,7 +75,7 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
 
 #[tokio::test]
 async fn proxy_follows_a_leader_kill_and_ends_with_its_program() -> Result<()> {
-    let mut site = Site::secured(3, 2, &[]).await?;
+    let mut site = TestDeployment::secured(3, 2, &[]).await?;
     let mut command = site.command("admin", "run -p 2 JOB -- sequence 2000 100000 sums gate");
     let mut program = tidemill_test_servers::KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
     let running =
@@ -97,7 +97,7 @@ async fn proxy_follows_a_leader_kill_and_ends_with_its_program() -> Result<()> {
 
 #[tokio::test]
 async fn secret_opens_only_for_its_owners_jobs_and_stays_off_disk() -> Result<()> {
-    let mut site = Site::secured(3, 2, &[]).await?;
+    let mut site = TestDeployment::secured(3, 2, &[]).await?;
     site.add_user("ann", "submitter")?;
     site.add_user("bob", "submitter")?;
     site.set_secret("ann", "shop-db", "sesame-4711\r\n")?;
@@ -109,7 +109,7 @@ async fn secret_opens_only_for_its_owners_jobs_and_stays_off_disk() -> Result<()
     assert!(is_stored(&site.path("c2/raft"), "shop-db") && !is_stored(&site.path(""), "sesame-4711"));
 
     let job = site.start_orders("ann", "JOB", "").await?;
-    let elsewhere = Probe::worker(&site, "w9").await?;
+    let elsewhere = TestCaller::worker(&site, "w9").await?;
     let opened =
         elsewhere.call(&site, &site.leader().await?, "/tidemill.v1.Security/OpenSecrets", pb::JobId::from(job)).await;
     assert_eq!(opened?, Code::PermissionDenied);
@@ -130,7 +130,7 @@ async fn secret_opens_only_for_its_owners_jobs_and_stays_off_disk() -> Result<()
 
 #[tokio::test]
 async fn executors_of_another_user_cannot_read_the_task_managers_key() -> Result<()> {
-    let mut site = Site::secured(1, 2, &[]).await?;
+    let mut site = TestDeployment::secured(1, 2, &[]).await?;
     assert!(site.run("admin", "cluster status")?.contains("jobs can read the keys of w1, w2"));
     assert!(site.run("admin", "run JOB -- secret ./w1/credentials")?.contains("not UTF-8"), "the job has read it");
     let options = [REMOTE, "-Dtaskmanager.executor.user=65534", "-Dexecution.state-recovery.from-local=true"];
@@ -154,14 +154,14 @@ async fn executors_of_another_user_cannot_read_the_task_managers_key() -> Result
 #[tokio::test]
 async fn job_names_arguments_and_panics_are_escaped_in_every_output() -> Result<()> {
     const TEXT: &str = "<b>\"}\\\u{1b}[2J\u{202e}\r\nFORGED 1";
-    let site = Site::secured(1, 1, &[]).await?;
+    let site = TestDeployment::secured(1, 1, &[]).await?;
     let checkpoints = site.path("checkpoints");
     let words = format!(
         "run --detached -Dexecution.checkpointing.interval=1s -Dexecution.checkpointing.dir={} JOB -- named",
         checkpoints.display()
     );
     let job = super::site::succeeded(site.command("admin", &words).args([TEXT, "gate"]).output()?)?.trim().to_owned();
-    let admin = Probe::user(&site.token("admin")?);
+    let admin = TestCaller::user(&site.token("admin")?);
     let named = || async { admin.page(&site, "c1", "/metrics").await.ok().filter(|page| page.contains("FORGED")) };
     let page = poll("the job has metrics", named).await?;
     assert!(!page.contains("\nFORGED") && page.contains("<b>\\\"}\\\\") && page.contains("nosniff"), "{page}");

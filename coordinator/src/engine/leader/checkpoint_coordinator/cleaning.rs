@@ -21,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct CleanupState {
-    step: Step,
+    step: CleanupPhase,
     failures: u32,
     /// Checkpoints up to this id may have been aborted and left unlisted files; `None`: no such checkpoints.
     aborted: Option<CheckpointId>,
@@ -37,7 +37,7 @@ pub(super) struct CleanupState {
 }
 
 #[derive(Debug, Default)]
-enum Step {
+enum CleanupPhase {
     #[default]
     Idle,
     /// A storage request or Raft proposal is pending.
@@ -48,9 +48,9 @@ enum Step {
 impl CleanupState {
     fn is_free(&self, now: Instant) -> bool {
         match self.step {
-            Step::Idle => true,
-            Step::UnderWay => false,
-            Step::PausedUntil(until) => now >= until,
+            CleanupPhase::Idle => true,
+            CleanupPhase::UnderWay => false,
+            CleanupPhase::PausedUntil(until) => now >= until,
         }
     }
 
@@ -93,7 +93,7 @@ impl CleanupState {
 
     /// Ends the current step and resets the backoff.
     pub(super) fn done(&mut self) {
-        self.step = Step::Idle;
+        self.step = CleanupPhase::Idle;
         self.failures = 0;
     }
 
@@ -105,7 +105,7 @@ impl CleanupState {
     fn failed(&mut self, now: Instant) {
         let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(self.failures)).min(PAUSE_MAX);
         self.failures = self.failures.saturating_add(1);
-        self.step = Step::PausedUntil(now + pause);
+        self.step = CleanupPhase::PausedUntil(now + pause);
     }
 
     /// Tells whether a listing is due. In an active job, all aborted checkpoints must be older than all retained ones.
@@ -157,7 +157,7 @@ impl CheckpointCoordinator {
         } else {
             return;
         };
-        self.cleaning.step = Step::UnderWay;
+        self.cleaning.step = CleanupPhase::UnderWay;
         wishes.push(wish);
     }
 
@@ -205,7 +205,7 @@ impl CheckpointCoordinator {
         let late_writes = self.late_writes;
         if garbage == Garbage::Folder && late_writes > Duration::ZERO && !self.cleaning.emptied {
             self.cleaning.emptied = true;
-            self.cleaning.step = Step::PausedUntil(now + late_writes);
+            self.cleaning.step = CleanupPhase::PausedUntil(now + late_writes);
             return;
         }
         let listed = match garbage {

@@ -20,12 +20,12 @@ pub struct CheckpointActivity {
 
 /// The last failed and the last completed checkpoint.
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(super) struct CheckpointHistory {
     last_failure: Option<CheckpointFailure>,
     newest: Option<(CheckpointId, Vec<SubtaskSnapshot>)>,
 }
 
-impl History {
+impl CheckpointHistory {
     pub(super) fn completed(&mut self, id: CheckpointId, pending: &PendingCheckpoint) {
         self.newest = Some((id, pending.snapshots()));
     }

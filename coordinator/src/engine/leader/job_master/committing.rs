@@ -11,7 +11,7 @@ use tidemill_model::restart::{FailureHistory, RestartDecision};
 use tidemill_model::time::{Instant, Timestamp};
 
 use super::{JobMaster, JobMasterAction};
-use crate::engine::replicated::{CommandBody, Ending};
+use crate::engine::replicated::{CommandBody, TerminalJobStatus};
 
 /// Minimum number of tries, regardless of the restart strategy. Each try prefers another task manager, which may be
 /// able to reach the sink.
@@ -40,12 +40,12 @@ impl JobMaster {
     pub(super) fn drive_committing(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         if mutant::active(Mutant::FinishedBeforeCommit) {
-            return self.end(Ending::Finished, actions);
+            return self.end(TerminalJobStatus::Finished, actions);
         }
         self.committing.began.get_or_insert(now);
         if let Some(published) = self.teardown.finalizing().take_outcome() {
             return match published {
-                Ok(()) => self.end(Ending::Finished, actions),
+                Ok(()) => self.end(TerminalJobStatus::Finished, actions),
                 Err(cause) => self.decide(CommandBody::FailJob { job, cause }, actions),
             };
         }

@@ -10,17 +10,17 @@ use tidemill_model::time::Instant;
 
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
-use crate::engine::replicated::{CommandBody, Ending};
+use crate::engine::replicated::{CommandBody, TerminalJobStatus};
 
 #[derive(Debug, Default)]
-pub(super) struct Teardown {
+pub(super) struct TeardownProgress {
     finalizing: FinalizationProgress,
     released: ReleasedResources,
     /// A task manager reported attempts after the job's end. The attempts may have written to the storage.
     straggled: bool,
 }
 
-impl Teardown {
+impl TeardownProgress {
     pub(super) fn finalizing(&mut self) -> &mut FinalizationProgress {
         &mut self.finalizing
     }
@@ -141,7 +141,11 @@ impl JobMaster {
         if self.attempts.states().any(|state| !state.is_terminal()) || self.attempts.are_stopping() {
             return self.teardown.finalizing.overtake();
         }
-        let ending = if self.job.status == JobStatus::Cancelling { Ending::Canceled } else { Ending::Failed };
+        let ending = if self.job.status == JobStatus::Cancelling {
+            TerminalJobStatus::Canceled
+        } else {
+            TerminalJobStatus::Failed
+        };
         if self.job.schedule.is_none() || self.wanted_finalization().is_none() {
             return self.end(ending, actions);
         }
@@ -162,7 +166,7 @@ impl JobMaster {
 
     /// Ends a job whose finalization failed. Its newest checkpoint may hold the only copy of some output, so the job
     /// fails and retains it.
-    fn end_unfinalized(&mut self, ending: Ending, failure: Failure, actions: &mut Vec<JobMasterAction>) {
+    fn end_unfinalized(&mut self, ending: TerminalJobStatus, failure: Failure, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         tracing::warn!(job_id = %job, %failure, "staged output was neither published nor removed");
         let Some(checkpoint) = self.job.checkpoints.latest().filter(|_| !self.job.fails_with_checkpoints()) else {
@@ -224,7 +228,7 @@ impl JobMaster {
         }
     }
 
-    pub(super) fn end(&mut self, ending: Ending, actions: &mut Vec<JobMasterAction>) {
+    pub(super) fn end(&mut self, ending: TerminalJobStatus, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         let history_size = self.settings.history_size;
         self.decide(CommandBody::EndJob { job, ending, history_size }, actions);

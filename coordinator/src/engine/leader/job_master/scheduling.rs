@@ -18,7 +18,7 @@ use crate::engine::leader::slot_pool::SlotRequestId;
 use crate::engine::replicated::{CommandBody, JobState};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Slots {
+pub(super) struct JobSlots {
     held: HeldSlots,
     /// All slots that the resource manager assigns to the job, with the request that obtained each. Invariant: each
     /// slot is held, scheduled, lost or being returned.
@@ -46,7 +46,7 @@ pub(super) struct Slots {
 /// other's slots. A job gets its returned slots back if no other job requested them.
 const HOLDS_IN_VAIN: Duration = Duration::from_secs(5);
 
-impl Slots {
+impl JobSlots {
     /// Derives the job's slots from the replicated schedule.
     pub(super) fn inherit(job: &JobState) -> Self {
         let mut slots = Self::default();

@@ -15,7 +15,7 @@ use crate::engine::leader::slot_pool::SlotRequestId;
 
 /// Settings of the failure detector for task managers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DetectorSettings {
+pub struct FailureDetectorSettings {
     /// Time without a message after which a task manager is lost.
     pub timeout: Duration,
     /// Time after a session closes until the data port is probed. A refused probe marks the task manager as lost.
@@ -24,7 +24,7 @@ pub struct DetectorSettings {
     pub tick: Duration,
 }
 
-impl Default for DetectorSettings {
+impl Default for FailureDetectorSettings {
     fn default() -> Self {
         Self { timeout: Duration::from_secs(3), grace: Duration::from_millis(300), tick: Duration::from_millis(100) }
     }

@@ -10,7 +10,7 @@ use tidemill_model::slot::{SlotId, SlotOffer};
 use tidemill_model::time::Instant;
 
 use super::super::{JobReport, SessionId, SlotRequestId};
-use super::{DetectorSettings, ResourceManager, ResourceManagerAction as Action, ResourceManagerEvent as Event};
+use super::{FailureDetectorSettings, ResourceManager, ResourceManagerAction as Action, ResourceManagerEvent as Event};
 use crate::engine::fixture::{attempt, job_id, report, spec, task_manager};
 use crate::engine::leader::job_master::JobMasterEvent;
 
@@ -19,7 +19,7 @@ fn at(ms: u64) -> Instant {
 }
 
 fn manager() -> ResourceManager {
-    ResourceManager::new(DetectorSettings::default(), [])
+    ResourceManager::new(FailureDetectorSettings::default(), [])
 }
 
 fn hello(n: u128, session: u64) -> Event {
@@ -215,7 +215,7 @@ fn winner_of_a_duplicate_name_survives_a_leader_change() {
     let older = greeting(1, 1);
     let newer = greeting(2, 2);
     let slot = SlotId { task_manager: newer.location.id, index: 0 };
-    let next = || ResourceManager::new(DetectorSettings::default(), [(slot, job_id(5))]);
+    let next = || ResourceManager::new(FailureDetectorSettings::default(), [(slot, job_id(5))]);
     let mut manager = next().with_scheduled([newer.location.clone()]);
     assert!(manager.refusal(&older).is_some(), "the newer one is on its way");
     assert_eq!(manager.refusal(&newer), None);
@@ -271,7 +271,7 @@ fn leader_pause_resets_the_heartbeat_timeout() {
 #[test]
 fn slots_of_inherited_jobs_are_not_given_away_after_a_takeover() {
     let slot = |index| SlotId { task_manager: task_manager(1).id, index };
-    let mut manager = ResourceManager::new(DetectorSettings::default(), [(slot(0), job_id(5))]);
+    let mut manager = ResourceManager::new(FailureDetectorSettings::default(), [(slot(0), job_id(5))]);
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), Event::JobStarted { job: job_id(6) });
     manager.step(at(0), request(6, &[("default", 2)]));
@@ -345,7 +345,7 @@ fn older_task_manager_reconnects_after_a_job_master_restart() {
 #[test]
 fn slots_of_a_broken_stream_are_granted_after_the_next_report() {
     let slot = |index| SlotId { task_manager: task_manager(1).id, index };
-    let mut manager = ResourceManager::new(DetectorSettings::default(), [(slot(0), job_id(6))]);
+    let mut manager = ResourceManager::new(FailureDetectorSettings::default(), [(slot(0), job_id(6))]);
     manager.step(at(0), hello(1, 1));
     manager.step(at(0), reported(1, vec![]));
     manager.step(at(1), Event::SessionClosed { session: SessionId(1) });

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::engine::fixture::{finished, schedule, spec, task_manager};
-use crate::engine::replicated::{Ending, Garbage};
+use crate::engine::replicated::{Garbage, TerminalJobStatus};
 use crate::runtime::leader::Error;
 use crate::runtime::memory_log::MemoryLog;
 use crate::runtime::replicated_log::{self, SharedState};
@@ -100,7 +100,7 @@ async fn files_written_after_the_jobs_end_are_deleted_without_its_master() {
         CommandBody::SubmitJob { spec: Box::new(spec.clone()) },
         CommandBody::RecordSchedule { job, schedule: schedule(&spec, 0) },
         CommandBody::CancelJob { job },
-        CommandBody::EndJob { job, ending: Ending::Canceled, history_size: 10 },
+        CommandBody::EndJob { job, ending: TerminalJobStatus::Canceled, history_size: 10 },
         CommandBody::RecordGarbageDeleted { job, garbage: Garbage::Folder },
     ] {
         let epoch = log.state().read(|state| state.epoch);

@@ -36,13 +36,13 @@ fn membership() -> DurableMembership {
 
 #[test]
 fn cluster_and_node_id_encoding_is_stable() {
-    let owner = DurableOwner { cluster: ClusterId(Uuid::from_u128(0x1234)), node: NodeId(2) };
+    let owner = DurableLogOwner { cluster: ClusterId(Uuid::from_u128(0x1234)), node: NodeId(2) };
     check(&owner, &expect!["69cff0ea01100000000000000000000000000000123402"]);
 }
 
 #[test]
 fn peer_write_count_encoding_is_stable() {
-    let standings = BTreeMap::from([(NodeId(2), DurableStanding { run: 300, writes: 9 })]);
+    let standings = BTreeMap::from([(NodeId(2), DurableWriteCount { run: 300, writes: 9 })]);
     check(&standings, &expect!["767fed1f010102ac0209"]);
 }
 

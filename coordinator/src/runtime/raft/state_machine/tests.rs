@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::*;
 use crate::runtime::raft::log_store::LogStore;
 
-struct Builder;
+struct TestStoreBuilder;
 
 fn open(dir: &TempDir) -> (LogStore, StateMachine) {
     let storage = Storage::create(dir.path(), ClusterId(Uuid::nil()), NodeId(1)).expect("a fresh folder");
@@ -18,7 +18,7 @@ fn open(dir: &TempDir) -> (LogStore, StateMachine) {
     (LogStore::new(storage), machine)
 }
 
-impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for TestStoreBuilder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let (log, machine) = open(&dir);
@@ -28,7 +28,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
 
 #[tokio::test]
 async fn openrafts_storage_suite_passes() {
-    Suite::test_all(Builder).await.expect("the suite passes");
+    Suite::test_all(TestStoreBuilder).await.expect("the suite passes");
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ const LAG_MAX: u64 = 256;
 /// Waits until a learner has the log, and then every registered blob.
 pub(super) async fn catch_up(node: &Node, replica: &Replica, id: NodeId, member: &Member) -> Result<(), Error> {
     let clock = node.clock();
-    let mut progress = Progress::default();
+    let mut progress = CatchUpProgress::default();
     let mut since = clock.now();
     loop {
         let view = replica.log.member_views().remove(&id);
@@ -62,12 +62,12 @@ pub(super) async fn settle_in(replica: &Replica, id: NodeId, found: &PeerIdentit
 
 /// A learner's highest matched index and fewest missing blobs; `None`: not yet known.
 #[derive(Debug, Default)]
-struct Progress {
+struct CatchUpProgress {
     matched: Option<u64>,
     missing: Option<usize>,
 }
 
-impl Progress {
+impl CatchUpProgress {
     /// Returns whether the learner advanced. Once the learner has the log, only blobs count.
     /// Otherwise a growing log would hide a stalled blob transfer.
     fn goes_on(&mut self, matched: Option<u64>, missing: Option<usize>) -> bool {
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn learner_that_fetches_no_missing_blobs_counts_as_stalled() {
-        let mut progress = Progress::default();
+        let mut progress = CatchUpProgress::default();
         assert!(progress.goes_on(Some(5), None) && progress.goes_on(Some(900), None));
         assert!(!progress.goes_on(Some(900), None));
         assert!(progress.goes_on(Some(1000), Some(3)), "it has the log");

@@ -25,7 +25,7 @@ const DRAINED: &str = "none: a drained job has finished, and cannot be resumed";
 /// The bodies of Flink's triggers, which spell the same fields differently.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Trigger {
+struct TriggerRequestBody {
     #[serde(rename = "triggerId")]
     id: Option<String>,
     #[serde(rename = "target-directory", alias = "targetDirectory")]
@@ -84,10 +84,10 @@ async fn cancel(context: &Context<'_>, job: JobId) -> Answer {
     }
 }
 
-fn trigger(context: &Context<'_>) -> Result<(Uuid, Trigger), Status> {
+fn trigger(context: &Context<'_>) -> Result<(Uuid, TriggerRequestBody), Status> {
     let body = context.request.body.trim_ascii();
-    let trigger: Trigger = if body.is_empty() {
-        Trigger::default()
+    let trigger: TriggerRequestBody = if body.is_empty() {
+        TriggerRequestBody::default()
     } else {
         serde_json::from_slice(body).map_err(|error| user(format!("cannot read the request's JSON: {error}")))?
     };

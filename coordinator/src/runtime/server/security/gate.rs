@@ -15,7 +15,7 @@ use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 use tonic::service::Routes;
 use tower::ServiceExt;
 
-use crate::engine::replicated::Origin;
+use crate::engine::replicated::RequestOrigin;
 use crate::runtime::raft::ReadIndexPolicy;
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 use crate::runtime::server::{Node, refusal};
@@ -75,7 +75,7 @@ impl CallerContext {
         // A second forwarding could circle.
         headers.remove(FORWARD_HEADER);
         headers.remove(USER_AGENT);
-        let Origin { caller, address } = self.origin();
+        let RequestOrigin { caller, address } = self.origin();
         // A task manager's name may be any text.
         let caller = if member.is_some() { MemberRole::TaskManager.name().to_owned() } else { caller };
         for (name, value) in [(FORWARDED_CALLER, caller), (FORWARDED_FOR, address)] {
@@ -90,9 +90,9 @@ impl CallerContext {
         tonic::Request::from_parts(MetadataMap::from_headers(self.vouch(headers)), Default::default(), message)
     }
 
-    pub(crate) fn origin(&self) -> Origin {
+    pub(crate) fn origin(&self) -> RequestOrigin {
         let address = self.forwarded_for.clone().unwrap_or_else(|| self.peer.address.ip().to_canonical().to_string());
-        Origin { caller: self.caller.to_string(), address }
+        RequestOrigin { caller: self.caller.to_string(), address }
     }
 }
 

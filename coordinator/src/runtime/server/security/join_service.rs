@@ -10,7 +10,7 @@ use tidemill_security::{Keyring, Member, MemberRole, PublicKey, clock, files};
 use tonic::{Request, Response, Status};
 
 use super::CallerContext;
-use super::survey::Report;
+use super::survey::EnrollmentReport;
 use crate::engine::replicated::SecurityCommand;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::server::{Node, refusal};
@@ -145,8 +145,10 @@ impl pb::join_server::Join for JoinService {
             answer.revoked_keys = revoked.map(|(key, _)| convert::digest_bytes(*key)).collect();
         });
         let pb::EnrollRequest { name, generation, plain_uses, separate_executors, .. } = request;
-        node.reports()
-            .insert(name, Report { received: node.clock().now(), generation, plain_uses, separate_executors });
+        node.reports().insert(
+            name,
+            EnrollmentReport { received: node.clock().now(), generation, plain_uses, separate_executors },
+        );
         Ok(Response::new(answer))
     }
 }

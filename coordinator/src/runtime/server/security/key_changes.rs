@@ -9,7 +9,7 @@ use tidemill_security::Keyring;
 use tonic::Status;
 
 use super::key_store::{FailureWarning, TICK};
-use crate::engine::replicated::{KeyChange, Origin, SecurityCommand};
+use crate::engine::replicated::{KeyChange, RequestOrigin, SecurityCommand};
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::server::Node;
@@ -150,7 +150,7 @@ impl Node {
     /// Takes the steps that need no operator: secures a cluster that requires TLS, and ends a rotation.
     async fn advance_keys(&self) -> Result<(), Status> {
         let Ok((_, handle)) = self.leading() else { return Ok(()) };
-        let origin = Origin { caller: self.keys().own.to_string(), address: self.settings().host.clone() };
+        let origin = RequestOrigin { caller: self.keys().own.to_string(), address: self.settings().host.clone() };
         let handle = handle.on_behalf_of(origin);
         match self.replicated_keys() {
             None if self.keys().guard.settings().requires_tls() => self.secure(&handle).await,

@@ -17,7 +17,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A task manager's last `Enroll` request.
 #[derive(Debug, Clone)]
-pub(super) struct Report {
+pub(super) struct EnrollmentReport {
     pub(super) received: Instant,
     pub(super) generation: u32,
     pub(super) plain_uses: Vec<String>,
@@ -26,10 +26,10 @@ pub(super) struct Report {
 
 /// Reports by task manager name. They are not replicated; a new leader has them within a second.
 #[derive(Debug, Default)]
-pub(crate) struct TaskManagerSecurityReports(Mutex<BTreeMap<String, Report>>);
+pub(crate) struct TaskManagerSecurityReports(Mutex<BTreeMap<String, EnrollmentReport>>);
 
 impl TaskManagerSecurityReports {
-    pub(super) fn insert(&self, name: String, report: Report) {
+    pub(super) fn insert(&self, name: String, report: EnrollmentReport) {
         self.lock().insert(name, report);
     }
 
@@ -37,7 +37,7 @@ impl TaskManagerSecurityReports {
         self.lock().retain(|_, report| now.since(report.received) < REPORT_LIFETIME);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Report>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, EnrollmentReport>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -47,7 +47,7 @@ impl TaskManagerSecurityReports {
 pub(super) struct MemberSecurityReports {
     pub(super) coordinators: Vec<(String, Option<pb::IdentifyResponse>)>,
     /// Registered or scheduled task managers. An absent task manager renews its certificate when it returns.
-    pub(super) task_managers: Vec<(String, Option<Report>)>,
+    pub(super) task_managers: Vec<(String, Option<EnrollmentReport>)>,
 }
 
 impl MemberSecurityReports {
@@ -60,7 +60,8 @@ impl MemberSecurityReports {
     /// Names the members without a certificate from this CA.
     pub(super) fn behind(&self, generation: u32) -> Vec<String> {
         let mut names = self.coordinators_without(|answer| answer.key_generation >= generation);
-        let lags = |report: &Option<Report>| report.as_ref().is_none_or(|report| report.generation < generation);
+        let lags =
+            |report: &Option<EnrollmentReport>| report.as_ref().is_none_or(|report| report.generation < generation);
         names.extend(self.task_managers.iter().filter(|(_, report)| lags(report)).map(|(name, _)| name.clone()));
         names
     }
@@ -80,7 +81,8 @@ impl MemberSecurityReports {
     }
 
     pub(super) fn sharing_user(&self) -> Vec<String> {
-        let shares = |report: &Option<Report>| report.as_ref().is_some_and(|report| !report.separate_executors);
+        let shares =
+            |report: &Option<EnrollmentReport>| report.as_ref().is_some_and(|report| !report.separate_executors);
         self.task_managers.iter().filter(|(_, report)| shares(report)).map(|(name, _)| name.clone()).collect()
     }
 }

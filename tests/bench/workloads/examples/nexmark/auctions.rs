@@ -13,14 +13,14 @@ type Context<'a> = KeyedContext<'a, u64>;
 
 /// The fields of an auction that the queries read.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Offer {
+pub(crate) struct AuctionTerms {
     pub(crate) seller: u64,
     pub(crate) category: u64,
     pub(crate) opens: u64,
     pub(crate) closes: u64,
 }
 
-impl Offer {
+impl AuctionTerms {
     pub(crate) fn of(auction: &Auction) -> Self {
         let Auction { seller, category, date_time, expires, .. } = *auction;
         Self { seller: seller as u64, category: category as u64, opens: date_time, closes: expires }
@@ -29,7 +29,7 @@ impl Offer {
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Sale {
-    pub(crate) offer: Offer,
+    pub(crate) offer: AuctionTerms,
     pub(crate) price: u64,
 }
 
@@ -71,12 +71,12 @@ impl KeyedProcessFunction<u64, (u64, Either<String, u64>)> for SellerAuctionJoin
 /// Finds the highest bid that was made while an auction was open.
 #[derive(Clone, Default)]
 pub(crate) struct WinningBids {
-    offer: ValueState<Offer>,
+    offer: ValueState<AuctionTerms>,
     /// Times and prices.
     bids: ListState<(u64, u64)>,
 }
 
-impl KeyedProcessFunction<u64, (u64, Either<Offer, (u64, u64)>)> for WinningBids {
+impl KeyedProcessFunction<u64, (u64, Either<AuctionTerms, (u64, u64)>)> for WinningBids {
     type Out = Sale;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -86,7 +86,7 @@ impl KeyedProcessFunction<u64, (u64, Either<Offer, (u64, u64)>)> for WinningBids
 
     fn process(
         &mut self,
-        (_, event): (u64, Either<Offer, (u64, u64)>),
+        (_, event): (u64, Either<AuctionTerms, (u64, u64)>),
         context: &mut Context<'_>,
         _out: &mut Collector<Sale>,
     ) -> Result<(), UserError> {

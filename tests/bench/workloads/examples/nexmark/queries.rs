@@ -8,7 +8,7 @@ use tidemill::{DataStream, Either, Environment, Error, Pipe, RuntimeMode, Waterm
 use tidemill_workloads::digest::{DigestSink, text_field};
 use tidemill_workloads::events::{SLIDE_MS, WINDOW_MS};
 
-use crate::auctions::{MeanPrice, Offer, Sale, SellerAuctionJoin, WinningBids};
+use crate::auctions::{AuctionTerms, MeanPrice, Sale, SellerAuctionJoin, WinningBids};
 use crate::{CATEGORY, LAST_AUCTIONS, STATES, generator, unknown};
 
 const WINDOW: Duration = Duration::from_millis(WINDOW_MS);
@@ -85,7 +85,7 @@ fn local_items(env: &Environment, events: DataStream<impl Pipe<Out = Event>>) {
 fn sales(events: DataStream<impl Pipe<Out = Event>>) -> DataStream<impl Pipe<Out = Sale>> {
     let by_auction = events.flat_map(|event| match event {
         Event::Person(_) => None,
-        Event::Auction(auction) => Some((auction.id as u64, Either::Left(Offer::of(&auction)))),
+        Event::Auction(auction) => Some((auction.id as u64, Either::Left(AuctionTerms::of(&auction)))),
         Event::Bid(bid) => Some((bid.auction as u64, Either::Right((bid.date_time, bid.price as u64)))),
     });
     by_auction.key_by(|event| event.0).process(WinningBids::default())

@@ -6,7 +6,7 @@ use tidemill::Error;
 use tidemill_workloads::digest::{Digest, text_field};
 use tidemill_workloads::events::{SLIDE_MS, WINDOW_MS};
 
-use crate::auctions::Offer;
+use crate::auctions::AuctionTerms;
 use crate::{CATEGORY, LAST_AUCTIONS, STATES, generator, unknown};
 
 type Results = Vec<[u64; 2]>;
@@ -49,17 +49,17 @@ fn local_items(events: impl Iterator<Item = Event>) -> Results {
     auctions.into_iter().filter_map(|(seller, id)| Some([*names.get(&seller)?, id as u64])).collect()
 }
 
-fn mean_prices(events: impl Iterator<Item = Event>, key: fn(&Offer) -> u64, limit: usize) -> Results {
+fn mean_prices(events: impl Iterator<Item = Event>, key: fn(&AuctionTerms) -> u64, limit: usize) -> Results {
     let mut offers = Vec::new();
     let mut bids: HashMap<usize, Vec<(u64, u64)>> = HashMap::new();
     for event in events {
         match event {
             Event::Person(_) => {}
-            Event::Auction(auction) => offers.push((auction.id, Offer::of(&auction))),
+            Event::Auction(auction) => offers.push((auction.id, AuctionTerms::of(&auction))),
             Event::Bid(bid) => bids.entry(bid.auction).or_default().push((bid.date_time, bid.price as u64)),
         }
     }
-    let sale = |(id, offer): (usize, Offer)| {
+    let sale = |(id, offer): (usize, AuctionTerms)| {
         let valid = bids.get(&id)?.iter().filter(|(time, _)| (offer.opens..=offer.closes).contains(time));
         Some((key(&offer), offer.closes, valid.map(|(_, price)| *price).max()?))
     };

@@ -66,7 +66,7 @@ impl Results {
 }
 
 /// A way to run an operator over all events.
-pub trait Driver {
+pub trait OperatorDriver {
     /// Creates events with `event`. Events with equal `route` must reach the same copy of the operator.
     fn drive<O: Operator>(
         self,
@@ -77,7 +77,7 @@ pub trait Driver {
 }
 
 /// Runs the workload that the options name.
-pub fn run(options: &Options, driver: impl Driver) -> Result<Digest, String> {
+pub fn run(options: &Options, driver: impl OperatorDriver) -> Result<Digest, String> {
     let keys = options.keys;
     let keyed = move |number: u64| events::keyed(number, keys);
     let by_key = |event: &(u64, u64)| event.0;

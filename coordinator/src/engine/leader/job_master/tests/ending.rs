@@ -8,7 +8,7 @@ use tidemill_model::time::Timestamp;
 
 use super::{CommandBody, FinalizationKind, FinalizationReport, Harness, JobMasterEvent, Response};
 use crate::engine::fixture::{finished, task_manager};
-use crate::engine::replicated::Ending;
+use crate::engine::replicated::TerminalJobStatus;
 
 #[test]
 fn job_commits_after_its_tasks_finish_and_then_ends() {
@@ -250,7 +250,7 @@ fn output_staged_during_cancellation_is_removed_before_cleanup_ends() {
     assert_eq!(harness.step_unapplied(done), "propose end Canceled\n");
     let reports = harness.running_reports(1);
     assert_eq!(harness.register(2, reports), "tm-2 <- cancel v0[1]#0 v1[1]#0\n");
-    let body = CommandBody::EndJob { job, ending: Ending::Canceled, history_size: 9 };
+    let body = CommandBody::EndJob { job, ending: TerminalJobStatus::Canceled, history_size: 9 };
     let ended = harness.step(JobMasterEvent::Applied { body, stamp: Timestamp(9), response });
     assert_eq!(ended, "tm-1 <- abort\n");
     let released = harness.finalized(1, FinalizationKind::Abort, None);

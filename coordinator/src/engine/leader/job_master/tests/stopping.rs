@@ -15,7 +15,7 @@ use super::checkpoints::{ALL, SECOND, checkpointed};
 use super::{CommandBody, Harness, JobMasterEvent, JobState, Response};
 use crate::engine::leader::checkpoint_coordinator::SavepointLease;
 use crate::engine::leader::job_master::StorageAnswer;
-use crate::engine::replicated::{Ending, Garbage};
+use crate::engine::replicated::{Garbage, TerminalJobStatus};
 
 const SAVEPOINT_WANTED: JobMasterEvent = JobMasterEvent::SavepointWanted { newer_than: None };
 
@@ -128,8 +128,10 @@ fn savepoint_is_retained_until_its_copy_completes() {
     // A new leader does not know of the copy yet, and the copy outlives the job.
     let cancel = CommandBody::CancelJob { job: harness.spec.id };
     silent.apply(&cancel, Timestamp(9));
-    silent
-        .apply(&CommandBody::EndJob { job: harness.spec.id, ending: Ending::Canceled, history_size: 9 }, Timestamp(9));
+    silent.apply(
+        &CommandBody::EndJob { job: harness.spec.id, ending: TerminalJobStatus::Canceled, history_size: 9 },
+        Timestamp(9),
+    );
     let mut next = Harness::inherit(silent);
     assert!(!next.tick_after(SECOND).contains("delete"), "it may be under way");
     next.step(copy(SECOND * 30));
