@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_living_run_keeps_its_lock() {
+    fn lock_of_a_running_test_is_not_taken_over() {
         let lock = Lock::fresh().expect("a name is free");
         assert!(runs().contains(&lock.run().to_owned()));
         assert!(Lock::take(lock.run()).expect("readable").is_none(), "the lock is already held");

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smoke_suite_fits_the_continuous_build() {
+    fn smoke_suite_fits_the_ci_time_budget() {
         assert!(smoke(0).time() < Duration::from_secs(169), "{:?}", smoke(0).time());
     }
 }

@@ -57,7 +57,7 @@ fn two_runs_of_a_seed_are_equal() {
 }
 
 #[test]
-fn directed_scenarios_hold_every_invariant_and_heal() {
+fn scripted_scenarios_keep_every_invariant_and_recover() {
     for scenario in Scenario::ALL {
         let outcome = play(scenario, TraceMode::Silent);
         assert_eq!(outcome.failure, None, "{scenario}");

@@ -31,7 +31,7 @@ async fn moved_coordinator_is_readded_at_its_new_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_a_machine_neither_votes_nor_leads() {
+async fn cloned_coordinator_neither_votes_nor_leads() {
     let (mut cluster, _) = Cluster::start(3).await;
     cluster.submit().await;
     let original = cluster.follower().await;

@@ -73,7 +73,7 @@ async fn acknowledged_blob_is_on_a_majority_and_gets_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reupload_renews_a_blob() {
+async fn reupload_extends_a_blobs_retention() {
     let (cluster, _) = Cluster::start(1).await;
     let (id, bytes) = blob(1000);
     put(&cluster, id, &bytes).await.expect("alone is enough");
@@ -280,7 +280,7 @@ async fn the_chaos_api_writes_swaps_appends_and_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_chaos_api_is_closed_unless_it_was_opened() {
+async fn chaos_api_is_disabled_by_default() {
     let mut cluster = Cluster::of(1);
     cluster.chaos_api = tidemill_coordinator::runtime::server::ChaosApi::Closed;
     cluster.run_all().await;

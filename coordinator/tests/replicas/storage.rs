@@ -134,7 +134,7 @@ async fn a_damaged_record_in_the_wal_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_block_of_a_table_is_refused() {
+async fn damaged_sst_block_is_refused() {
     let mut cluster = stopped(20).await;
     // The next start flushes the WAL to SST files.
     cluster.run_all().await;
@@ -154,7 +154,7 @@ async fn a_damaged_block_of_a_table_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_table_is_refused() {
+async fn missing_sst_file_is_refused() {
     let mut cluster = stopped(20).await;
     cluster.run_all().await;
     cluster.leader().await;

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_is_found_and_a_quiet_log_is_not() {
+    fn log_check_reports_panics_and_passes_clean_logs() {
         let text = "INFO leads\nthread 'main' panicked at src/x.rs:3:1:\nWARN slow\n";
         assert_eq!(in_text(text).count(), 1);
         assert_eq!(check(&[], &[]).name(), "valid");

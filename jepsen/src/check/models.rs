@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_submission_makes_a_job_once() {
+    fn repeated_submission_creates_one_job() {
         let submit = |created| (CallKind::Submit, Some(Answer::Created(created)));
         assert_eq!(after(&[submit(true), submit(false)]), Some(JobState::Active));
         assert_eq!(after(&[submit(true), submit(true)]), None);

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mount_point_with_blanks_reads_back() {
+    fn mount_point_with_spaces_is_parsed() {
         assert_eq!(unescaped(r"/a\040b\134c"), r"/a b\c");
     }
 }

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_repeat_command_quotes_users_text() {
+    fn reproduction_command_quotes_user_arguments() {
         let arguments =
             parse(&["./job", "--faults", "Rescale", "--time", "2min", "--check", "echo 'a' b", "--", "", "$x"]);
         let expected =

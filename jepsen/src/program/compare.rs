@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn order_does_not_matter() {
+    fn output_comparison_ignores_line_order() {
         assert!(of("hg abcd fe").is_empty());
     }
 

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn staged_files_and_torn_lines_do_not_count() -> anyhow::Result<()> {
+    fn staged_files_and_partial_lines_are_not_counted_as_output() -> anyhow::Result<()> {
         let files: [(&str, &[u8]); 4] = [("1", b"a\nb"), ("2", b"c\na\n"), (".3", b"x\n"), ("sub/1", b"a\xe4\n")];
         assert_eq!(counts(&files, PartialLinePolicy::Torn)?, ["2 a", "1 c", r"1 sub/: a\xe4"]);
         assert_eq!(counts(&files, PartialLinePolicy::Whole)?, ["2 a", "1 b", "1 c", r"1 sub/: a\xe4"]);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn packed_and_huge_output_is_refused() {
+    fn compressed_or_oversized_output_is_refused() {
         let refusal = counts(&[("1.gz", b"\x1f\x8b\x08")], PartialLinePolicy::Whole).expect_err("no text");
         assert!(format!("{refusal:#}").contains("1.gz: it is not lines of text; give --check"), "{refusal:#}");
         assert!(text(&b"abc"[..], &mut 2).is_err());

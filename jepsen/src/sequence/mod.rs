@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_read_back_and_damage_is_seen() {
+    fn output_lines_round_trip_and_corruption_is_detected() {
         let record = ChecksummedNumber::new(12_345);
         assert_eq!(ChecksummedNumber::parse(&record.line()), Some(record));
         assert_eq!(ChecksummedNumber::parse(&record.line()[1..]), None);

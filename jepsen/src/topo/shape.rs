@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_drops_its_share() {
+    fn lossy_link_drops_the_configured_share_of_packets() {
         let (arrivals, affected) = arrivals(LinkImpairment::Loss { per_cent: 20 }, 1_000);
         assert_eq!(arrivals.iter().filter(|arrival| arrival.is_none()).count() as u64, affected);
         assert!((150..250).contains(&affected), "{affected}");

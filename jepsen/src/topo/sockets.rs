@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_of_this_process_is_known_as_its_own() {
+    fn socket_is_attributed_to_its_owning_process() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let stream = TcpStream::connect(listener.local_addr().expect("bound")).expect("it listens");
         let known = BTreeMap::from([(std::process::id(), Host::task_manager(2))]);

@@ -50,7 +50,7 @@ fn an_appending_sink_is_caught_by_a_check() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_source_without_a_position_is_caught() -> anyhow::Result<()> {
+fn source_that_does_not_checkpoint_its_position_is_caught() -> anyhow::Result<()> {
     let printed = chaos(&[], &format!("--faults rescale {FINITE} source {{output}}"), 1)?;
     assert_says(&printed, &["after fault 1 (rescale from 3 to", "likely cause: a source does not store its position"]);
     Ok(())
@@ -71,7 +71,7 @@ fn job_ending_before_the_faults_is_inconclusive() -> anyhow::Result<()> {
 }
 
 #[test]
-fn shared_destination_is_inconclusive() -> anyhow::Result<()> {
+fn destination_shared_between_runs_makes_the_verdict_inconclusive() -> anyhow::Result<()> {
     let words = format!("--faults kill-executor {FINITE} sink {{output}}/..");
     assert_says(&chaos(&["--check", "sort -u {output}/../lines"], &words, 2)?, &["so it cannot show a loss"]);
     Ok(())

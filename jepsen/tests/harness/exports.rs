@@ -35,7 +35,7 @@ fn history() -> Vec<Op> {
 }
 
 #[test]
-fn the_stored_history_is_golden_and_reads_back() -> anyhow::Result<()> {
+fn stored_history_format_is_stable_and_round_trips() -> anyhow::Result<()> {
     let mut bytes = Vec::new();
     jsonl::write(&mut bytes, &history())?;
     let text = String::from_utf8(bytes)?;

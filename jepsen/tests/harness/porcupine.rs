@@ -12,7 +12,7 @@ use tidemill_jepsen::history::{Answer, CallKind};
 const HISTORIES: &str = "TIDEMILL_PORCUPINE_HISTORIES";
 
 #[test]
-fn the_search_agrees_with_porcupine() {
+fn linearizability_checker_agrees_with_porcupine() {
     let Some(folder) = std::env::var_os(HISTORIES).map(PathBuf::from) else {
         writeln!(std::io::stderr(), "SKIPPED: {HISTORIES} is not set").expect("standard error is open");
         return;

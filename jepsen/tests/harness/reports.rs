@@ -84,7 +84,7 @@ fn run() -> Run {
 const HOSTILE_NAME: &str = "<c1> & co";
 
 #[test]
-fn every_drawing_is_well_formed() {
+fn every_report_chart_is_well_formed() {
     for run in [run(), Run::default()] {
         let drawings = lanes::all(&run);
         assert_eq!(drawings.len(), 6);
@@ -97,7 +97,7 @@ fn every_drawing_is_well_formed() {
 }
 
 #[test]
-fn a_report_shows_verdicts_proofs_and_the_command() {
+fn report_shows_verdicts_evidence_and_the_reproduction_command() {
     let run = run();
     let why = Verdict::invalid(HOSTILE, vec![HOSTILE.to_owned()], (SECOND, u64::MAX));
     let findings = vec![Finding { checker: "K1".to_owned(), phase: "kill-leader".to_owned(), verdict: why }];

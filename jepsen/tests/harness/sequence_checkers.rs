@@ -274,7 +274,7 @@ fn a_worker_without_its_mount_is_named_and_completes_no_checkpoint() {
 }
 
 #[test]
-fn of_two_workers_with_one_name_the_newer_one_stays() {
+fn newer_worker_wins_a_duplicate_name() {
     let mut run = good();
     run.faults[0].fault = Fault::SameName;
     assert_eq!(verdict(&run, "W1", PHASE), "invalid", "no task manager has registered");

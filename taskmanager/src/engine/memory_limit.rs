@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_was_far_from_its_limit_did_not_die_of_it() {
+    fn death_far_below_the_memory_limit_is_not_blamed_on_memory() {
         let limit = MemoryLimit { bytes: 100 * MEBIBYTE, source: LimitSource::Job };
         assert_eq!(limit.blame(50 * MEBIBYTE, "a panic"), None);
         let seen = limit.blame(95 * MEBIBYTE, "").expect("near it");

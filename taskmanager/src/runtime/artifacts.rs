@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn this_very_program_is_executable_here() {
+    async fn own_test_binary_passes_the_executable_check() {
         let path = std::env::current_exe().expect("it runs");
         assert_eq!(check_executable(&path).await, Ok(()));
     }

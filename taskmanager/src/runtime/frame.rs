@@ -60,7 +60,7 @@ mod tests {
     use tidemill_proto::pb;
 
     #[tokio::test]
-    async fn frames_follow_one_another_and_end_cleanly() {
+    async fn consecutive_frames_are_read_until_a_clean_end_of_stream() {
         let message = pb::BlobId { id: Bytes::from_static(b"abc") };
         let bytes = [encode(&message).expect("small"), encode(&message).expect("small")].concat();
         let mut reader = &bytes[..];
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frame_that_is_too_long_cut_or_garbled_is_an_error() {
+    async fn oversized_truncated_or_corrupt_frame_is_an_error() {
         for bytes in [&[0xff, 0xff, 0xff, 0x7f, 1][..], &[4, 0, 0, 0, 1], &[2, 0], &[2, 0, 0, 0, 0xff, 0xff]] {
             let mut reader = bytes;
             read::<pb::BlobId>(&mut reader, HANDSHAKE_LIMIT).await.expect_err("no frame");

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn histogram_with_a_taken_name_is_omitted() {
+    fn histogram_with_a_conflicting_name_gets_a_suffix() {
         let mut taken = BTreeSet::from(["size_count".to_owned()]);
         assert_eq!(["size", "size_"].map(|name| reserve_histogram(name.to_owned(), &mut taken)), ["size_", "size__"]);
     }

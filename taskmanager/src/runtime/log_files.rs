@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_log_write_leaves_a_gap() {
+    fn log_offsets_count_the_bytes_of_a_failed_write() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let files = files(&folder);
         let mut writer = LogWriter::new(files.clone(), 20);

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stopped_executor_is_noticed() {
+    async fn executor_suspended_by_sigstop_is_detected() {
         let mut child = std::process::Command::new("sh").args(["-c", "kill -STOP $$"]).spawn().unwrap();
         let reason = ResourceMonitor::new(child.id(), Limits { memory_bytes: None, threads: None }).excess().await;
         child.kill().and_then(|()| child.wait()).unwrap();

@@ -63,7 +63,7 @@ async fn executors_cgroup_is_removed_on_exit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_kernel_enforces_the_limits() {
+async fn cgroups_enforce_executor_limits() {
     // No process has these files in its memory, so the watcher cannot see them.
     let files = "dd if=/dev/zero of=/dev/shm/limits bs=1M count=100";
     let threads = "for n in 1 2 3 4 5 6 7 8; do sleep 1000 & done";

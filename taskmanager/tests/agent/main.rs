@@ -197,7 +197,7 @@ async fn heartbeats_carry_the_progress_of_executors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_falls_silent_is_left_and_sought_anew() {
+async fn agent_reconnects_when_the_leader_stops_answering() {
     let mut leader = Coordinator::leader().await;
     let _agent = Agent::start(&[&leader.address], &[]);
     let silent = leader.session().await;
@@ -248,7 +248,7 @@ async fn a_release_ends_the_whole_process_group_and_removes_the_jobs_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_artifact_that_no_job_here_needs_makes_room_for_the_next() {
+async fn unused_artifact_is_evicted_for_a_new_one() {
     let mut leader = Coordinator::leader().await;
     let rebuilt = Bytes::from([&fake_executor()[..], b"rebuilt"].concat());
     let old = leader.put(fake_executor());
@@ -344,7 +344,7 @@ async fn cancel_ends_a_program_that_hangs_before_execute() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn collected_records_reach_the_leader_before_the_finish() {
+async fn collected_records_reach_the_leader_before_the_attempt_finishes() {
     let (leader, _agent, mut session, spec, _) = running("finish").await;
     let State::Finished(finished) = session.state_of(&attempt(0)).await else { panic!("expected its end") };
     let blob = Bytes::copy_from_slice(&Sha256::digest(b"records"));

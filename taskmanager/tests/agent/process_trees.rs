@@ -94,7 +94,7 @@ async fn executor_has_its_users_groups_and_permissions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_limit_on_file_locks_stops_no_job() {
+async fn job_runs_with_a_file_lock_rlimit_of_zero() {
     let mut leader = Coordinator::leader().await;
     let spec = spec(leader.put(fake_executor()), "run");
     let _agent = Agent::start_through(&["prlimit", "--locks=0"], &[&leader.address], &[]);
@@ -104,7 +104,7 @@ async fn a_limit_on_file_locks_stops_no_job() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_jobs_orphans_are_reaped() {
+async fn orphaned_processes_of_a_running_job_are_reaped() {
     let (_leader, agent, _session, _, executor) = running("sh sh -c 'sleep 0.2; echo $$' &").await;
     let orphan = first_line(&agent).await;
     eventually("the orphan is reaped", async || (!fs::exists(format!("/proc/{orphan}")).ok()?).then_some(())).await;
@@ -122,7 +122,7 @@ async fn jobs_daemon_survives_another_executors_exit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_that_forks_share_count_once() {
+async fn memory_shared_between_forks_counts_once() {
     // The shell holds 8 MB. Each of its twelve forks differs a little, and lives for two seconds.
     let script = "sh x=$(head -c 8000000 /dev/zero | tr '\\0' x); \
                   for n in $(seq 12); do (y=$(seq ${n}00000 | head -c ${n}00000); sleep 2; :) & done; wait";

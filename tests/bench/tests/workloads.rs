@@ -36,7 +36,7 @@ fn nexmark_queries_agree_with_plain_programs() {
 }
 
 #[tokio::test]
-async fn the_starter_crates_allocator_fits_a_small_memory_limit() -> anyhow::Result<()> {
+async fn project_templates_allocator_works_under_a_small_memory_limit() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let input = folder.path().join("orders.json");
     std::fs::write(&input, r#"{"user":"a","status":"paid","cents":1,"time":0}"#)?;

@@ -293,7 +293,7 @@ fn numbers(lines: &[String]) -> Result<BTreeMap<&str, BTreeSet<u64>>> {
 }
 
 #[tokio::test]
-async fn without_alignment_nothing_is_lost() -> Result<()> {
+async fn random_kills_lose_no_records_in_at_least_once_mode() -> Result<()> {
     let lines = 800_000;
     let mut killer = KillTestCluster::start(lines).await?;
     killer.orders = killer.orders.at(UNEVEN);

@@ -115,7 +115,7 @@ async fn a_submission_whose_answer_was_lost_is_repeated_and_gives_one_job() -> R
 }
 
 #[tokio::test]
-async fn committer_crash_around_publishing_still_ends_the_job() -> Result<()> {
+async fn job_ends_despite_a_crash_while_committing_its_output() -> Result<()> {
     for point in ["sink.commit.pre", "sink.commit.post"] {
         let cluster = TestCluster::start(3, 1, 2, &[]).await?;
         let worker = ProcessName::TaskManager(1);

@@ -202,7 +202,7 @@ async fn job_waits_and_reports_its_missing_slots() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_job_leaves_a_task_manager_that_cannot_store_its_program_and_names_it() -> Result<()> {
+async fn job_moves_off_a_task_manager_that_cannot_store_its_artifact() -> Result<()> {
     let cluster = TestCluster::start(1, 2, 2, &[]).await?;
     let folder = cluster.processes.process_dir(ProcessName::TaskManager(2)).join("incoming");
     std::fs::remove_dir_all(&folder)?;

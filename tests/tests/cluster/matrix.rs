@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::JOB;
 
 #[test]
-fn every_operator_agrees_with_a_plain_program() {
+fn every_operator_matches_its_reference_implementation() {
     let matrix = Path::new(JOB).with_file_name("tidemill-matrix");
     let output = Command::new(matrix).arg("--sample").output().expect("start the matrix");
     let [told, errors] = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());

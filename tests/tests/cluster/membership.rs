@@ -160,7 +160,7 @@ async fn a_new_member_gets_a_snapshot_while_writes_go_on() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_wiped_coordinator_is_replaced_and_never_gets_its_old_number() -> Result<()> {
+async fn wiped_coordinator_is_replaced_under_a_new_node_id() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
     let undisturbed = UndisturbedJob::start(&cluster).await?;
     let leader = cluster.leader().await?;

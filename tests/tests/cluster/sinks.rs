@@ -22,7 +22,7 @@ fn kill_executor(details: &JobDetails) -> Result<()> {
 }
 
 #[tokio::test]
-async fn prepared_parts_are_shown_until_their_commit_is_confirmed() -> Result<()> {
+async fn status_lists_prepared_part_files_until_their_commit_is_confirmed() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 20_000)?;
     let client = orders.cluster.client();

@@ -213,11 +213,11 @@ async fn apart(who: ProcessName, role: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn worker_without_the_checkpoint_mount_is_named() -> Result<()> {
+async fn error_names_the_task_manager_without_the_checkpoint_mount() -> Result<()> {
     apart(ProcessName::TaskManager(1), "").await
 }
 
 #[tokio::test]
-async fn coordinator_without_the_checkpoint_mount_is_named() -> Result<()> {
+async fn error_names_the_coordinator_without_the_checkpoint_mount() -> Result<()> {
     apart(ProcessName::Coordinator(1), "the leader ").await
 }

@@ -103,7 +103,7 @@ async fn job_survives_the_death_of_all_coordinators() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_pause_of_everything_declares_no_process_dead() -> Result<()> {
+async fn pausing_the_whole_cluster_marks_no_process_as_lost() -> Result<()> {
     let cluster = TestCluster::start(3, 2, 2, &[]).await?;
     let submitted = submit(&cluster).await?;
     let before = cluster.until_flowing(submitted.job, 1_000).await?;

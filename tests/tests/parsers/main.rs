@@ -23,7 +23,7 @@ fn mutate(random: &mut Rng, input: &mut Vec<u8>) {
 }
 
 #[test]
-fn mutated_input_breaks_no_parsers_properties() {
+fn parsers_keep_their_invariants_on_fuzzed_input() {
     for target in TARGETS {
         let seeds = (target.seeds)();
         let mut accepted: u64 = 0;

@@ -73,7 +73,7 @@ fn compile_error_ends_the_build_with_the_compilers_message() {
 }
 
 #[tokio::test]
-async fn a_killed_build_leaves_no_compiler_and_the_next_one_goes_on() {
+async fn killed_build_leaves_no_compiler_process_and_can_be_resumed() {
     let files = ["a", "b", "c", "d", "e"].map(|name| (format!("{name}.cc"), format!("int {name}() {{ return 1; }}")));
     let sources = SourceFolder::new(&files.each_ref().map(|(name, code)| (name.as_str(), code.as_str())));
     // This compiler blocks on the second unit while the file `linger` exists.

@@ -5,7 +5,7 @@ use std::fs;
 use super::{report, root};
 
 #[test]
-fn readme_figures_are_recorded() {
+fn readme_figures_match_recorded_measurements() {
     let read = |page: &str| fs::read_to_string(root().join(page)).expect("the page exists");
     let readme = read("README.md");
     let section = readme.split("\n## ").find(|section| section.starts_with("Performance")).expect("the section exists");
@@ -24,7 +24,7 @@ fn numbers(text: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn the_rule_finds_violations() {
+fn rule_finds_unrecorded_figures() {
     assert_eq!(unrecorded("7.4 or 729", "17.4 and 7,729").len(), 2);
     assert_eq!(unrecorded("7,729, or 17.4.", "| 17.4 | 7,729 |"), [] as [&str; 0]);
 }

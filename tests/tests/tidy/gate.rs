@@ -11,7 +11,7 @@ fn bash(script: &str) -> (bool, String) {
 }
 
 #[test]
-fn only_listed_skips_pass() {
+fn only_allowlisted_skip_reasons_pass() {
     let passes = |log: &str| bash(&format!("scripts/check_skips.sh <(printf '{log}')")).0;
     assert!(passes("test a ... ok\\n9 passed, 0 failed, 0 skipped\\n"));
     assert!(passes("SKIPPED: a::b: not root\\n"));

@@ -61,7 +61,7 @@ fn missing_files(page: &str, exists: impl Fn(&str) -> bool) -> Vec<String> {
 }
 
 #[test]
-fn the_rule_finds_violations() {
+fn rule_finds_undefined_guarantees() {
     let page = "| name |\n| `no-zombie` | promise | `a/b.rs` |\n";
     assert_eq!(missing_files(page, |_| false), ["a/b.rs does not exist"]);
     let text = "/// Because of `no-zombie`, `no-ghost` and `the-metric`.\nconst M: &str = \"the-metric\"; // `x`\n";

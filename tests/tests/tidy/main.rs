@@ -83,7 +83,7 @@ fn tests_do_not_sleep() {
 }
 
 #[test]
-fn tests_do_not_skip_unseen() {
+fn tests_do_not_skip_silently() {
     report(&on_sources(hidden_skips));
 }
 

@@ -89,7 +89,7 @@ pub(crate) fn untried(methods: &[String], tried: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn methods_are_found_also_where_macros_make_them() {
+fn macro_generated_methods_are_found() {
     let text = "
 /// impl Nothing { pub fn of_a_comment() {} }
 impl<P: Pipe<Out = u8>, F> Stream<P, F> where P: Pipe {

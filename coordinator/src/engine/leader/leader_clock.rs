@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_ahead_counts_only_when_the_clock_stays_there() {
+    fn forward_clock_jump_is_accepted_only_if_it_persists() {
         let mut clock = LeaderClock::new(at(0), Timestamp(9000));
         assert_eq!(clock.stamp(at(1000), Timestamp(YEAR)), Timestamp(10_000));
         assert_eq!(clock.stamp(at(4000), Timestamp(YEAR + 3000)), Timestamp(13_000));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn submillisecond_steps_accumulate() {
+    fn clock_accumulates_submillisecond_steps() {
         let mut clock = LeaderClock::new(Instant::default(), Timestamp(9000));
         let micros = |micros| Instant::from_origin(Duration::from_micros(micros));
         let stamps: Vec<Timestamp> = (0..5).map(|n| clock.stamp(micros(n * 800), Timestamp(0))).collect();

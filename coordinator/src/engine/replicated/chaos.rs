@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_needs_the_expected_value() {
+    fn compare_and_swap_needs_the_expected_value() {
         let mut state = ChaosState::default();
         let swap = |expect, value| ChaosCommand::CompareAndSet { key: key(), expect, value };
         assert_eq!(state.apply(&swap(Some(1), 2)), ChaosAnswer::Mismatch { found: None });

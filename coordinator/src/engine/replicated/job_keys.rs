@@ -71,7 +71,7 @@ mod tests {
     use crate::engine::fixture::job_id;
 
     #[test]
-    fn only_the_oldest_ended_key_is_forgotten() {
+    fn oldest_idempotency_key_of_an_ended_job_is_evicted_first() {
         let key = |number: u64| JobKey { name: format!("{:05}", 99_999 - number), digest: Digest([0; 32]) };
         let mut keys = JobKeys::default();
         keys.add(&key(0), job_id(0));

@@ -254,7 +254,7 @@ fn job_ids_older_than_the_retained_history_are_refused() {
 }
 
 #[test]
-fn result_survives_even_a_zero_length_history() {
+fn last_ended_job_is_retained_even_with_history_size_zero() {
     let mut log = Log::led();
     let mut uncleaned = spec(5);
     uncleaned.settings.checkpointing = Some(CheckpointSettings::default());
@@ -291,7 +291,7 @@ fn a_client_whose_clock_is_ahead_does_not_lock_out_other_clients() {
 }
 
 #[test]
-fn an_id_from_more_than_a_day_ahead_is_refused_with_the_difference() {
+fn job_id_dated_over_a_day_ahead_is_refused_with_the_clock_skew() {
     let mut log = Log::led();
     let day = 24 * 3_600_000;
     log.state.now = Timestamp(5000);
@@ -367,7 +367,7 @@ fn savepoint_operations_are_encoded_in_format_version_4() {
 }
 
 #[test]
-fn a_key_admits_one_job_and_has_version_5() {
+fn idempotency_key_admits_one_job_and_uses_format_version_5() {
     let submit = |id: u64, digest: u8| {
         let key = super::JobKey { name: "k".to_owned(), digest: tidemill_model::security::Digest([digest; 32]) };
         CommandBody::SubmitKeyedJob { spec: Box::new(spec(id)), key }
@@ -384,7 +384,7 @@ fn a_key_admits_one_job_and_has_version_5() {
 }
 
 #[test]
-fn damaged_durable_bytes_are_refused_by_name() {
+fn decoding_damaged_bytes_fails_and_names_the_value() {
     let bytes = codec::encode(&Log::led().state);
     let error = |bytes: &[u8]| codec::decode::<ClusterState>("snapshot", bytes).expect_err("damaged").to_string();
     assert!(error(&[]).starts_with("cannot decode snapshot: the value is empty"));

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machine_with_a_different_checkpoint_folder_is_named() {
+    fn error_names_the_machine_with_a_different_checkpoint_folder() {
         let told = |elsewhere: &[&str], coordinator| other_folder("/mnt/checkpoints", elsewhere, coordinator);
         assert_eq!(
             told(&["w1"], None),

@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slow_disk_alarm_follows_several_syncs() {
+    fn slow_disk_alarm_needs_several_syncs_to_raise_or_clear() {
         let mut pace = SlowDiskDetector::default();
         let mut changes = Vec::new();
         let millis = [1, 1, 300, 1, 1, 1, 150, 150, 150, 150, 150, 40, 30, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1];

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_names_the_leader() {
+    fn follower_reports_the_current_leader() {
         let mut metrics = elected();
         metrics.state = ServerState::Follower;
         metrics.current_leader = Some(2);

@@ -156,7 +156,7 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId(Uuid::from_u128(7));
 
     #[test]
-    fn an_identity_outlives_its_process() {
+    fn node_identity_survives_a_restart() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let mut first = DataDirectory::open(dir.path()).expect("an empty folder");
         first.plan(CLUSTER).expect("writable");
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_an_identity_are_golden() {
+    fn node_identity_encoding_is_stable() {
         let directory = DirectoryId(Uuid::from_u128(5));
         let identity = Identity { directory, planned: None, member: Some((CLUSTER, NodeId(2))) };
         let hex: String = codec::encode(&identity).iter().map(|byte| format!("{byte:02x}")).collect();

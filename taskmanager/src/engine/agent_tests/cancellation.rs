@@ -82,7 +82,7 @@ fn cancel_kills_a_program_that_hangs_before_execute() {
 }
 
 #[test]
-fn a_cancel_before_the_artifact_is_there_starts_nothing() {
+fn cancel_during_the_artifact_fetch_starts_no_executor() {
     let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0, 1]);
     bench.cancel(0);

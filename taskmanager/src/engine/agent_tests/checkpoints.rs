@@ -130,7 +130,7 @@ fn acknowledgement_from_the_wrong_executor_is_ignored() {
 }
 
 #[test]
-fn an_older_leader_triggers_nothing() {
+fn checkpoint_trigger_from_a_stale_leader_is_refused() {
     let mut bench = AgentFixture::running();
     bench.reconnect(9);
     check(

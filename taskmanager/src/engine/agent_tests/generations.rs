@@ -66,7 +66,7 @@ fn each_executor_gets_the_memory_of_its_own_attempts_slots() {
 }
 
 #[test]
-fn the_exit_of_one_executor_fails_the_attempts_of_its_number_only() {
+fn executor_exit_fails_only_its_own_attempts() {
     let (mut bench, _) = two_generations();
     check(
         bench.exit(TWO, ExitStatus::Signal(9)),
@@ -171,7 +171,7 @@ fn attempt_numbers_are_fenced_per_region() {
 }
 
 #[test]
-fn a_cancel_reaches_the_executor_of_each_attempts_number() {
+fn cancel_is_routed_to_executors_by_attempt_number() {
     let (mut bench, _) = two_generations();
     check(
         bench.directed(TaskManagerCommand::Cancel { attempts: vec![id(0, 0), id(1, 1)] }),

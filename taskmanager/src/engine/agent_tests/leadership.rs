@@ -68,7 +68,7 @@ fn an_acknowledged_attempt_is_not_run_again() {
 }
 
 #[test]
-fn a_running_attempt_is_not_forgotten_by_an_acknowledgement() {
+fn acknowledgement_does_not_remove_a_running_attempt() {
     let mut bench = AgentFixture::running();
     bench.directed(TaskManagerCommand::Acknowledge { attempts: vec![id(0, 0)] });
     assert_eq!(bench.agent.report().attempts.len(), 2);

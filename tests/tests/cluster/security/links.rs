@@ -45,7 +45,7 @@ async fn forward(listener: TcpListener, target: String, pace: Duration) -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_works_through_one_followers_port() -> Result<()> {
+async fn client_needs_to_reach_only_one_follower() -> Result<()> {
     if !is_root_or_skip() {
         return Ok(());
     }
@@ -157,7 +157,7 @@ async fn unjoined_coordinator_does_not_end_the_leader_search() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_joining_coordinator_does_not_advise_init() -> Result<()> {
+async fn joining_coordinators_error_says_that_it_is_still_joining() -> Result<()> {
     let mut site = TestDeployment::secured(1, 0, &[]).await?;
     // The leader cannot reach this address, so the coordinator gets the keys but is never adopted.
     let advertised = format!("-Dcoordinator.host={}", site.host("unused"));

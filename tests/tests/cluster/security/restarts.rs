@@ -14,7 +14,7 @@ use super::site::{REMOTE, TestDeployment, causes, release};
 const DRAINS: &str = "-Dtaskmanager.drain-timeout=10 min";
 
 #[tokio::test]
-async fn may_stop_guards_the_quorum_and_the_jobs() -> Result<()> {
+async fn may_stop_command_refuses_if_quorum_or_jobs_are_at_risk() -> Result<()> {
     let mut site = TestDeployment::secured(3, 2, &[DRAINS]).await?;
     site.start("w2", &[REMOTE]).await?;
     site.until_complete().await?;

@@ -10,7 +10,7 @@ use tidemill_tests::load::waiting_job;
 use super::site::{REMOTE, TestDeployment, succeeded};
 
 #[tokio::test]
-async fn a_key_starts_one_job_even_after_the_history_forgets_it() -> Result<()> {
+async fn idempotency_key_outlives_the_job_history() -> Result<()> {
     let options = [REMOTE, "-Dcoordinator.history.size=1", "-Dcoordinator.raft.snapshot-every=5"];
     let mut site = TestDeployment::secured(1, 1, &options[1..]).await?;
     let endless = "run -d --key a JOB -- sequence 100000 10 out";

@@ -96,7 +96,7 @@ async fn proxy_follows_a_leader_kill_and_ends_with_its_program() -> Result<()> {
 }
 
 #[tokio::test]
-async fn secret_opens_only_for_its_owners_jobs_and_stays_off_disk() -> Result<()> {
+async fn secret_reaches_only_its_owners_jobs_and_stays_off_disk() -> Result<()> {
     let mut site = TestDeployment::secured(3, 2, &[]).await?;
     site.add_user("ann", "submitter")?;
     site.add_user("bob", "submitter")?;

@@ -71,7 +71,7 @@ fn ticks(manager: &mut ResourceManager, from: u64, to: u64) -> Vec<Action> {
 }
 
 #[test]
-fn task_manager_counts_only_after_its_report() {
+fn task_managers_slots_are_granted_only_after_its_report() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), request(5, &[("default", 1)]));
@@ -94,7 +94,7 @@ fn released(n: u128, job: u64) -> Vec<Action> {
 }
 
 #[test]
-fn leftovers_of_ended_jobs_are_released() {
+fn task_manager_is_told_to_release_ended_jobs() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     let running = report(attempt(&spec(5), 0, 0, 0), ExecutionState::Running);
@@ -104,7 +104,7 @@ fn leftovers_of_ended_jobs_are_released() {
 }
 
 #[test]
-fn lost_release_is_repeated_at_the_next_report() {
+fn lost_release_command_is_resent_after_the_next_report() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     let message = report_message(vec![], vec![job_id(5)]);
@@ -343,7 +343,7 @@ fn older_task_manager_reconnects_after_a_job_master_restart() {
 }
 
 #[test]
-fn slots_of_a_broken_stream_are_granted_after_the_next_report() {
+fn disconnected_task_managers_slots_are_granted_after_its_next_report() {
     let slot = |index| SlotId { task_manager: task_manager(1).id, index };
     let mut manager = ResourceManager::new(FailureDetectorSettings::default(), [(slot(0), job_id(6))]);
     manager.step(at(0), hello(1, 1));

@@ -34,7 +34,7 @@ fn groups(first: u32, second: u32) -> SlotRequirements {
 }
 
 #[test]
-fn slots_are_granted_after_the_awaited_reports() {
+fn slot_grants_wait_for_task_manager_reports() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 2);
     pool.request(job(1), FIRST, slots(1), vec![]);
@@ -96,7 +96,7 @@ fn duplicate_pending_request_counts_once() {
 }
 
 #[test]
-fn a_request_that_is_withdrawn_is_not_met() {
+fn withdrawn_slot_request_gets_no_slots() {
     let mut pool = SlotPool::default();
     pool.request(job(1), FIRST, slots(2), vec![]);
     pool.request(job(1), SlotRequestId(2), SlotRequirements::default(), vec![]);

@@ -151,7 +151,7 @@ async fn an_overloaded_job_master_does_not_end_the_leadership() {
 }
 
 #[tokio::test]
-async fn cluster_time_advances_after_a_leader_a_year_ahead() {
+async fn cluster_time_advances_after_a_leaders_clock_was_a_year_ahead() {
     let log = Arc::new(MemoryLog::default());
     let ahead = Timestamp(Clock::default().wall().0 + 365 * 24 * 3_600_000);
     let body = CommandBody::LeaderStarted { node: NodeId(1), term: 1 };
@@ -167,7 +167,7 @@ async fn cluster_time_advances_after_a_leader_a_year_ahead() {
 }
 
 #[tokio::test]
-async fn a_job_that_publishes_its_output_can_be_cancelled() {
+async fn job_can_be_cancelled_while_committing_its_output() {
     let log = Arc::new(MemoryLog::default());
     let spec = spec(5);
     let job = spec.id;

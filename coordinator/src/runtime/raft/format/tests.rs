@@ -138,7 +138,7 @@ fn openrafts_types_round_trip_through_the_durable_ones() {
 }
 
 #[test]
-fn a_flipped_bit_and_a_cut_value_are_refused() {
+fn corrupt_and_truncated_values_are_refused() {
     let sealed = seal(&DurableVote { term: 300, node: 2, committed: true });
     for index in 0..sealed.len() {
         let mut damaged = sealed.clone();

@@ -32,7 +32,7 @@ async fn openrafts_storage_suite_passes() {
 }
 
 #[tokio::test]
-async fn a_damaged_log_entry_is_an_error_that_names_its_place() {
+async fn damaged_log_entry_error_names_its_location() {
     use openraft::storage::RaftLogReader;
     let dir = tempfile::tempdir().expect("a temporary folder");
     let (mut log, machine) = open(&dir);
@@ -44,7 +44,7 @@ async fn a_damaged_log_entry_is_an_error_that_names_its_place() {
 }
 
 #[tokio::test]
-async fn a_log_with_a_hole_or_a_lost_end_is_refused() {
+async fn log_with_a_gap_or_a_missing_tail_is_refused() {
     use openraft::entry::RaftEntry;
     use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
@@ -110,7 +110,7 @@ async fn an_entry_of_a_newer_release_stops_the_replica() {
 }
 
 #[tokio::test]
-async fn a_damaged_vote_is_an_error_that_names_its_place() {
+async fn damaged_vote_error_names_its_location() {
     use openraft::storage::{RaftLogReader, RaftLogStorage};
 
     use crate::runtime::raft::types::Vote;

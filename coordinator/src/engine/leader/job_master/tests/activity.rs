@@ -16,7 +16,7 @@ impl Harness {
 }
 
 #[test]
-fn activity_reports_pending_failed_and_subtask_times() {
+fn status_shows_pending_and_failed_checkpoints_and_subtask_times() {
     let mut harness = Harness::run(checkpointed());
     harness.now += SECOND;
     ALL[..3].iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));

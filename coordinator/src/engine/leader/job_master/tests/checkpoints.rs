@@ -331,7 +331,7 @@ fn new_leader_uses_the_acknowledgement_of_a_finished_task() {
 }
 
 #[test]
-fn a_new_leader_announces_a_completion_until_all_attempts_confirm_it() {
+fn new_leader_resends_checkpoint_completion_until_all_confirm_it() {
     let mut former = Harness::run(checkpointed());
     ALL.iter().for_each(|&place| drop(former.acknowledge(place, 0, 1)));
     let mut harness = Harness::inherit(former.master.job().clone());

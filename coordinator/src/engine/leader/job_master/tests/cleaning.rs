@@ -12,7 +12,7 @@ use crate::engine::leader::job_master::StorageAnswer;
 use crate::engine::replicated::Garbage;
 
 #[test]
-fn files_of_an_aborted_checkpoint_are_collected() {
+fn files_of_an_aborted_checkpoint_are_deleted() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.tick_after(SECOND);

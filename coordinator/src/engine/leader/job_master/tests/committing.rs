@@ -97,7 +97,7 @@ fn new_leader_continues_a_failing_commit() {
 }
 
 #[test]
-fn a_cancelled_commit_is_not_repeated_and_its_checkpoint_stays() {
+fn cancelling_stops_commit_retries_and_retains_the_checkpoint() {
     let mut harness = committing(checkpointed());
     let last = harness.latest();
     assert_eq!(harness.step(JobMasterEvent::CommitUnwanted), "", "the try that is under way may succeed");

@@ -156,7 +156,7 @@ fn a_job_cancelled_before_it_had_slots_ends_at_once() {
 }
 
 #[test]
-fn job_cancelled_during_the_restart_delay_waits_for_no_task() {
+fn job_cancelled_during_the_restart_delay_does_not_wait_for_tasks() {
     let mut harness = Harness::running();
     harness.fail(0, 0, FailureKind::ExecutorLost);
     harness.stopped(0);

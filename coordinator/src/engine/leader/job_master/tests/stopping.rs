@@ -27,7 +27,7 @@ impl Harness {
 }
 
 #[test]
-fn a_job_is_suspended_by_the_entry_that_completes_its_savepoint() {
+fn one_log_entry_completes_the_savepoint_and_suspends_the_job() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     expect![[r#"
@@ -73,7 +73,7 @@ fn savepoint_timeout_leaves_the_job_running() {
 }
 
 #[test]
-fn a_requested_savepoint_starts_at_once_and_stops_nothing() {
+fn savepoint_starts_at_once_and_leaves_the_job_running() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     let wanted = harness.step(SAVEPOINT_WANTED);
@@ -140,7 +140,7 @@ fn savepoint_is_retained_until_its_copy_completes() {
 }
 
 #[test]
-fn a_job_without_checkpoints_is_not_suspended_but_drains() {
+fn job_without_checkpoints_can_be_drained_but_not_suspended() {
     let mut harness = Harness::running();
     let mut replica: JobState = harness.master.job().clone();
     let suspend = CommandBody::StopJob { job: harness.spec.id, how: StopMode::Suspend };

@@ -40,7 +40,7 @@ fn undelivered_deployment_is_resent_with_the_same_id() {
 }
 
 #[test]
-fn restarted_task_manager_has_lost_its_scheduled_attempts() {
+fn attempts_on_a_restarted_task_manager_count_as_lost() {
     let mut harness = Harness::inherit(Harness::running_job());
     let reports = harness.running_reports(0);
     harness.register(1, reports);

@@ -83,7 +83,7 @@ pub(super) fn document() -> Value {
 mod tests {
     /// The dashboard's scripts are type-checked against this file.
     #[test]
-    fn the_stored_document_is_current() {
+    fn checked_in_openapi_document_is_current() {
         expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json")]
             .assert_eq(&format!("{:#}\n", super::document()));
     }
