@@ -117,7 +117,7 @@ async fn run_offline(offline: OfflineCommand) -> anyhow::Result<()> {
         OfflineCommand::Recover { dir, force_new_cluster, confirm, jobs } => {
             let plan = RecoveryPlan::recover(&dir, &jobs).await?;
             if !force_new_cluster {
-                say(&format!("{}\nNothing was changed. To go on, give --force-new-cluster.\n", plan.report))?;
+                say(&format!("{}\nNothing was changed. To continue, pass --force-new-cluster.\n", plan.report))?;
                 return Ok(());
             }
             (plan, confirm)

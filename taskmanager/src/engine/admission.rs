@@ -30,12 +30,18 @@ impl Agent {
     pub fn admit(&self, handshake: &Handshake) -> ConnectionAdmission {
         if handshake.to != self.settings.task_manager {
             let here = self.settings.task_manager;
-            return ConnectionAdmission::Refused(format!("task manager {} is not here, this is {here}", handshake.to));
+            return ConnectionAdmission::Refused(format!(
+                "the connection is for task manager {}, but reached {here}",
+                handshake.to
+            ));
         }
         match self.cluster {
             None => return ConnectionAdmission::NotYet,
             Some(cluster) if cluster != handshake.cluster => {
-                return ConnectionAdmission::Refused(format!("this is cluster {cluster}, not {}", handshake.cluster));
+                return ConnectionAdmission::Refused(format!(
+                    "the connection is for cluster {}, but reached cluster {cluster}",
+                    handshake.cluster
+                ));
             }
             Some(_) => {}
         }

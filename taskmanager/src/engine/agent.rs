@@ -223,13 +223,13 @@ impl Agent {
     fn lawful(&mut self, epoch: LeaderEpoch, task_manager: TaskManagerId, outbox: &mut Outbox) -> bool {
         let here = self.settings.task_manager;
         if task_manager != here {
-            outbox.refuse(format!("a command for task manager {task_manager} reached {here}"));
+            outbox.refuse(format!("a command for task manager {task_manager} was misdirected to {here}"));
             return false;
         }
         match self.fence.admit(epoch) {
             FenceOutcome::Current => true,
             FenceOutcome::Stale { fence } => {
-                outbox.refuse(format!("a command of leader epoch {epoch}, epoch {fence} has begun"));
+                outbox.refuse(format!("the command's leader epoch {epoch} is older than the current epoch {fence}"));
                 false
             }
         }
@@ -238,7 +238,7 @@ impl Agent {
     fn welcomed(&mut self, epoch: LeaderEpoch, to: TaskManagerId, cluster: ClusterId, outbox: &mut Outbox) {
         let here = self.settings.task_manager;
         if to != here {
-            let reason = format!("a welcome for task manager {to} reached {here}");
+            let reason = format!("a registration reply for task manager {to} was misdirected to {here}");
             return outbox.push(Action::DropSession { reason });
         }
         if let Some(known) = self.cluster.filter(|&known| known != cluster) {
@@ -251,7 +251,7 @@ impl Agent {
         // Raise the fence before reporting, so that an older leader cannot change the reported state.
         let mut raised = self.fence;
         if let FenceOutcome::Stale { fence } = raised.admit(epoch) {
-            let reason = format!("the leader has epoch {epoch}, epoch {fence} has begun");
+            let reason = format!("the leader's epoch {epoch} is older than the current epoch {fence}");
             return outbox.push(Action::DropSession { reason });
         }
         if !mutant::active(Mutant::ReportBeforeFence) {

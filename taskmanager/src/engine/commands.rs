@@ -48,7 +48,8 @@ impl Agent {
         let superseded =
             deployment.start.iter().find_map(|id| Some((id.vertex, hosted.superseded(id.vertex, number)?)));
         if let Some((vertex, current)) = superseded {
-            let reason = format!("cannot deploy {name}: attempt {current} of subtask {vertex} is or was here");
+            let reason =
+                format!("cannot deploy {name}: attempt {current} of subtask {vertex} was already deployed here");
             return outbox.refuse(reason);
         }
         hosted.know(&deployment.start);

@@ -208,7 +208,7 @@ impl Agent {
             let what = if generation.cancellation_overdue(now) {
                 format!("a task did not stop within {limit:?} of its cancellation")
             } else if generation.removal_waits() && generation.start_overdue(now, limit) {
-                format!("the program did not reach execute() within {limit:?}, to remove staged output")
+                format!("the program did not reach execute() within {limit:?} when started to remove staged output")
             } else if generation.start_overdue(now, start_limit) {
                 let key = TASKMANAGER_EXECUTOR_START_TIMEOUT.key();
                 format!(

@@ -37,7 +37,7 @@ impl LeaderAbsence {
         let mut line = format!("no leader found for {absent_s} s (coordinator.addresses = {addresses}): {reason}");
         if let Some(timeout) = orphan_timeout {
             let left_s = timeout.saturating_sub(absent).as_secs();
-            line += &format!("; the tasks that run here end in {left_s} s without one (taskmanager.orphan-timeout)");
+            line += &format!("; unless a leader is found, tasks here end in {left_s} s (taskmanager.orphan-timeout)");
         }
         Some(line)
     }
@@ -57,8 +57,8 @@ mod tests {
         let mut absence = LeaderAbsence::new(second(10));
         assert_eq!(absence.line(second(12), &addresses, "refused", timeout), None, "it may be an election");
         expect![
-            "no leader found for 4 s (coordinator.addresses = a:6123,b:6123): refused; the tasks that run here end in \
-             596 s without one (taskmanager.orphan-timeout)"
+            "no leader found for 4 s (coordinator.addresses = a:6123,b:6123): refused; unless a leader is found, \
+             tasks here end in 596 s (taskmanager.orphan-timeout)"
         ]
         .assert_eq(&absence.line(second(14), &addresses, "refused", timeout).unwrap_or_default());
         assert_eq!(absence.line(second(99), &addresses, "refused", timeout), None, "once is enough");

@@ -196,7 +196,7 @@ async fn check_executable(path: &Path) -> Result<(), String> {
         File::open(path).await?.take(limit).read_to_end(&mut header).await?;
         io::Result::Ok(header)
     };
-    let header = read.await.map_err(|error| format!("cannot read its header: {error}"))?;
+    let header = read.await.map_err(|error| format!("cannot read the artifact's header: {error}"))?;
     check_elf(&header)
 }
 

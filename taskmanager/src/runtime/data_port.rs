@@ -82,7 +82,7 @@ async fn receive(
     if version != DATA_PROTOCOL_VERSION {
         metrics.refuse_connection(RefusalReason::Version);
         let here = DATA_PROTOCOL_VERSION;
-        let reason = format!("protocol version {version}, this release speaks {here}");
+        let reason = format!("the peer uses protocol version {version}, but this release uses {here}");
         warn!("refused a data connection: {reason}");
         return last_words(socket, Answer::Refused, &reason).await;
     }

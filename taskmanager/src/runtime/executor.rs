@@ -113,7 +113,7 @@ async fn prepare(job: JobId, coordinators: &Coordinators, user: u32) -> Result<(
     }
     let secrets = if secured { secrets::fetch(job, coordinators).await? } else { Secrets::new() };
     let relay = Relay::start(coordinators.guard.clone(), job, user, coordinators.peer_timeout()).await;
-    Ok((secrets, Some(relay.map_err(|error| format!("cannot open its relay port: {error}"))?)))
+    Ok((secrets, Some(relay.map_err(|error| format!("cannot open the executor's relay port: {error}"))?)))
 }
 
 fn lost(message: String) -> Failure {
@@ -250,7 +250,7 @@ async fn pass_connections(socket: OwnedFd, mut queue: mpsc::Receiver<Connection>
         let bytes = connection.handshake.encode_to_vec();
         let sent = socket.async_io(Interest::WRITABLE, |socket| pass(socket, &bytes, &connection.socket)).await;
         if let Err(error) = sent {
-            warn!("cannot pass data connection to the executor: {error}; its peer dials again");
+            warn!("cannot pass data connection to the executor: {error}; the sender will reconnect");
         } else if connection.plain {
             plain.keep(connection.socket);
         }

@@ -59,7 +59,7 @@ async fn ready(State(shown): State<HttpState>) -> (StatusCode, String) {
             .avoided
             .borrow()
             .as_ref()
-            .map(|reason| format!("avoided: {reason}; correct that, and restart the task manager"))
+            .map(|reason| format!("avoided by the scheduler: {reason}; correct that, and restart the task manager"))
     } else {
         Some("not registered: no leader found; see coordinator.addresses".to_owned())
     };

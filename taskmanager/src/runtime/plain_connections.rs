@@ -20,7 +20,7 @@ impl PlaintextConnections {
     }
 
     pub(crate) fn keep(&mut self, socket: TcpStream) {
-        let note = format!("job {} receives plain records; drain and restart this task manager", self.job);
+        let note = format!("job {} receives records without TLS; drain and restart this task manager", self.job);
         self.sockets.push((socket, self.guard.note_plain_use(&note)));
     }
 

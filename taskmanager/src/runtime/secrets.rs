@@ -31,7 +31,7 @@ pub(crate) async fn fetch(job: JobId, coordinators: &Coordinators) -> Result<Sec
         match Channels::new(coordinators.guard.clone()).ask(&coordinators.leader_first(), call).await {
             Ok(answer) => return Ok(convert::secrets(answer.secrets)),
             Err(status) if status.code() == Code::Unavailable => debug!("cannot fetch secrets: {}", status.message()),
-            Err(status) => return Err(format!("cannot fetch its secrets: {}", status.message())),
+            Err(status) => return Err(format!("cannot fetch the job's secrets: {}", status.message())),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }

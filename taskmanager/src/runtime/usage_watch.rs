@@ -88,7 +88,7 @@ impl ResourceMonitor {
             // A debugger's stop has a small letter.
             stopped = if statuses.first().is_some_and(|status| status.contains("State:\tT")) { stopped + 1 } else { 0 };
             if stopped >= STOPPED_MAX {
-                return Some(format!("a signal had stopped it for {:?}", INTERVAL * STOPPED_MAX));
+                return Some(format!("a stop signal had suspended the process for {:?}", INTERVAL * STOPPED_MAX));
             }
             let Usage { mut resident_bytes, data_bytes, threads } = Usage::of(&statuses);
             // The exact figure is slow to read, so it only confirms a sum that matters.
@@ -158,6 +158,6 @@ mod tests {
         let mut child = std::process::Command::new("sh").args(["-c", "kill -STOP $$"]).spawn().unwrap();
         let reason = ResourceMonitor::new(child.id(), Limits { memory_bytes: None, threads: None }).excess().await;
         child.kill().and_then(|()| child.wait()).unwrap();
-        assert_eq!(reason.as_deref(), Some("a signal had stopped it for 10s"));
+        assert_eq!(reason.as_deref(), Some("a stop signal had suspended the process for 10s"));
     }
 }

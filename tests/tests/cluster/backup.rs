@@ -171,7 +171,7 @@ async fn the_last_survivor_of_a_lost_quorum_begins_a_new_cluster() -> Result<()>
         report.contains("Lost: whatever the other coordinators (coordinator-1 (node 1), coordinator-3 (node 3))"),
         "{report}"
     );
-    assert!(report.contains("give --force-new-cluster") && report.contains(&known.id.to_string()), "{report}");
+    assert!(report.contains("pass --force-new-cluster") && report.contains(&known.id.to_string()), "{report}");
     let refused = tidemill(&["admin", "recover", "--dir", dir, "--force-new-cluster", "--confirm", "sure"])?;
     assert!(!refused.status.success(), "a recovery needs its sentence");
     let confirm = phrase(&refused)?;

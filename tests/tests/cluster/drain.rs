@@ -62,7 +62,7 @@ async fn drained_task_manager_gets_no_tasks_until_restarted() -> Result<()> {
     let output = cluster.path("waits");
     let path = output.to_str().context("a UTF-8 path")?;
     let waits = cluster.submit(Path::new(JOB), &["sequence", "1000", "100000", path, "-p", "2"]).await?;
-    let told = format!("task manager {drained} is draining and gives none");
+    let told = format!("task manager {drained} is draining and offers no slots");
     let says = |details: &JobDetails| details.waiting_reason.as_ref().is_some_and(|reason| reason.contains(&told));
     cluster.until_job(waits.job, "the new job waits, and says for whom", says).await?;
 

@@ -266,7 +266,7 @@ impl CheckpointCoordinator {
         }
         self.failures += 1;
         let exhausted = self.failures > self.settings.failures_tolerable;
-        let text = format!("checkpoint {id}: {reason}; {} in a row have failed", self.failures);
+        let text = format!("checkpoint {id}: {reason}; consecutive failed checkpoints: {}", self.failures);
         self.drop_pending(now, id, reason, wishes);
         if exhausted {
             wishes.push(CheckpointRequest::Fail(text));

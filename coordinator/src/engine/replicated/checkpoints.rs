@@ -173,7 +173,7 @@ impl Checkpoints {
             return Err(format!("checkpoint {:?} was completed but not reserved", self.latest()));
         }
         if self.folder_is_garbage && !(self.completed.is_empty() && self.garbage.is_empty()) {
-            return Err("the folder is garbage, and yet something in it is listed".to_owned());
+            return Err("the checkpoint folder is marked for deletion, but still has tracked files".to_owned());
         }
         let needed = self.needed();
         match self.garbage.keys().find(|path| needed.contains(*path)) {

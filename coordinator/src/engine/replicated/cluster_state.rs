@@ -298,15 +298,18 @@ impl ClusterState {
         let ended: BTreeSet<JobId> = self.ended.iter().copied().collect();
         for (id, job) in &self.jobs {
             if job.status.is_terminal() != ended.contains(id) {
-                return Err(format!("job {id} is {} but its place among the ended differs", job.status));
+                return Err(format!("job {id} is {}, which contradicts the list of ended jobs", job.status));
             }
             job.check_invariants().map_err(|broken| format!("job {id}: {broken}"))?;
         }
         if ended.iter().any(|job| !self.jobs.contains_key(job)) {
-            return Err("an ended job has been forgotten without leaving the list".to_owned());
+            return Err("the list of ended jobs contains an unknown job".to_owned());
         }
         if self.purge_horizon_ms > self.now.0 {
-            return Err(format!("ids are refused up to {} ms, and it is {}", self.purge_horizon_ms, self.now));
+            return Err(format!(
+                "the job id purge horizon, {} ms, is after the current time, {}",
+                self.purge_horizon_ms, self.now
+            ));
         }
         Ok(())
     }

@@ -394,16 +394,16 @@ impl JobState {
         }
         let once = |vertex: &ExecutionVertexId| scheduled.contains_key(vertex) != self.awaiting.contains(vertex);
         if let Some(vertex) = self.spec.graph.execution_vertices().find(|vertex| !once(vertex)) {
-            return Err(format!("{vertex} is neither scheduled nor awaiting an attempt, or both"));
+            return Err(format!("{vertex} must be either scheduled or awaiting an attempt, and not both"));
         }
         if scheduled.values().any(|attempt| Some(attempt.attempt) > self.last_attempt) {
-            return Err("an attempt has a number beyond the last one".to_owned());
+            return Err("a scheduled attempt's number exceeds the job's last attempt number".to_owned());
         }
         if self.status == JobStatus::Running && !self.awaiting.is_empty() {
             return Err("the job is running although subtasks await their attempts".to_owned());
         }
         if self.suspended_at.is_some_and(|id| !self.checkpoints.completed.contains_key(&id)) {
-            return Err("the checkpoint that it was suspended at is not retained".to_owned());
+            return Err("the checkpoint at which the job was suspended is not retained".to_owned());
         }
         self.checkpoints.check_invariants()
     }

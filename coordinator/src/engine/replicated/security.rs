@@ -135,7 +135,7 @@ impl SecurityState {
         match command {
             SecurityCommand::SetKeys { keys, .. } if keys.version == self.keys.version + 1 => self.set_keys(keys),
             SecurityCommand::SetKeys { .. } => {
-                return Err("another command changed the keys; repeat the command".to_owned());
+                return Err("another command changed the cluster's keys meanwhile; repeat the command".to_owned());
             }
             SecurityCommand::AddUser { name, user } => self.add_user(name, user)?,
             SecurityCommand::ResetUser { name, role, token } => {
@@ -207,8 +207,10 @@ impl SecurityState {
     fn add_user(&mut self, name: &str, user: &User) -> Result<(), String> {
         match self.users.get(name) {
             Some(known) if known == user => Ok(()),
-            Some(_) => Err(format!("{name} exists; `tidemill user reset {name}` creates a new token")),
-            None if self.users.len() >= USERS_MAX => Err(format!("{USERS_MAX} users are the limit; remove one")),
+            Some(_) => Err(format!("user {name} already exists; `tidemill user reset {name}` creates a new token")),
+            None if self.users.len() >= USERS_MAX => {
+                Err(format!("the cluster has the maximum of {USERS_MAX} users; remove one"))
+            }
             None => {
                 self.users.insert(name.to_owned(), user.clone());
                 Ok(())

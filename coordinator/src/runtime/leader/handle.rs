@@ -261,8 +261,8 @@ impl LeaderHandle {
             return Ok(());
         }
         let message = format!(
-            "cannot save job {job}: checkpoints are disabled; run it with execution.checkpointing.interval and \
-                 .dir"
+            "cannot take savepoint of job {job}: checkpoints are disabled; run it with \
+                 execution.checkpointing.interval and .dir"
         );
         Err(Error::Refused { message })
     }

@@ -80,7 +80,7 @@ async fn describe(
         }
         storage.describe_checkpoint(checkpoint).await.map_err(|error| error.to_string())
     };
-    let too_long = || format!("writing the checkpoint's description took over {DESCRIPTION_LIMIT:?}");
+    let too_long = || format!("writing the checkpoint's metadata took over {DESCRIPTION_LIMIT:?}");
     let outcome = tokio::time::timeout(DESCRIPTION_LIMIT, describe).await.unwrap_or_else(|_| Err(too_long()));
     StorageAnswer::Described(checkpoint.checkpoint, outcome)
 }

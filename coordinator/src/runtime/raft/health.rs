@@ -79,7 +79,7 @@ impl RaftLog {
         let refusals = self.refusals();
         let refusals = refusals
             .iter()
-            .map(|(node, reason)| format!("this coordinator and node {node} refuse each other: {reason}"));
+            .map(|(node, reason)| format!("this coordinator and node {node} reject each other's Raft calls: {reason}"));
         let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner).clone().into_values();
         failure.into_iter().chain(difference).chain(withheld).chain(refusals).chain(concerns).collect()
     }

@@ -34,8 +34,8 @@ pub(super) const DIVERGED: &str = "the leader's log differs";
 /// Describes a conflict between the leader's log and the applied entries, starting at `index`.
 pub(super) fn diverged(index: u64, applied: u64) -> String {
     format!(
-        "{DIVERGED} from entry {index} on, and this replica has applied its own up to {applied}: a coordinator has lost what \
-         it had acknowledged, and the cluster has lost decisions with it"
+        "{DIVERGED} from entry {index} on, and this replica has applied entries up to {applied}: a coordinator \
+         lost acknowledged writes, so the cluster has lost committed entries"
     )
 }
 

@@ -31,7 +31,7 @@ enum AddressOwner {
 fn judge(node: NodeId, known: &Member, own: &Member, answer: AddressOwner) -> Option<String> {
     let there = &known.raft_address;
     let here = &own.raft_address;
-    let place = format!("the cluster has node {node} ({}) at {there}, and this coordinator is at {here}", known.name);
+    let place = format!("node {node} ({}) is registered at {there}, but this coordinator is at {here}", known.name);
     match answer {
         AddressOwner::Itself => None,
         AddressOwner::Absent if there == here => None,

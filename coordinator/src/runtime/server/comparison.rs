@@ -130,12 +130,12 @@ async fn compare(replica: &Replica, channels: &Channels) {
     match judge(own.1, &found, voters.len()) {
         ReplicaComparison::Agrees => replica.log.note_difference(None),
         ReplicaComparison::Differs(nodes) => {
-            let reason = format!("its state at log index {} is not that of {}", own.0, names(&nodes));
+            let reason = format!("this replica's state at log index {} differs from that of {}", own.0, names(&nodes));
             replica.log.note_difference(Some(reason));
         }
         ReplicaComparison::Outvoted(nodes) => {
             let names = names(&nodes);
-            replica.log.give_up(format!("its state at log index {} is not that of {names}, a majority", own.0));
+            replica.log.give_up(format!("its state at log index {} differs from the majority's ({names})", own.0));
         }
     }
 }

@@ -75,7 +75,7 @@ fn readiness(node: &Node) -> Result<(), String> {
     match leadership {
         Leadership::Leader { .. } | Leadership::Follower { leader: Some(_) } => Ok(()),
         Leadership::Follower { leader: None } if replica.log.members().is_empty() => Err(format!(
-            "member of cluster {}, which has no first entry yet{}",
+            "member of cluster {}, but has received no Raft log entry yet{}",
             replica.cluster,
             refusals(&replica.log)
         )),
@@ -89,6 +89,6 @@ fn refusals(log: &RaftLog) -> String {
     let refusals = log.refusals();
     refusals
         .iter()
-        .map(|(node, reason)| format!("; node {node} and this coordinator refuse each other: {reason}"))
+        .map(|(node, reason)| format!("; node {node} and this coordinator reject each other's Raft calls: {reason}"))
         .collect()
 }

@@ -127,7 +127,9 @@ impl OperationRunner {
             })?;
             if status.is_terminal() || self.handle.age(operation.began) > limit.saturating_add(GRACE) {
                 let reason = format!("no checkpoint has completed, and the job is {status}");
-                return Err(Error::Job(format!("cannot save job {job}: {reason}; see `tidemill checkpoints {job}`")));
+                return Err(Error::Job(format!(
+                    "cannot take savepoint of job {job}: {reason}; see `tidemill checkpoints {job}`"
+                )));
             }
             self.handle.trigger_savepoint(job, Some(operation.after)).await?;
             sleep(POLL).await;

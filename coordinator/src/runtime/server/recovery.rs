@@ -252,7 +252,7 @@ fn recovery_report(
          A new cluster begins with this coordinator alone.\n\
          \x20 Lost: whatever the other coordinators ({}) decided after index {last_index}. Submissions, cancellations, \
          completed checkpoints and ends of jobs that clients were told of may be among it.\n\
-         \x20 Made true: the last {undecided} entries of this log, which may never have been decided.\n\
+         \x20 Committed now: the last {undecided} entries of this log, which may never have reached a majority.\n\
          \x20 Repeated: each unfinished job starts again from its newest checkpoint. Records after it are processed again; \
          output that was published after it, or by a job whose end is lost, may appear twice.\n",
         if others.is_empty() { "none".to_owned() } else { others.join(", ") },

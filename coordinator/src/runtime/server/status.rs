@@ -209,7 +209,7 @@ fn delayed_stop(job: &JobState, activity: Option<&leader::CheckpointActivity>) -
         | JobStatus::Finished(_)
         | JobStatus::Failed(_) => return None,
     };
-    job.stop.map(|_| format!("a stop waits until {obstacle}; `tidemill cancel` ends the job at once"))
+    job.stop.map(|_| format!("the job cannot stop until {obstacle}; `tidemill cancel` ends the job at once"))
 }
 
 /// Derives attempts from the last schedule when no observations are available. In an ended job, attempts without a

@@ -73,7 +73,7 @@ fn cancel_kills_a_program_that_hangs_before_execute() {
     check(
         bench.step(Event::Tick),
         expect![[r#"
-        tell leader: abort failed (executor lost: the executor was killed: the program did not reach execute() within 30s, to remove staged output)
+        tell leader: abort failed (executor lost: the executor was killed: the program did not reach execute() within 30s when started to remove staged output)
         kill executor-2
     "#]],
     );

@@ -136,7 +136,7 @@ fn checkpoint_trigger_from_a_stale_leader_is_refused() {
     check(
         bench.checkpoint(CheckpointAction::Trigger(CheckpointKind::Periodic), 3, &[id(0, 0)]),
         expect![[r#"
-        refuse: a command of leader epoch 5, epoch 9 has begun
+        refuse: the command's leader epoch 5 is older than the current epoch 9
     "#]],
     );
 }

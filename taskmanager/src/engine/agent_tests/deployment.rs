@@ -60,7 +60,7 @@ fn a_lower_attempt_number_is_refused() {
     check(
         bench.deploy(2, &[0, 1]),
         expect![
-            "refuse: cannot deploy attempt 2 of job 00000000000000000000000000000004: attempt 3 of subtask v0[0] is or was here\n"
+            "refuse: cannot deploy attempt 2 of job 00000000000000000000000000000004: attempt 3 of subtask v0[0] was already deployed here\n"
         ],
     );
 }
@@ -138,7 +138,7 @@ fn data_connections_reach_the_ready_executor_of_their_attempt_only() {
     assert_eq!(bench.agent.admit(&here), ConnectionAdmission::Accepted(ONE));
     assert_eq!(bench.agent.admit(&Handshake { attempt: AttemptNumber(2), ..here }), ConnectionAdmission::NotYet);
     assert_eq!(bench.agent.admit(&Handshake { attempt: AttemptNumber(0), ..here }), ConnectionAdmission::NotYet);
-    assert!(refused(bench.agent.admit(&Handshake { to: ELSEWHERE, ..here })).contains("is not here"));
+    assert!(refused(bench.agent.admit(&Handshake { to: ELSEWHERE, ..here })).contains("is for task manager"));
     let foreign = ClusterId(Uuid::from_u128(77));
     assert!(refused(bench.agent.admit(&Handshake { cluster: foreign, ..here })).contains("cluster"));
 }

@@ -133,13 +133,13 @@ fn ended_attempt_of_a_removed_executor_is_not_rerun() {
     check(
         bench.deploy(0, &[0]),
         expect![[r#"
-            refuse: cannot deploy attempt 0 of job 00000000000000000000000000000004: attempt 0 of subtask v0[0] is or was here
+            refuse: cannot deploy attempt 0 of job 00000000000000000000000000000004: attempt 0 of subtask v0[0] was already deployed here
         "#]],
     );
     check(
         bench.deploy(0, &[1]),
         expect![[r#"
-            refuse: cannot deploy attempt 0 of job 00000000000000000000000000000004: attempt 1 of subtask v0[1] is or was here
+            refuse: cannot deploy attempt 0 of job 00000000000000000000000000000004: attempt 1 of subtask v0[1] was already deployed here
         "#]],
     );
     check(
@@ -165,7 +165,7 @@ fn attempt_numbers_are_fenced_per_region() {
     check(
         bench.deploy(3, &[0]),
         expect![[r#"
-            refuse: cannot deploy attempt 3 of job 00000000000000000000000000000004: attempt 4 of subtask v0[0] is or was here
+            refuse: cannot deploy attempt 3 of job 00000000000000000000000000000004: attempt 4 of subtask v0[0] was already deployed here
         "#]],
     );
 }

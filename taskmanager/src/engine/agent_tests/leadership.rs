@@ -12,8 +12,8 @@ fn registering_with_a_new_leader_fences_older_leaders() {
         "#]],
     );
     assert_eq!(bench.agent.fence(), LeaderEpoch(9));
-    check(bench.cancel(0), expect!["refuse: a command of leader epoch 5, epoch 9 has begun\n"]);
-    check(bench.reconnect(8), expect!["drop session: the leader has epoch 8, epoch 9 has begun\n"]);
+    check(bench.cancel(0), expect!["refuse: the command's leader epoch 5 is older than the current epoch 9\n"]);
+    check(bench.reconnect(8), expect!["drop session: the leader's epoch 8 is older than the current epoch 9\n"]);
     assert!(!bench.agent.connected());
 }
 
@@ -83,7 +83,7 @@ fn a_message_for_another_incarnation_is_refused() {
     assert!(text.starts_with("refuse: a command for task manager"), "{text}");
     assert_eq!(bench.agent.fence(), LeaderEpoch(5), "another incarnation's epoch moves no fence");
     let text = bench.step(Event::Welcomed { epoch: LeaderEpoch(7), task_manager: ELSEWHERE, cluster: CLUSTER });
-    assert!(text.starts_with("drop session: a welcome for task manager"), "{text}");
+    assert!(text.starts_with("drop session: a registration reply for task manager"), "{text}");
 }
 
 #[test]

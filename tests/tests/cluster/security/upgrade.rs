@@ -83,7 +83,7 @@ async fn enforcing_tls_ends_plain_connections_without_losing_records() -> Result
     site.change_members("admin", "cluster transfer-leader").await?;
     let mut watcher = site.command("stranger", &format!("wait {job}"));
     let mut watcher = tidemill_test_servers::KillOnDrop(watcher.stderr(std::process::Stdio::null()).spawn()?);
-    for plain in ["receives plain records", "uses the port for clients"] {
+    for plain in ["receives records without TLS", "without credentials to the port for clients"] {
         poll(plain, || async { site.run("admin", "security status").ok().filter(|text| text.contains(plain)) }).await?;
         site.refused("admin", "cluster secure --close", plain)?;
     }

@@ -25,8 +25,8 @@ impl ResourceManager {
         let names: Vec<String> = here.map(|known| known.hello.location.name.to_string()).collect();
         let draining = match &names[..] {
             [] => String::new(),
-            [name] => format!("; task manager {name} is draining and gives none"),
-            _ => format!("; task managers {} are draining and give none", names.join(", ")),
+            [name] => format!("; task manager {name} is draining and offers no slots"),
+            _ => format!("; task managers {} are draining and offer no slots", names.join(", ")),
         };
         self.pool.missing().into_iter().map(|(job, missing)| (job, missing + &draining)).collect()
     }

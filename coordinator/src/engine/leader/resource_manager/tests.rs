@@ -148,7 +148,7 @@ fn waiting_job_learns_the_draining_task_managers() {
     manager.step(at(0), Event::DrainingSet { task_manager: task_manager(1).id, draining: true });
     assert_eq!(manager.step(at(0), request(5, &[("default", 1)])), vec![]);
     let reason = &manager.waiting()[&job_id(5)];
-    assert!(reason.ends_with("; task manager tm-1 is draining and gives none"), "{reason}");
+    assert!(reason.ends_with("; task manager tm-1 is draining and offers no slots"), "{reason}");
     let observed = manager.observe(at(0)).remove(0);
     assert!(observed.draining && observed.free_slots == 2 && observed.jobs.is_empty());
     let granted = manager.step(at(0), Event::DrainingSet { task_manager: task_manager(1).id, draining: false });

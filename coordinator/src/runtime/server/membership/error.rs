@@ -86,7 +86,7 @@ pub enum Error {
     /// The remaining voters would have no quorum.
     #[error(
         "cannot remove coordinator {name}: only {alive} of the remaining {voters} voters answer, which is no \
-         majority; start or remove the silent ones first"
+         majority; start or remove the others first"
     )]
     NoQuorumLeft {
         name: String,

@@ -35,7 +35,7 @@ pub(super) async fn catch_up(node: &Node, replica: &Replica, id: NodeId, member:
                 Err(status) => (format!("the learner does not list its blobs: {}", status.message()), Some(usize::MAX)),
             }
         } else {
-            (format!("the learner lacks {lag} log entries of {end}"), None)
+            (format!("the learner is {lag} entries behind log index {end}"), None)
         };
         if progress.goes_on(matched, missing) {
             since = clock.now();

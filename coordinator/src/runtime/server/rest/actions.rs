@@ -113,7 +113,7 @@ async fn save(context: &Context<'_>, job: JobId, call: &str) -> Answer {
         (_, Some(folder)) => OperationKind::Savepoint(job, folder),
         (_, None) => {
             let remedy = "give target-directory, or set execution.checkpointing.savepoint-dir on the coordinators";
-            return Err(user(format!("cannot save job {job}: no folder is named; {remedy}")));
+            return Err(user(format!("cannot take savepoint of job {job}: no folder is named; {remedy}")));
         }
     };
     if context.replica.log.state().read(|state| state.operations.get(id).is_none()) {
@@ -132,7 +132,7 @@ fn check(context: &Context<'_>, job: JobId, kind: &OperationKind) -> Result<(), 
     }
     if !has_checkpoints && *kind != OperationKind::Drain(job) {
         return Err(user(format!(
-            "cannot save job {job}: checkpoints are disabled; run it with execution.checkpointing.interval"
+            "cannot take savepoint of job {job}: checkpoints are disabled; run it with execution.checkpointing.interval"
         )));
     }
     let (OperationKind::Savepoint(_, folder) | OperationKind::Suspend(_, Some(folder))) = kind else { return Ok(()) };
@@ -198,7 +198,9 @@ async fn begin(context: &Context<'_>, id: Uuid, kind: OperationKind, status: u32
 pub(super) fn poll(context: &Context<'_>, job: Option<JobId>, id: &str) -> Answer {
     let id: Uuid = parse("a trigger id of 32 hexadecimal digits", id)?;
     let operation = context.replica.log.state().read(|state| state.operations.get(id).cloned());
-    let unknown = || not_found(format!("cannot find operation {}: the cluster retains only the last 256", id.simple()));
+    let unknown = || {
+        not_found(format!("cannot find operation {}: the cluster retains only the last 256 operations", id.simple()))
+    };
     let operation = operation.filter(|operation| operation.kind.job() == job).ok_or_else(unknown)?;
     let Some(outcome) = operation.outcome else {
         return ok(json!({ "status": { "id": "IN_PROGRESS" }, "operation": Value::Null }));

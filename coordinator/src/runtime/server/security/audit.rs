@@ -67,7 +67,11 @@ impl Node {
             for (peer, answer) in peers.values().zip(answers) {
                 let answer = answer.unwrap_or_else(|status| pb::AuditLines {
                     lines: Vec::new(),
-                    gaps: vec![format!("the lines of {} are missing: {}", peer.name, describe(&status))],
+                    gaps: vec![format!(
+                        "audit entries of coordinator {} are missing: {}",
+                        peer.name,
+                        describe(&status)
+                    )],
                 });
                 lines.extend(answer.lines.iter().filter_map(|line| serde_json::from_str::<AuditLine>(line).ok()));
                 gaps.extend(answer.gaps);

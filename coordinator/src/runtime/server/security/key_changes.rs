@@ -96,8 +96,8 @@ impl Node {
         let old = survey.coordinators_without(|answer| answer.format_version >= codec::SECURED.into());
         if !old.is_empty() {
             return Err(user(format!(
-                "cannot secure cluster: no answer of this release came from {}; upgrade and start every coordinator \
-                 first",
+                "cannot secure cluster: some coordinators are down or run an older release ({}); upgrade and start \
+                 them first",
                 old.join(", ")
             )));
         }
@@ -140,7 +140,7 @@ impl Node {
         let plain = self.survey().await?.plain_uses();
         if !force && !plain.is_empty() {
             return Err(user(format!(
-                "cannot close cluster: plain connections remain; move them to TLS, or end them with --force\n  {}",
+                "cannot enforce TLS: plaintext connections remain; move them to TLS, or end them with --force\n  {}",
                 plain.join("\n  ")
             )));
         }

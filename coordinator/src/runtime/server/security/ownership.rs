@@ -87,9 +87,8 @@ impl Node {
             return Err(self.forbid(call, REVOKED));
         }
         if call.task_manager().is_some_and(|certified| certified != name) {
-            return Err(
-                self.forbid(call, format!("its certificate is not for {name:?}; check taskmanager.resource-id"))
-            );
+            return Err(self
+                .forbid(call, format!("the caller's certificate is not for {name:?}; check taskmanager.resource-id")));
         }
         Ok(())
     }

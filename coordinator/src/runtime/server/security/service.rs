@@ -246,7 +246,7 @@ impl pb::security_server::Security for SecurityService {
                 .map(String::as_str)
                 .collect();
             (!lost.is_empty()).then(|| {
-                format!("at its next restart, the job gets the secrets of {name}, who lacks {}", lost.join(", "))
+                format!("at its next restart, the job gets the secrets of user {name}, who lacks {}", lost.join(", "))
             })
         });
         self.change(&request, "give job", SecurityCommand::GiveJob { job, user: name, with_secrets }).await?;
@@ -297,7 +297,9 @@ impl pb::security_server::Security for SecurityService {
             replica.log.state().read(|state| state.jobs.get(&job).is_some_and(|job| may_host(job, name)))
         };
         if !call.task_manager().is_some_and(hosts) {
-            return Err(self.node.forbid(&call, format!("job {job} is not scheduled there; see `tidemill status`")));
+            return Err(self
+                .node
+                .forbid(&call, format!("job {job} is not scheduled on the caller; see `tidemill status`")));
         }
         let keyring = self.node.current_keyring()?;
         let mut secrets = BTreeMap::new();

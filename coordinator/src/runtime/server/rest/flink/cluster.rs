@@ -85,7 +85,7 @@ async fn route_task_manager(context: &Context<'_>, manager: &TaskManagerStatus, 
             let (job, stream) = file.split_once('-').ok_or_else(|| not_found(format!("cannot find log {file:?}")))?;
             let page = logs::read(context, job_id(job)?, &format!("{stream}@{}", manager.name), None).await?;
             let omitted = if page.offset > 0 {
-                format!("[`tidemill logs {job}` has the {} bytes before]\n", page.offset)
+                format!("[`tidemill logs {job}` shows the {} earlier bytes]\n", page.offset)
             } else {
                 String::new()
             };
