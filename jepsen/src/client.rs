@@ -67,7 +67,6 @@ pub struct Client {
 }
 
 impl Client {
-    #[must_use]
     pub fn new(recorder: HistoryRecorder, cluster: &Cluster, preference: CoordinatorChoice) -> Self {
         let once = |address| cluster.token.iter().fold(OnceClient::new(address, CALL_TIMEOUT), OnceClient::with_token);
         let coordinators: Vec<(Host, OnceClient)> =

@@ -29,18 +29,15 @@ pub struct Host {
 
 impl Host {
     /// Returns a coordinator host; numbers start at 1.
-    #[must_use]
     pub fn coordinator(number: u8) -> Self {
         Self { role: Role::Coordinator, number }
     }
 
     /// Returns a task manager host; numbers start at 1.
-    #[must_use]
     pub fn task_manager(number: u8) -> Self {
         Self { role: Role::TaskManager, number }
     }
 
-    #[must_use]
     pub fn client() -> Self {
         Self { role: Role::Client, number: 1 }
     }

@@ -117,7 +117,6 @@ pub struct ProcessSampler {
 
 impl ProcessSampler {
     /// Starts sampling. Tracks only the task manager processes that exist now.
-    #[must_use]
     pub fn start(cluster: &Cluster, seen: &SampleCollector) -> Self {
         let process = |host: Host| cluster.process(host).map(|process| (host, process.id));
         let agents: Vec<(Host, u32)> = cluster.hosts(Role::TaskManager).into_iter().filter_map(process).collect();

@@ -47,7 +47,6 @@ pub struct RunDir {
 }
 
 impl RunDir {
-    #[must_use]
     pub fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }

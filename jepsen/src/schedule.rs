@@ -53,7 +53,6 @@ pub struct Entry {
 }
 
 impl Entry {
-    #[must_use]
     pub fn new(at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> Self {
         Self { at_ms, fault, target, for_ms, amount: 0, during: None }
     }

@@ -6,7 +6,6 @@ pub struct RandomStream(u64);
 
 impl RandomStream {
     /// Derives a component's stream from the run's seed.
-    #[must_use]
     pub fn new(seed: u64, component: &str) -> Self {
         // FNV-1a spreads the component's name over the seed.
         let name = component

@@ -9,7 +9,6 @@ pub fn skip(reason: &str) {
 }
 
 /// Returns whether this process runs as root, and reports a skipped check if not.
-#[must_use]
 pub fn is_root_or_skip() -> bool {
     let is_root = rustix::process::geteuid().is_root();
     if !is_root {

@@ -47,7 +47,6 @@ impl AuditLine {
         Self { time_ms: time.0, index, caller, address, action, subject, outcome }
     }
 
-    #[must_use]
     pub fn json(&self) -> String {
         serde_json::to_string(self).expect("numbers and strings have a JSON form")
     }
@@ -63,7 +62,6 @@ pub struct AuditTrail {
 }
 
 impl AuditTrail {
-    #[must_use]
     pub fn open(dir: &Path) -> Self {
         let trail = Self { dir: Some(dir.to_owned()), ..Self::default() };
         let texts = trail.texts(COMMANDS).unwrap_or_default();

@@ -29,7 +29,6 @@ impl Clock {
     }
 
     /// Returns the time since boot. Unlike [`now`](Self::now), it advances during suspend, as the wall clock does.
-    #[must_use]
     pub fn since_boot(&self) -> Instant {
         let since = ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock");
         Instant::from_origin(Duration::from(since))
@@ -45,7 +44,6 @@ impl Clock {
 
 /// Returns the time until the next multiple of `period`. Periodic tasks that wait for it share their wake-ups, which are
 /// most of an idle coordinator's work.
-#[must_use]
 pub fn until_next(period: Duration) -> Duration {
     let now = ClockId::CLOCK_MONOTONIC.now().map(Duration::from).unwrap_or_default();
     let past = now.as_nanos().checked_rem(period.as_nanos()).and_then(|past| u64::try_from(past).ok());
@@ -64,7 +62,6 @@ impl ClockOffset {
     }
 
     /// Returns the offset in seconds, negative if the wall clock was behind.
-    #[must_use]
     pub fn seconds(&self) -> f64 {
         let millis = self.0.load(Ordering::Relaxed);
         let seconds = Duration::from_millis(millis.unsigned_abs()).as_secs_f64();
@@ -72,7 +69,6 @@ impl ClockOffset {
     }
 
     /// Converts a wall clock reading to cluster time.
-    #[must_use]
     pub fn time(&self, wall: Timestamp) -> Timestamp {
         Timestamp(wall.0.saturating_add_signed(self.0.load(Ordering::Relaxed).saturating_neg()))
     }

@@ -47,7 +47,6 @@ pub fn encode_entry<T: Serialize>(entry: &T, command: Option<&CommandBody>) -> V
 }
 
 /// Returns the oldest version that has the command.
-#[must_use]
 pub fn version_of(command: &CommandBody) -> u8 {
     if matches!(command.unwrapped(), CommandBody::SubmitKeyedJob { .. }) {
         JOB_KEYS
@@ -62,7 +61,6 @@ pub fn version_of(command: &CommandBody) -> u8 {
     }
 }
 
-#[must_use]
 pub fn encode_state(state: &ClusterState) -> Vec<u8> {
     if !state.job_keys.is_empty() {
         return encode_as(JOB_KEYS, &(state, &state.security, &state.operations, &state.job_keys));
@@ -106,7 +104,6 @@ pub fn decode_state(what: &'static str, bytes: &[u8]) -> Result<ClusterState, Er
 }
 
 /// Computes a checksum of the whole replicated state, equal on all replicas at the same index.
-#[must_use]
 pub fn checksum(state: &ClusterState) -> u64 {
     let digest = Sha256::digest(encode_state(state));
     u64::from_le_bytes(digest[..8].try_into().expect("a SHA-256 has 32 bytes"))

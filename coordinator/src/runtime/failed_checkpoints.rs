@@ -25,13 +25,11 @@ impl FailedCheckpoints {
         *self.counts() = counts;
     }
 
-    #[must_use]
     pub fn of(&self, job: JobId) -> u64 {
         self.counts().get(&job).copied().unwrap_or_default()
     }
 
     /// Returns all nonzero counts.
-    #[must_use]
     pub fn all(&self) -> BTreeMap<JobId, u64> {
         self.counts().clone()
     }

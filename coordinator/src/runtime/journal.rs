@@ -95,7 +95,6 @@ impl Journal {
     }
 
     /// Returns a job's entries, with all checkpoints that it retains.
-    #[must_use]
     pub fn of(&self, job: &JobState) -> JobJournal {
         let mut journal = self.entries().jobs.get(&job.spec.id).cloned().unwrap_or_default();
         for retained in job.checkpoints.completed.values() {
@@ -107,7 +106,6 @@ impl Journal {
     }
 
     /// Subscribes to later steps. Steps beyond `capacity` are dropped.
-    #[must_use]
     pub fn steps(&self, capacity: usize) -> mpsc::Receiver<JobSpan> {
         let (sender, receiver) = mpsc::channel(capacity);
         self.entries().steps = Some(sender);

@@ -32,7 +32,6 @@ pub enum Error {
 
 impl Error {
     /// Returns whether a retry may succeed, possibly on another replica.
-    #[must_use]
     pub fn retryable(&self) -> bool {
         match self {
             Self::NotLeader { .. } | Self::Unknown { .. } => true,
@@ -117,7 +116,6 @@ impl SharedState {
     }
 
     /// Returns the applied index and the state's checksum. Computes it outside the state lock, once per index.
-    #[must_use]
     pub fn checksum(&self) -> (u64, u64) {
         let mut last = self.checksum.lock().unwrap_or_else(PoisonError::into_inner);
         let (index, state) = self
@@ -129,31 +127,26 @@ impl SharedState {
     }
 
     /// Returns the offset of this process's wall clock from cluster time.
-    #[must_use]
     pub fn ahead(&self) -> &ClockOffset {
         &self.ahead
     }
 
     /// Returns this replica's copy of the failed checkpoint counters.
-    #[must_use]
     pub fn failed_checkpoints(&self) -> &FailedCheckpoints {
         &self.failed_checkpoints
     }
 
-    #[must_use]
     pub fn journal(&self) -> &Journal {
         &self.journal
     }
 
     /// Subscribes to the applied index, which is updated after the state.
-    #[must_use]
     pub fn applied_index(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
 
     /// Subscribes to [followed](CommandBody::is_followed) commands applied from now on, in log order. The receiver
     /// closes when a new subscriber replaces it, or when more than `capacity` commands are queued.
-    #[must_use]
     pub fn follow(&self, capacity: usize) -> mpsc::Receiver<AppliedCommand> {
         let (sender, receiver) = mpsc::channel(capacity);
         *self.follower.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);

@@ -45,7 +45,6 @@ pub struct RestoredAttempt<'a> {
 }
 
 impl<'a> Timeline<'a> {
-    #[must_use]
     pub fn of(events: &'a [EventRecord], job: JobId) -> Self {
         let mut timeline = Self::default();
         for record in events {

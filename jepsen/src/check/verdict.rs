@@ -94,7 +94,6 @@ pub struct Totals {
 }
 
 impl Totals {
-    #[must_use]
     pub fn of(findings: &[Finding]) -> Self {
         let count = |name: &str| findings.iter().filter(|finding| finding.verdict.name() == name).count();
         let invalid = count("invalid");

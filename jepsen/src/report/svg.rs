@@ -27,7 +27,6 @@ pub fn escaped(text: &str) -> String {
 }
 
 impl Svg {
-    #[must_use]
     pub fn new(width: f64, height: f64) -> Self {
         Self { width, height, body: String::new() }
     }

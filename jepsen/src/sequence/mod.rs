@@ -30,7 +30,6 @@ pub struct ChecksummedNumber {
 }
 
 impl ChecksummedNumber {
-    #[must_use]
     pub fn new(id: u64) -> Self {
         Self { id, check: check_of(id) }
     }

@@ -33,7 +33,6 @@ pub struct ReaderLogLine {
 }
 
 impl ReaderLogLine {
-    #[must_use]
     pub fn now(split: u64, offset: u64, did: ReaderEventKind) -> Self {
         Self { at: clock::now(), process: std::process::id(), split, offset, did }
     }

@@ -14,7 +14,6 @@ pub struct WorkloadControl {
 
 impl WorkloadControl {
     /// Creates a stage in the phase `boot`.
-    #[must_use]
     pub fn new() -> Self {
         Self { phase: Arc::new(Mutex::new("boot".to_owned())), over: tokio::sync::watch::Sender::new(false) }
     }

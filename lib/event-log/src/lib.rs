@@ -50,7 +50,6 @@ struct Writer {
 }
 
 impl EventLog {
-    #[must_use]
     pub fn off() -> Self {
         Self::default()
     }
@@ -91,7 +90,6 @@ impl EventLog {
         }
     }
 
-    #[must_use]
     pub fn is_on(&self) -> bool {
         self.writer.is_some()
     }

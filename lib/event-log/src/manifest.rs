@@ -9,7 +9,6 @@ use tidemill_model::event::EventFile;
 use tidemill_model::id::ExecutionVertexId;
 
 /// Hashes one subtask's part of a checkpoint.
-#[must_use]
 pub fn state_sha(state: &SubtaskState) -> String {
     let mut hash = Sha256::new();
     for handle in &state.0 {
@@ -27,7 +26,6 @@ pub fn state_sha(state: &SubtaskState) -> String {
 }
 
 /// Hashes a whole checkpoint as one `vertex hash` line per subtask, in order.
-#[must_use]
 pub fn manifest_sha(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> String {
     let mut hash = Sha256::new();
     for (vertex, state) in states {
@@ -37,7 +35,6 @@ pub fn manifest_sha(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> Strin
 }
 
 /// Lists the files that a checkpoint references, each with its minimum length.
-#[must_use]
 pub fn manifest_files(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> Vec<EventFile> {
     let mut files: BTreeMap<&str, u64> = BTreeMap::new();
     for handle in states.values().flat_map(|state| &state.0) {

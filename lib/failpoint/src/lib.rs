@@ -150,7 +150,6 @@ pub fn set_from_environment() -> Result<(), Error> {
 }
 
 /// Returns the configured actions as `name=action;name=action`, the format of [`set_from_environment`].
-#[must_use]
 pub fn settings() -> String {
     let set: Vec<String> = active::list().into_iter().map(|(name, action)| format!("{name}={action}")).collect();
     set.join(";")

@@ -22,12 +22,10 @@ pub type Labels = Vec<(&'static str, String)>;
 const TEXT_CHARS_MAX: usize = 200;
 
 /// Cuts users' text to the length that a label may have.
-#[must_use]
 pub fn shortened(text: &str) -> String {
     text.chars().take(TEXT_CHARS_MAX).collect()
 }
 
-#[must_use]
 pub fn job_labels(id: String, name: &str) -> Labels {
     vec![("job_id", id), ("job_name", shortened(name))]
 }
@@ -90,7 +88,6 @@ pub struct MetricsPage(Registry);
 
 impl MetricsPage {
     /// Creates an empty page whose metric names start with `prefix`.
-    #[must_use]
     pub fn new(prefix: &'static str) -> Self {
         Self(Registry::with_prefix(prefix))
     }
@@ -143,7 +140,6 @@ impl MetricsPage {
         self.metric(name, help, Histograms(values));
     }
 
-    #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
         encode_registry(&mut text, &self.0).expect("a String takes all text");
@@ -152,7 +148,6 @@ impl MetricsPage {
 }
 
 /// Returns the available space on the file system of `path`, or `None` if `statvfs` fails.
-#[must_use]
 pub fn free_bytes(path: &Path) -> Option<u64> {
     let disk = rustix::fs::statvfs(path).ok()?;
     Some(disk.f_bavail.saturating_mul(disk.f_frsize))

@@ -120,7 +120,6 @@ pub const TABLE: &[(&str, Access)] = &[
 ];
 
 impl Access {
-    #[must_use]
     pub fn of(path: &str) -> Self {
         let matches =
             |listed: &str| listed.split_once('{').map_or(path == listed, |(start, _)| path.starts_with(start));

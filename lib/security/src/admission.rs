@@ -53,12 +53,10 @@ pub enum AccessDenied {
 }
 
 impl AccessDenied {
-    #[must_use]
     pub fn caller(&self) -> &Caller {
         if let Self::Forbidden { caller, .. } = self { caller } else { &Caller::Stranger }
     }
 
-    #[must_use]
     pub fn to_http(&self, peer: &Peer) -> Response<Body> {
         let mut response = Response::new(Body::new(format!("{self}\n")));
         let forbidden = matches!(self, Self::Forbidden { .. } | Self::ForeignSite);
@@ -119,7 +117,6 @@ impl SecurityContext {
     }
 
     /// Tells whether the peer is this process's user, and the settings trust that user.
-    #[must_use]
     pub fn is_own_user(&self, peer: &Peer) -> bool {
         self.settings().trusts_own_user && peer.user == Some(local_user::own())
     }

@@ -63,17 +63,14 @@ impl PublicKey {
     }
 
     /// Restores a key that a coordinator has passed on as [`bytes`](Self::bytes). Returns `None` for other bytes.
-    #[must_use]
     pub fn forwarded(bytes: &[u8]) -> Option<Self> {
         (bytes.len() == POINT_BYTES).then(|| Self(bytes.to_vec()))
     }
 
-    #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 
-    #[must_use]
     pub fn digest(&self) -> Digest {
         digest(&self.0)
     }
@@ -155,7 +152,6 @@ fn named(name: &str) -> CertificateParams {
 }
 
 /// Encodes certificates as PEM.
-#[must_use]
 pub fn pem(certificates: &[Vec<u8>]) -> String {
     let block = |der: &Vec<u8>| {
         let lines: Vec<String> = der.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();

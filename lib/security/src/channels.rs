@@ -30,13 +30,11 @@ pub struct Channels {
 }
 
 impl Channels {
-    #[must_use]
     pub fn new(guard: SecurityContext) -> Self {
         Self { guard, is_forwarding: false, known: Arc::default() }
     }
 
     /// Returns new channels whose calls a follower passes on to the leader.
-    #[must_use]
     pub fn forwarding(&self) -> Self {
         Self { is_forwarding: true, ..Self::new(self.guard.clone()) }
     }
@@ -106,7 +104,6 @@ impl Channels {
 }
 
 /// Returns a failed call's innermost cause. tonic's own message for a failed connection omits it.
-#[must_use]
 pub fn describe(status: &Status) -> String {
     let causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
     causes.last().map_or_else(|| status.message().to_owned(), ToString::to_string)

@@ -12,14 +12,12 @@ use tidemill_model::security::{Digest, Sealed};
 use crate::{Error, files};
 
 /// Returns bytes from the system's secure generator.
-#[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).expect("Linux always provides random bytes");
     bytes
 }
 
-#[must_use]
 pub fn digest(bytes: &[u8]) -> Digest {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     Digest(digest.as_ref().try_into().expect("a SHA-256 has 32 bytes"))
@@ -33,7 +31,6 @@ impl ClusterKey {
     /// The file's name in a coordinator's directory.
     pub const FILE: &str = "cluster.key";
 
-    #[must_use]
     pub fn generate() -> Self {
         Self(random())
     }
@@ -50,7 +47,6 @@ impl ClusterKey {
     }
 
     /// Encrypts `plain`. The result opens only for the same `purpose`, so it cannot be moved to another name.
-    #[must_use]
     pub fn seal(&self, purpose: &str, plain: &[u8]) -> Sealed {
         let nonce: [u8; NONCE_LEN] = random();
         let mut body = plain.to_vec();

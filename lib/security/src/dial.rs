@@ -33,7 +33,6 @@ impl SecurityContext {
     }
 
     /// Creates a channel to a coordinator. It connects on first use and after each failure.
-    #[must_use]
     pub fn channel(&self, endpoint: &Endpoint) -> Channel {
         let guard = self.clone();
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {

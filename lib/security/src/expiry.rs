@@ -38,7 +38,6 @@ fn validity(certificate: &CertificateDer<'_>) -> Option<(Duration, Duration)> {
 
 impl Tls {
     /// Returns the trusted CAs that have issued a certificate of this process's chain.
-    #[must_use]
     pub fn issuers(&self) -> Vec<Vec<u8>> {
         let chain: Vec<_> =
             self.own.iter().flat_map(|own| &own.cert).filter_map(|der| EndEntityCert::try_from(der).ok()).collect();
@@ -53,7 +52,6 @@ impl Tls {
 
 impl SecurityContext {
     /// Returns the earliest end of each chain in use.
-    #[must_use]
     pub fn expiries(&self) -> Vec<CertificateExpiry> {
         let expiry = |name, option, certificate: &CertificateDer<'_>| {
             validity(certificate).map(|(start, ends)| CertificateExpiry {
@@ -81,7 +79,6 @@ impl SecurityContext {
     }
 
     /// Describes a certificate file that expires soon or has expired. Returns `None` if there is none.
-    #[must_use]
     pub fn expiry_alarm(&self) -> Option<String> {
         let now = clock::now();
         let is_due = |expiry: &CertificateExpiry| {

@@ -46,14 +46,12 @@ pub fn warn_if_public(path: &Path) {
 }
 
 /// Tells whether both files exist, and the first was written later.
-#[must_use]
 pub fn is_newer(path: &Path, than: &Path) -> bool {
     let written = |path: &Path| fs::metadata(path).and_then(|found| found.modified()).ok();
     written(path).zip(written(than)).is_some_and(|(one, other)| one > other)
 }
 
 /// Decodes ASCII text that an editor may have saved as UTF-8 or UTF-16, with or without a byte order mark.
-#[must_use]
 pub fn ascii(bytes: &[u8]) -> String {
     bytes.iter().filter(|byte| byte.is_ascii() && **byte != 0).map(|&byte| char::from(byte)).collect()
 }
@@ -64,7 +62,6 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Reverses [`encode`]. Returns `None` for damaged bytes or another version.
-#[must_use]
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes.strip_prefix(&[VERSION])?).ok()
 }

@@ -36,7 +36,6 @@ pub struct PlaintextConnectionGuard {
 }
 
 impl SecurityContext {
-    #[must_use]
     pub fn new(settings: Settings) -> Self {
         let guard = Self { settings: Arc::new(settings), ..Self::default() };
         if guard.settings.trusts_own_user && local_user::is_ambiguous(local_user::own()) {
@@ -52,7 +51,6 @@ impl SecurityContext {
     }
 
     /// Creates a guard that dials only with `tls`.
-    #[must_use]
     pub fn client(tls: Tls) -> Self {
         let guard = Self::default();
         guard.install(tls);
@@ -60,7 +58,6 @@ impl SecurityContext {
         guard
     }
 
-    #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -70,7 +67,6 @@ impl SecurityContext {
     }
 
     /// Returns `None` while the process has no certificate.
-    #[must_use]
     pub fn tls(&self) -> Option<Tls> {
         self.state().tls.clone()
     }
@@ -88,7 +84,6 @@ impl SecurityContext {
         self.closed.cancel();
     }
 
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed.is_cancelled()
     }
@@ -99,7 +94,6 @@ impl SecurityContext {
     }
 
     /// Tells whether callers without proof are admitted.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.settings.insecure && !self.is_closed()
     }
@@ -114,14 +108,12 @@ impl SecurityContext {
     }
 
     /// Returns up to eight distinct descriptions.
-    #[must_use]
     pub fn plain_uses(&self) -> Vec<String> {
         let distinct: BTreeSet<Arc<str>> = self.state().plain_uses.iter().filter_map(Weak::upgrade).collect();
         distinct.iter().take(8).map(ToString::to_string).collect()
     }
 
     /// Counts a refusal, and tells whether the caller should also record it.
-    #[must_use]
     pub fn count_refusal(&self) -> bool {
         let now = clock::now().as_secs();
         let mut state = self.state();
@@ -132,7 +124,6 @@ impl SecurityContext {
         count <= REFUSALS_PER_SECOND
     }
 
-    #[must_use]
     pub fn refusals(&self) -> u64 {
         self.state().refusals
     }

@@ -92,7 +92,6 @@ impl Keyring {
     }
 
     /// Returns keys under which all earlier join tokens are invalid.
-    #[must_use]
     pub fn with_new_join_secret(&self) -> Keys {
         Keys { join_secret: self.cluster_key.seal(JOIN, &random::<32>()), ..self.keys.clone() }
     }
@@ -108,7 +107,6 @@ impl Keyring {
     }
 
     /// Tells whether `secret` admits a member of this role.
-    #[must_use]
     pub fn admits(&self, role: MemberRole, secret: &[u8], now: Duration) -> bool {
         let (Some((expires, tag)), Ok(key)) = (secret.split_first_chunk::<8>(), self.join_key()) else { return false };
         hmac::verify(&key, &[expires, role.name().as_bytes()].concat(), tag).is_ok()

@@ -42,13 +42,11 @@ impl ProcNetTcpEntry {
 }
 
 /// Returns this process's user.
-#[must_use]
 pub fn own() -> u32 {
     rustix::process::geteuid().as_raw()
 }
 
 /// Tells whether the kernel also reports users outside this process's user namespace as `user`.
-#[must_use]
 pub fn is_ambiguous(user: u32) -> bool {
     static SHARED: LazyLock<Option<u32>> = LazyLock::new(|| {
         // A kernel without user namespaces has no map.
@@ -63,7 +61,6 @@ pub fn is_ambiguous(user: u32) -> bool {
 
 /// Returns the user who connected from `peer` to `local`, or `None` for a remote or closed connection, or an
 /// [ambiguous](is_ambiguous) user.
-#[must_use]
 pub fn of(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     let [peer, local] = [peer, local].map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()));
     if !peer.ip().is_loopback() && peer.ip() != local.ip() {

@@ -186,7 +186,6 @@ pub struct Port {
 }
 
 impl Port {
-    #[must_use]
     pub fn new(listener: TcpListener, guard: SecurityContext, purpose: &'static str) -> Self {
         // A burst overflows the default queue, and each dropped connection waits a second. The kernel caps the value.
         if let Err(error) = rustix::net::listen(&listener, i32::MAX) {

@@ -36,7 +36,6 @@ impl JoinFileContent {
 }
 
 /// Resolves `security.join-file`, which names a file or a prepared folder.
-#[must_use]
 pub fn join_file(path: &Path, role: MemberRole) -> PathBuf {
     if path.is_dir() { path.join(format!("{}.join", role.name())) } else { path.to_owned() }
 }

@@ -28,7 +28,6 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    #[must_use]
     pub fn new(coordinators: Vec<String>, token: &Token) -> Self {
         let guard = SecurityContext::client(Tls::without_certificate(token.trust.clone()));
         Self { coordinators, turn: AtomicUsize::new(0), empty: Mutex::default(), guard, bearer: token.bearer() }

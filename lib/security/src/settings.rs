@@ -79,13 +79,11 @@ impl Settings {
     }
 
     /// Tells whether the process uses only TLS with other members, whatever the cluster's state.
-    #[must_use]
     pub fn requires_tls(&self) -> bool {
         !self.insecure && (self.exposed || self.join_file.is_some() || self.own_certificate.is_some())
     }
 }
 
-#[must_use]
 pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || bare_host(host).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }

@@ -29,7 +29,6 @@ pub struct Tls {
 }
 
 impl Tls {
-    #[must_use]
     pub fn without_certificate(trust: Trust) -> Self {
         Self { trust: Arc::new(trust), own: None }
     }
@@ -44,7 +43,6 @@ impl Tls {
         Self::member(trust, &[key.self_signed()?], key)
     }
 
-    #[must_use]
     pub fn trust(&self) -> &Trust {
         &self.trust
     }

@@ -31,7 +31,6 @@ pub struct Token {
 impl Token {
     /// Creates a user's secret that is valid until a Unix time, or forever. The time is part of the secret, so the
     /// stored digest protects it.
-    #[must_use]
     pub fn new_secret(expires: Option<Duration>) -> Vec<u8> {
         random::<RANDOM_BYTES>()
             .into_iter()
@@ -40,7 +39,6 @@ impl Token {
     }
 
     /// Returns the Unix time at which a user's token expires, or `None` if it does not.
-    #[must_use]
     pub fn expires(&self) -> Option<Duration> {
         Some(Duration::from_secs(u64::from_be_bytes(self.secret.get(RANDOM_BYTES..)?.try_into().ok()?)))
     }
@@ -62,13 +60,11 @@ impl Token {
     }
 
     /// Returns the token's line, including the secret.
-    #[must_use]
     pub fn reveal(&self) -> String {
         to_line(PREFIX, self)
     }
 
     /// Returns the `authorization` header. It omits what the server already knows.
-    #[must_use]
     pub fn bearer(&self) -> HeaderValue {
         let bare = Self { coordinators: Vec::new(), trust: Trust::default(), secret: self.secret.clone() };
         let mut value = HeaderValue::try_from(format!("Bearer {}", bare.reveal())).expect("a token is printable ASCII");

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 /// Prints the error on standard error, and returns exit code 1.
-#[must_use]
 pub fn report_failure(program: &str, error: &dyn Error) -> ExitCode {
     // `eprintln!` would panic on a closed pipe, and so change the exit code.
     drop(writeln!(io::stderr(), "{program}: {}", describe(error)));

@@ -6,7 +6,6 @@ use tidemill_model::config::bare_host;
 
 /// Returns the configured host, else the bind address, else for a wildcard the machine's name.
 /// `None`: other machines could not dial the result.
-#[must_use]
 pub fn advertised_host(configured: Option<String>, bind_host: &str) -> Option<String> {
     let machine = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
     choose(configured, bind_host, &machine.unwrap_or_default())

@@ -23,7 +23,6 @@ pub struct Platform {
 
 impl Platform {
     /// Describes the C library that this process has loaded.
-    #[must_use]
     pub fn of_machine() -> Self {
         let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
         let library = maps.split_whitespace().find(|word| word.ends_with("/libc.so.6") || word.contains("/libc-2."));
@@ -32,7 +31,6 @@ impl Platform {
     }
 
     /// Returns `None` unless the file is a readable ELF program.
-    #[must_use]
     pub fn of_program(path: &Path) -> Option<Self> {
         let mut elf = open(path)?;
         // A loader elsewhere, as in Nix, brings its own library.
@@ -44,7 +42,6 @@ impl Platform {
     }
 
     /// Tells whether a machine may be able to run a program. Unknown parts do not count against it.
-    #[must_use]
     pub fn runs(&self, program: &Self) -> bool {
         match (self.machine, program.machine) {
             (0, _) | (abi::EM_X86_64, abi::EM_386) | (abi::EM_AARCH64, abi::EM_ARM) => true,

@@ -85,7 +85,6 @@ impl Error {
     }
 
     /// Returns whether stored data is missing or damaged.
-    #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Missing { .. }
@@ -107,7 +106,6 @@ impl Error {
     }
 
     /// Returns whether a retry may succeed, because the fault is in the store rather than the file or path.
-    #[must_use]
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Url { .. }

@@ -75,7 +75,6 @@ impl JobStorage {
         Self { copy, ..self }
     }
 
-    #[must_use]
     pub fn local_copy(&self) -> Option<&LocalCopy> {
         self.copy.as_ref()
     }

@@ -26,7 +26,6 @@ pub(super) enum CopyReadOutcome {
 
 impl LocalCopy {
     /// Stores copies in `folder`, which is created on the first write.
-    #[must_use]
     pub fn new(folder: PathBuf) -> Self {
         Self { folder }
     }

@@ -65,7 +65,6 @@ impl CheckpointStorage {
     }
 
     /// Tells whether `url` is the folder `outer` or lies in it, however both are spelled.
-    #[must_use]
     pub fn is_within(url: &str, outer: &str) -> bool {
         path_below(url, outer).is_some()
     }
@@ -80,7 +79,6 @@ impl CheckpointStorage {
     }
 
     /// Describes ignored environment variables that may explain a failure to access `url`; `None` if there are none.
-    #[must_use]
     pub fn unused_settings(url: &str) -> Option<String> {
         match StorageUrl::parse(url) {
             #[cfg(feature = "s3")]
@@ -128,13 +126,11 @@ impl CheckpointStorage {
     }
 
     /// Returns a handle to this folder itself, for example to read a savepoint.
-    #[must_use]
     pub fn folder(&self) -> JobStorage {
         JobStorage::new(self.store.clone(), self.url.clone()).with_above()
     }
 
     /// Returns a handle to a job's subfolder.
-    #[must_use]
     pub fn job(&self, job: JobId) -> JobStorage {
         let name = job.to_string();
         JobStorage::new(self.store.folder(&name), format!("{}/{name}", self.url))

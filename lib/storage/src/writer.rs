@@ -22,7 +22,6 @@ impl StateWriter {
     }
 
     /// Returns the number of bytes written.
-    #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }

@@ -22,12 +22,10 @@ pub struct RecordTypeInfo {
 }
 
 impl RecordTypeInfo {
-    #[must_use]
     pub fn of<T: DeserializeOwned>() -> Self {
         Self::with(Shape::of::<T>())
     }
 
-    #[must_use]
     pub fn with(shape: Shape) -> Self {
         let needs_marking =
             shape.find(&|shape| matches!(shape, Shape::Uuid | Shape::Decimal | Shape::Epoch(_))).is_some();
@@ -45,7 +43,6 @@ impl RecordTypeInfo {
     }
 
     /// Returns an invented record in which all optional parts are present, if the type accepts one.
-    #[must_use]
     pub fn example<T: DeserializeOwned + serde::Serialize>(&self) -> Option<Value<'static>> {
         self.to_value(&from_value::<T>(self.shape.full_sample(), self).ok()?).ok()
     }

@@ -18,7 +18,6 @@ pub struct DecimalText {
 
 impl DecimalText {
     /// Parses a text such as `-12.50` or `1e-3`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let unsigned = number.strip_prefix(['-', '+']).unwrap_or(number);
@@ -39,7 +38,6 @@ impl DecimalText {
     }
 
     /// Returns the number times ten to the power of `scale`, if that is an integer of 128 bits.
-    #[must_use]
     pub fn scaled(&self, scale: i64) -> Option<i128> {
         if self.digits.is_empty() {
             return Some(0);
@@ -50,13 +48,11 @@ impl DecimalText {
     }
 
     /// Returns the number of digits behind the point. It is negative for 100.
-    #[must_use]
     pub fn scale(&self) -> i64 {
         if self.digits.is_empty() { i64::MIN } else { -self.exponent }
     }
 
     /// Returns the first number in a JSON document that is no integer of 64 bits, and that a float would round.
-    #[must_use]
     pub fn inexact_in_json(json: &str) -> Option<&str> {
         let (mut is_quoted, mut is_escaped) = (false, false);
         let is_between = move |letter: char| {
@@ -71,13 +67,11 @@ impl DecimalText {
     }
 
     /// Returns the float that prints as this text's number, if there is one.
-    #[must_use]
     pub fn float(text: &str) -> Option<f64> {
         text.parse().ok().filter(|float: &f64| Self::prints(float, text))
     }
 
     /// Tells whether a float prints as this text's number: in its shortest form, or with the text's number of digits.
-    #[must_use]
     pub fn prints(float: &dyn LowerExp, text: &str) -> bool {
         Self::parse(text).is_some_and(|number| {
             let precision = number.digits.len().clamp(1, 1000) - 1;
@@ -87,13 +81,11 @@ impl DecimalText {
     }
 
     /// Tells whether a text's number is the shortest form of a float, and so survives a passage through one.
-    #[must_use]
     pub fn is_shortest_float(text: &str) -> bool {
         text.parse().is_ok_and(|float: f64| Self::parse(&format!("{float:e}")) == Self::parse(text))
     }
 
     /// Writes an integer with so many of its digits behind the point.
-    #[must_use]
     pub fn text(unscaled: i128, scale: usize) -> String {
         let mut text = format!("{:0>1$}", unscaled.unsigned_abs(), scale + 1);
         if scale > 0 {
@@ -103,7 +95,6 @@ impl DecimalText {
     }
 
     /// Tells whether `T` is `rust_decimal`'s number.
-    #[must_use]
     pub fn is_rust_decimal<T>() -> bool {
         std::any::type_name::<T>().trim_start_matches("core::option::Option<").starts_with("rust_decimal::")
     }

@@ -97,7 +97,6 @@ impl Type {
     }
 
     /// Returns the name by which unions and errors know the type.
-    #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Self::Null => "null",

@@ -50,30 +50,25 @@ pub struct FieldShape {
 }
 
 impl Shape {
-    #[must_use]
     pub fn of<T: DeserializeOwned>() -> Self {
         probe::explore::<T>(&mut Vec::new(), &mut Vec::new())
     }
 
     /// Returns a struct's fields. `None` for any other type, also for a struct with `#[serde(flatten)]`.
-    #[must_use]
     pub fn fields(&self) -> Option<&[FieldShape]> {
         if let Self::Struct(fields) = self { Some(fields) } else { None }
     }
 
-    #[must_use]
     pub fn field(&self, name: &str) -> Option<&Self> {
         Some(&self.fields()?.iter().find(|field| field.names.contains(&name))?.shape)
     }
 
     /// Returns the shape inside any `Option`.
-    #[must_use]
     pub fn required(&self) -> &Self {
         if let Self::Optional(inner) = self { inner.required() } else { self }
     }
 
     /// Returns the first part, at any depth, that is wanted.
-    #[must_use]
     pub fn find(&self, is_wanted: &dyn Fn(&Self) -> bool) -> Option<&Self> {
         match self {
             _ if is_wanted(self) => Some(self),

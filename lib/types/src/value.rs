@@ -49,7 +49,6 @@ pub enum Value<'a> {
 
 impl Value<'_> {
     #[cold]
-    #[must_use]
     pub fn describe(&self) -> String {
         match self {
             Self::Null | Self::SomeNull | Self::Skipped => "null".to_owned(),
@@ -93,12 +92,10 @@ pub struct FieldNames {
 type Matches = Vec<Option<&'static str>>;
 
 impl FieldNames {
-    #[must_use]
     pub fn new(record: String, fields: Vec<Vec<String>>) -> Self {
         Self { record, full_names: Vec::new(), fields, first_match: OnceLock::new() }
     }
 
-    #[must_use]
     pub fn name(&self, index: usize) -> &str {
         self.fields.get(index).and_then(|names| names.first()).map_or("", String::as_str)
     }

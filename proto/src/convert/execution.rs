@@ -293,7 +293,6 @@ impl TryFrom<pb::JobDeployment> for JobDeployment {
 }
 
 /// Encodes a finalization as `(action, attempts, checkpoint, keeps_staged)`. An abort has no attempts.
-#[must_use]
 pub fn finalization_to_pb(
     finalization: Finalization,
 ) -> (pb::Finalization, Vec<pb::StagedAttempt>, Option<pb::RestoreFrom>, bool) {

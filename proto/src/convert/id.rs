@@ -8,17 +8,14 @@ use uuid::Uuid;
 use super::Error;
 use crate::pb;
 
-#[must_use]
 pub fn uuid_bytes(uuid: Uuid) -> Bytes {
     Bytes::copy_from_slice(uuid.as_bytes())
 }
 
-#[must_use]
 pub fn blob_bytes(id: BlobId) -> Bytes {
     Bytes::copy_from_slice(&id.0)
 }
 
-#[must_use]
 pub fn fingerprint_bytes(fingerprint: Fingerprint) -> Bytes {
     Bytes::copy_from_slice(&fingerprint.0)
 }

@@ -20,7 +20,6 @@ impl From<pb::Trust> for Trust {
     }
 }
 
-#[must_use]
 pub fn digest_bytes(digest: Digest) -> Bytes {
     Bytes::copy_from_slice(&digest.0)
 }
@@ -29,7 +28,6 @@ pub fn digest(bytes: &[u8], field: &'static str) -> Result<Digest, Error> {
     bytes.try_into().map(Digest).map_err(|_| Error::Length { field, actual: bytes.len(), expected: 32 })
 }
 
-#[must_use]
 pub fn secrets(secrets: BTreeMap<String, Bytes>) -> BTreeMap<String, SecretValue> {
     secrets.into_iter().map(|(name, value)| (name, SecretValue(value.into()))).collect()
 }

@@ -14,7 +14,6 @@ const MESSAGE_BYTES_MAX: usize = 4096;
 const CUT: &str = " ... (cut)";
 
 /// Builds an error status. `leader` is the `host:port` to retry at, if known.
-#[must_use]
 pub fn status(kind: ErrorKind, message: impl Into<String>, leader: Option<String>) -> Status {
     let mut message = message.into();
     if message.len() > MESSAGE_BYTES_MAX {
@@ -27,7 +26,6 @@ pub fn status(kind: ErrorKind, message: impl Into<String>, leader: Option<String
 }
 
 /// Decodes the detail of a status. Returns `None` if the status did not come from a coordinator's service.
-#[must_use]
 pub fn error_detail(status: &Status) -> Option<ErrorDetail> {
     if status.details().is_empty() {
         return None;

@@ -21,7 +21,6 @@ use crate::pb::task_manager_message::Message as ToLeader;
 use crate::version::PROTOCOL_VERSION;
 
 /// Encodes a session's first message. `cluster` is `None` until a leader has welcomed the task manager.
-#[must_use]
 pub fn hello_to_pb(
     hello: TaskManagerHello,
     installation: pb::Installation,
@@ -60,7 +59,6 @@ pub fn hello_from_pb(hello: pb::Hello) -> Result<(Option<ClusterId>, TaskManager
 }
 
 /// Encodes the settings that a welcome carries.
-#[must_use]
 pub fn welcome_to_pb(cluster: ClusterId, heartbeat_interval: Duration, heartbeat_timeout: Duration) -> pb::Welcome {
     pb::Welcome {
         cluster_id: uuid_bytes(cluster.0),
@@ -70,7 +68,6 @@ pub fn welcome_to_pb(cluster: ClusterId, heartbeat_interval: Duration, heartbeat
 }
 
 /// Encodes a command. The leader's engine knows no cluster id, so the session supplies `welcome`.
-#[must_use]
 pub fn command_to_pb(command: AddressedCommand, welcome: &pb::Welcome) -> pb::CoordinatorMessage {
     let message = match command.command {
         TaskManagerCommand::Welcome => ToTaskManager::Welcome(welcome.clone()),

@@ -26,7 +26,6 @@ pub enum ConnectionAdmission {
 
 impl Agent {
     /// Finds the executor for a data connection.
-    #[must_use]
     pub fn admit(&self, handshake: &Handshake) -> ConnectionAdmission {
         if handshake.to != self.settings.task_manager {
             let here = self.settings.task_manager;

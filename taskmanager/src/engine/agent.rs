@@ -70,7 +70,6 @@ pub struct Agent {
 }
 
 impl Agent {
-    #[must_use]
     pub fn new(settings: Settings, now: Instant) -> Self {
         Self {
             settings,
@@ -87,24 +86,20 @@ impl Agent {
     }
 
     /// Returns the highest epoch seen.
-    #[must_use]
     pub fn fence(&self) -> LeaderEpoch {
         self.fence.highest()
     }
 
     /// Returns the cluster id, or `None` before the first welcome.
-    #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
-    #[must_use]
     pub fn connected(&self) -> bool {
         self.contact == LeaderConnection::Connected
     }
 
     /// Lists the hosted generations, ordered by job and attempt number.
-    #[must_use]
     pub fn overview(&self) -> Vec<AttemptGroupOverview> {
         let overview = |generation: &AttemptGroup| AttemptGroupOverview {
             generation: generation.name(),
@@ -115,25 +110,21 @@ impl Agent {
         self.generations().map(overview).collect()
     }
 
-    #[must_use]
     pub fn slots_used(&self) -> usize {
         self.generations().flat_map(AttemptGroup::slots).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns whether any job is here. Only jobs have deadlines.
-    #[must_use]
     pub fn hosts_jobs(&self) -> bool {
         !self.jobs.is_empty()
     }
 
     /// Returns whether all executors have exited, including killed ones.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         self.dying.is_empty() && self.generations().all(|generation| generation.phase.executor().is_none())
     }
 
     /// Reports the complete state of this incarnation.
-    #[must_use]
     pub fn report(&self) -> Report {
         self.report_of(|_| true)
     }

@@ -19,7 +19,6 @@ pub struct CachedArtifact {
 impl Agent {
     /// Selects the least recently used artifacts for eviction until the rest fit the budget. Skips artifacts of hosted
     /// jobs and artifacts being fetched.
-    #[must_use]
     pub fn surplus_artifacts(&self, mut cached: Vec<CachedArtifact>) -> Vec<BlobId> {
         let hosted = self.generations().filter_map(|generation: &AttemptGroup| generation.spec.artifact());
         let in_use: BTreeSet<BlobId> = hosted.chain(self.fetching.iter().copied()).collect();

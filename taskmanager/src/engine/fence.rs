@@ -29,7 +29,6 @@ impl Fence {
         FenceOutcome::Current
     }
 
-    #[must_use]
     pub fn highest(&self) -> LeaderEpoch {
         self.highest
     }

@@ -29,7 +29,6 @@ pub struct LogLimits {
 
 impl LogLimits {
     /// Selects closed logs to delete: expired logs first, then the oldest until the rest fit.
-    #[must_use]
     pub fn surplus(&self, mut kept: Vec<RetainedLogFiles>) -> Vec<AttemptGroupId> {
         let size = |logs: &RetainedLogFiles| logs.size_bytes.max(SIZE_MIN);
         let mut size_bytes: u64 = kept.iter().map(size).sum();

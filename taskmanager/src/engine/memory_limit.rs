@@ -29,7 +29,6 @@ pub struct MemoryLimit {
 
 impl MemoryLimit {
     /// Returns the lower of both limits, or `None` if neither is set.
-    #[must_use]
     pub fn lowest(job: Option<u64>, slots_share: Option<u64>) -> Option<Self> {
         let job = job.map(|bytes| Self { bytes, source: LimitSource::Job });
         let share = slots_share.map(|bytes| Self { bytes, source: LimitSource::TaskManager });
@@ -37,7 +36,6 @@ impl MemoryLimit {
     }
 
     /// Returns an explanation if this limit probably caused the executor's exit.
-    #[must_use]
     pub fn blame(&self, peak_bytes: u64, last_words: &str) -> Option<String> {
         let near = peak_bytes >= self.bytes - self.bytes / 10;
         let blamed = near || last_words.contains(FAILED_ALLOCATION);

@@ -190,25 +190,21 @@ impl TaskManager {
     }
 
     /// Returns the id of this incarnation.
-    #[must_use]
     pub fn id(&self) -> TaskManagerId {
         self.settings.task_manager
     }
 
     /// Returns the name, which is stable across incarnations.
-    #[must_use]
     pub fn name(&self) -> &TaskManagerName {
         &self.name
     }
 
     /// Returns the `host:port` advertised to other task managers.
-    #[must_use]
     pub fn data_address(&self) -> &str {
         &self.data_address
     }
 
     /// Returns the address for health checks and metrics.
-    #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         self.http_address
     }

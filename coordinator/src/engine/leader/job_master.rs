@@ -68,7 +68,6 @@ pub struct JobMaster {
 
 impl JobMaster {
     /// Creates the master from the replicated state of a new or inherited job.
-    #[must_use]
     pub fn new(settings: JobMasterSettings, job: JobState, now: Instant) -> Self {
         let attempts = Attempts::inherit(&job);
         let inherits = attempts.are_reconciling();
@@ -147,7 +146,6 @@ impl JobMaster {
     }
 
     /// Tells whether the master needs ticks. A job that only waits for slots, and holds no unused slots, needs none.
-    #[must_use]
     pub fn depends_on_time(&self) -> bool {
         let waits = matches!(self.job.status, JobStatus::Created | JobStatus::Restarting)
             && self.slots.are_awaited()
@@ -157,13 +155,11 @@ impl JobMaster {
     }
 
     /// Returns this leader's copy of the replicated state.
-    #[must_use]
     pub fn job(&self) -> &JobState {
         &self.job
     }
 
     /// Returns the last reported state of each scheduled attempt.
-    #[must_use]
     pub fn observe(&self) -> Vec<AttemptObservation> {
         let Some(schedule) = &self.job.schedule else { return Vec::new() };
         let observe = |(attempt, slot): (ExecutionAttemptId, SlotId)| {
@@ -180,13 +176,11 @@ impl JobMaster {
     }
 
     /// Returns the record counts and watermarks of the current executors.
-    #[must_use]
     pub fn progress(&self) -> tidemill_model::protocol::Progress {
         self.hosts.progress()
     }
 
     /// Returns the figures of the executors that run scheduled attempts, each with its task manager and its age.
-    #[must_use]
     pub fn figures(&self, now: Instant) -> Vec<(TaskManagerName, Duration, Arc<ExecutorFigures>)> {
         let Some(schedule) = &self.job.schedule else { return Vec::new() };
         let used: BTreeSet<_> = schedule.attempts.values().map(|it| (it.slot.task_manager, it.attempt)).collect();

@@ -44,7 +44,6 @@ struct ClockSegment {
 
 impl LeaderClock {
     /// Creates the clock for an epoch that begins `now`, with the replicated clock at `replicated`.
-    #[must_use]
     pub fn new(now: Instant, replicated: Timestamp) -> Self {
         let course = ClockSegment { from: now, stamp: replicated, slowness: 1 };
         Self { since: (now, replicated), trial: None, courses: VecDeque::from([course]) }
@@ -75,7 +74,6 @@ impl LeaderClock {
 
     /// Returns the time elapsed since the replicated clock showed `then`. Time before this epoch is measured by the
     /// difference of stamps.
-    #[must_use]
     pub fn age(&self, now: Instant, then: Timestamp) -> Duration {
         let mut end = now;
         let mut earlier = Duration::ZERO;

@@ -18,7 +18,6 @@ impl PanicResponse {
     /// Chooses the response for a job's status. An active job fails, which frees its slots for other jobs
     /// (`job-isolation`). An ending job gets a new master. In particular, a committing job has completed its final
     /// checkpoint, so its output must be published despite the panics.
-    #[must_use]
     pub fn of(status: &JobStatus) -> Self {
         match status {
             JobStatus::Created | JobStatus::Running | JobStatus::Restarting => Self::Fail,
@@ -35,7 +34,6 @@ impl PanicResponse {
 
 /// Tells whether an applied command requires a master for a job that has none. The master stops the job's tasks or
 /// empties its checkpoint folder again.
-#[must_use]
 pub fn calls_for_master(body: &CommandBody, response: &Response) -> bool {
     let straggler =
         matches!(body, CommandBody::RecordStraggler { .. }) && !mutant::active(Mutant::StragglersWithoutMaster);

@@ -23,7 +23,6 @@ pub(crate) type HeldSlots = BTreeMap<SlotKey, SlotId>;
 /// ([`JobGraph::validate`]).
 ///
 /// `held` must contain each awaiting subtask's slot, and `locations` each slot's task manager.
-#[must_use]
 pub(crate) fn place(
     graph: &JobGraph,
     attempt: AttemptNumber,

@@ -59,7 +59,6 @@ pub struct ResourceManager {
 
 impl ResourceManager {
     /// Creates a resource manager. `allocated` lists the slots in the schedules of active jobs.
-    #[must_use]
     pub fn new(settings: FailureDetectorSettings, allocated: impl IntoIterator<Item = (SlotId, JobId)>) -> Self {
         let mut pool = SlotPool::default();
         allocated.into_iter().for_each(|(slot, job)| pool.adopt(slot, job));
@@ -102,7 +101,6 @@ impl ResourceManager {
     }
 
     /// Returns a task manager's session; `None` unless it is registered and connected.
-    #[must_use]
     pub fn session(&self, task_manager: TaskManagerId) -> Option<SessionId> {
         match self.task_managers.get(&task_manager)?.link {
             SessionState::Registered { session } => Some(session),
@@ -111,7 +109,6 @@ impl ResourceManager {
     }
 
     /// Returns all task managers, for `status` and metrics.
-    #[must_use]
     pub fn observe(&self, now: Instant) -> Vec<TaskManagerObservation> {
         let observe = |(&id, task_manager): (&TaskManagerId, &TaskManager)| TaskManagerObservation {
             location: task_manager.hello.location.clone(),

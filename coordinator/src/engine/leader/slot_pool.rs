@@ -112,13 +112,11 @@ impl SlotPool {
     }
 
     /// Returns the reason why a job uses this task manager only as a last resort; `None` if no job does.
-    #[must_use]
     pub fn avoided(&self, task_manager: TaskManagerId) -> Option<String> {
         let ((job, _), reason) = self.unfit.iter().find(|((_, unfit), _)| *unfit == task_manager)?;
         Some(format!("the task manager could not run job {job}: {reason}"))
     }
 
-    #[must_use]
     pub fn jobs_on(&self, task_manager: TaskManagerId) -> BTreeSet<JobId> {
         let here = self.allocated.iter().filter(|(slot, _)| slot.task_manager == task_manager);
         here.map(|(_, holder)| holder.job).collect()
@@ -284,14 +282,12 @@ impl SlotPool {
         self.free().filter(move |slot| !drains(slot) || mutant::active(Mutant::DrainingGivesSlots))
     }
 
-    #[must_use]
     pub fn free_of(&self, task_manager: TaskManagerId) -> u32 {
         let free = self.free().filter(|slot| slot.task_manager == task_manager).count();
         u32::try_from(free).unwrap_or(u32::MAX)
     }
 
     /// Returns each waiting job with a message about the slots that it lacks.
-    #[must_use]
     pub fn missing(&self) -> Vec<(JobId, String)> {
         let free = self.grantable().count();
         let offers = self.offers.iter().filter(|(id, _)| !self.draining.contains(*id));

@@ -61,12 +61,10 @@ pub struct ChaosState {
 }
 
 impl ChaosState {
-    #[must_use]
     pub fn register(&self, key: &str) -> Option<i64> {
         self.registers.get(key).copied()
     }
 
-    #[must_use]
     pub fn list(&self, key: &str) -> &[i64] {
         self.lists.get(key).map_or(&[], Vec::as_slice)
     }

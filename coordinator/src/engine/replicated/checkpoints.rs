@@ -61,19 +61,16 @@ pub(super) struct CheckpointCompletion {
 
 impl Checkpoints {
     /// Returns the newest completed checkpoint, which a restore uses (guarantee `last-completed`).
-    #[must_use]
     pub fn latest(&self) -> Option<CheckpointId> {
         self.completed.last_key_value().map(|(&id, _)| id)
     }
 
     /// Returns the newest savepoint. It is retained until the next savepoint, because a client may be copying it.
-    #[must_use]
     pub fn savepoint(&self) -> Option<&CompletedCheckpoint> {
         self.completed.values().rev().find(|checkpoint| checkpoint.kind == CheckpointKind::Savepoint)
     }
 
     /// Tells whether `id` is reserved, not void, and newer than all completed checkpoints.
-    #[must_use]
     pub fn completable(&self, id: CheckpointId) -> bool {
         let valid = id >= self.min_completable || mutant::active(Mutant::CompletionAfterFailover);
         let reserved = id <= self.reserved || mutant::active(Mutant::CheckpointCounterInMemory);
@@ -146,13 +143,11 @@ impl Checkpoints {
         }
     }
 
-    #[must_use]
     pub fn has_garbage(&self) -> bool {
         self.folder_is_garbage || !self.garbage.is_empty()
     }
 
     /// Returns the files that belong to a retained checkpoint or are already listed as garbage.
-    #[must_use]
     pub fn known(&self) -> BTreeSet<&str> {
         let needed = self.completed.values().flat_map(CompletedCheckpoint::paths);
         needed.chain(self.garbage.keys().map(String::as_str)).collect()

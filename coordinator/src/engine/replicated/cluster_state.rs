@@ -269,7 +269,6 @@ impl ClusterState {
     }
 
     /// Tells whether all jobs have ended.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         self.jobs.len() == self.ended.len()
     }

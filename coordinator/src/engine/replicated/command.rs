@@ -224,19 +224,16 @@ impl CommandBody {
         }
     }
 
-    #[must_use]
     pub fn unwrapped(&self) -> &Self {
         if let Self::Called { body, .. } = self { body } else { self }
     }
 
     /// Returns the name used in logs and metrics.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         self.describe().0
     }
 
     /// Returns `None` for a command that concerns no job.
-    #[must_use]
     pub fn job(&self) -> Option<JobId> {
         match self.describe().1 {
             CommandScope::Cluster | CommandScope::TaskManager => None,
@@ -246,14 +243,12 @@ impl CommandBody {
 
     /// Tells whether the leader's actors receive the applied command. For a submission, the request's handler notifies
     /// the dispatcher itself and waits for it.
-    #[must_use]
     pub fn is_followed(&self) -> bool {
         matches!(self.describe().1, CommandScope::TaskManager | CommandScope::JobStatus(_) | CommandScope::Job(_))
     }
 
     /// Tells whether the command changes a job's status, or restarts the clean-up of an ended job. A job master proposes
     /// one such command at a time.
-    #[must_use]
     pub fn changes_status(&self) -> bool {
         matches!(self.describe().1, CommandScope::NewJob(_) | CommandScope::JobStatus(_))
     }

@@ -31,7 +31,6 @@ pub struct JobKeys {
 }
 
 impl JobKeys {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }

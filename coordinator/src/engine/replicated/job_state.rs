@@ -61,7 +61,6 @@ impl JobState {
         parts.map(|part| part.blob)
     }
 
-    #[must_use]
     pub fn new(spec: JobSpec, now: Timestamp) -> Self {
         let awaiting = spec.graph.execution_vertices().collect();
         let mut state = Self {
@@ -86,12 +85,10 @@ impl JobState {
         state
     }
 
-    #[must_use]
     pub fn next_attempt(&self) -> AttemptNumber {
         self.last_attempt.map_or_else(AttemptNumber::default, AttemptNumber::next)
     }
 
-    #[must_use]
     pub fn all_finished(&self) -> bool {
         // Comparing counts avoids the scan until the last subtask has ended.
         self.terminal.len() == self.spec.graph.subtask_count()
@@ -99,7 +96,6 @@ impl JobState {
     }
 
     /// Returns true until the job has ended and its garbage is deleted.
-    #[must_use]
     pub fn needs_master(&self) -> bool {
         !self.status.is_terminal() || self.checkpoints.has_garbage()
     }

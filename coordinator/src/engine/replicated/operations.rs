@@ -31,7 +31,6 @@ pub enum OperationKind {
 }
 
 impl OperationKind {
-    #[must_use]
     pub fn job(&self) -> Option<JobId> {
         match self {
             Self::Checkpoint(job) | Self::Savepoint(job, _) | Self::Suspend(job, _) | Self::Drain(job) => Some(*job),
@@ -73,12 +72,10 @@ pub struct Operation {
 pub struct Operations(VecDeque<Operation>);
 
 impl Operations {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    #[must_use]
     pub fn get(&self, id: Uuid) -> Option<&Operation> {
         self.0.iter().find(|operation| operation.id == id)
     }

@@ -94,7 +94,6 @@ impl LeaderHandle {
         Self { origin: Some(origin), ..self }
     }
 
-    #[must_use]
     pub fn origin(&self) -> Option<&RequestOrigin> {
         self.origin.as_ref()
     }
@@ -129,7 +128,6 @@ impl LeaderHandle {
         }
     }
 
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.context.epoch
     }

@@ -18,20 +18,17 @@ impl LeaderContext {
 
 impl LeaderHandle {
     /// Returns the cluster time, which stamps all commands of this leadership.
-    #[must_use]
     pub fn time(&self) -> Timestamp {
         self.context.stamp()
     }
 
     /// Returns the time elapsed since cluster time `then`, unaffected by wall clock jumps.
-    #[must_use]
     pub fn age(&self, then: Timestamp) -> Duration {
         let stamps = self.context.stamps.lock().unwrap_or_else(PoisonError::into_inner);
         stamps.age(self.context.clock.since_boot(), then)
     }
 
     /// Returns the time since this leadership began.
-    #[must_use]
     pub fn lasts(&self) -> Duration {
         self.context.clock.now().since(self.context.began)
     }

@@ -45,13 +45,11 @@ pub(super) struct Health {
 
 impl RaftLog {
     /// Returns the id of this process run. It is unique even among copies of the data directory.
-    #[must_use]
     pub fn run(&self) -> u64 {
         self.standings().run()
     }
 
     /// Describes a sync of the log that has lasted too long. Returns `None` if there is none.
-    #[must_use]
     pub fn stall(&self) -> Option<String> {
         let age = self.storage().upgrade()?.sync_age();
         (age >= STALLED)
@@ -59,19 +57,16 @@ impl RaftLog {
     }
 
     /// Returns the peers that refuse this replica or are refused by it, with the reasons.
-    #[must_use]
     pub fn refusals(&self) -> BTreeMap<NodeId, String> {
         self.noted_refusals().list(&self.members())
     }
 
     /// Subscribes to the cause of the log's permanent stop. The value is `None` until the log fails.
-    #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<ReplicaFailure>> {
         self.health().failure.subscribe()
     }
 
     /// Returns this coordinator's problems that need an administrator's attention.
-    #[must_use]
     pub fn alarms(&self) -> Vec<String> {
         let failure = self.health().failure.borrow().as_ref().map(|why| format!("the replica has stopped: {why}"));
         let difference = self.health().difference.borrow().clone();
@@ -111,7 +106,6 @@ impl RaftLog {
     }
 
     /// Returns the reason why this replica neither votes nor leads, or `None` if it is not excluded.
-    #[must_use]
     pub fn withheld(&self) -> Option<String> {
         self.health().withheld.borrow().clone()
     }

@@ -64,7 +64,6 @@ pub struct LoggedEntry {
 }
 
 impl RaftLog {
-    #[must_use]
     pub fn status(&self) -> RaftStatus {
         let leader = match *self.leadership().borrow() {
             Leadership::Leader { .. } => Some(self.node_id()),
@@ -85,7 +84,6 @@ impl RaftLog {
         })
     }
 
-    #[must_use]
     pub fn inspect(&self) -> RaftDebugState {
         self.with_metrics(|metrics| {
             let membership = &metrics.membership_config;

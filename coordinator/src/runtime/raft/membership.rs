@@ -58,7 +58,6 @@ pub struct MemberView {
 
 impl RaftLog {
     /// Returns all members, with their replication progress if this replica leads.
-    #[must_use]
     pub fn member_views(&self) -> BTreeMap<NodeId, MemberView> {
         self.with_metrics(|metrics| {
             let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
@@ -76,7 +75,6 @@ impl RaftLog {
     }
 
     /// Returns the voters. During joint consensus, this includes both voter sets.
-    #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
         self.with_metrics(|metrics| metrics.membership_config.voter_ids().map(NodeId).collect())
     }
@@ -93,7 +91,6 @@ impl RaftLog {
     }
 
     /// Tells whether `node` was added to the running cluster after `other` had become a member.
-    #[must_use]
     pub fn joined_after(node: NodeId, other: NodeId) -> bool {
         node.0 >= ALLOTTED_FROM && node > other
     }

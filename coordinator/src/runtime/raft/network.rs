@@ -53,7 +53,6 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    #[must_use]
     pub(crate) fn new(
         frames: FrameBuilder,
         refusals: PeerRejections,

@@ -98,7 +98,6 @@ pub struct InitialLogPosition {
 
 impl InitialLogPosition {
     /// Returns a position beyond all entries that the old cluster can have committed.
-    #[must_use]
     pub fn after(term: u64, last_index: u64) -> Self {
         Self { term: term + 1, index: last_index + INDEX_JUMP }
     }

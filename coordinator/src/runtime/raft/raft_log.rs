@@ -150,7 +150,6 @@ impl RaftLog {
         Ok(log)
     }
 
-    #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
@@ -180,7 +179,6 @@ impl RaftLog {
     }
 
     /// Returns the histogram of log sync times, in seconds.
-    #[must_use]
     pub fn sync_times(&self) -> Histogram {
         self.sync_times.clone()
     }
@@ -219,7 +217,6 @@ impl RaftLog {
     }
 
     /// Returns whether this replica leads and its lease is valid.
-    #[must_use]
     pub fn leads(&self) -> bool {
         self.leading().is_ok()
     }
@@ -241,7 +238,6 @@ impl RaftLog {
     }
 
     /// Returns the effective membership.
-    #[must_use]
     pub fn members(&self) -> BTreeMap<NodeId, Member> {
         self.with_metrics(|metrics| {
             let nodes = metrics.membership_config.nodes();

@@ -89,7 +89,6 @@ impl RaftLog {
 
     /// Returns the time since the last contact with the leader or, on the leader, with a quorum. `None` means no
     /// contact since startup.
-    #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
         let leads = self.leads();
         self.status().since_quorum_ack.filter(|_| leads).or_else(|| self.heard().age())

@@ -24,7 +24,6 @@ struct PeerRejectionState {
 
 impl PeerRejections {
     /// Returns the reasons by peer. Omits refusals by former members, which are never called again.
-    #[must_use]
     pub(crate) fn list(&self, members: &BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, String> {
         let in_force = self.lock();
         let called = in_force.called.iter().filter(|(peer, _)| members.contains_key(peer));

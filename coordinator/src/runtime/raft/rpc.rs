@@ -122,7 +122,6 @@ impl RaftLog {
     }
 
     /// Frames a message to another replica of this cluster.
-    #[must_use]
     pub fn message_to<T: Serialize>(&self, to: NodeId, message: &T) -> pb::RaftFrame {
         self.frames_to(to).frame(message)
     }

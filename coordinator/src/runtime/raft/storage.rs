@@ -158,7 +158,6 @@ impl Storage {
     }
 
     /// Returns a receiver whose sender is dropped once the database is closed.
-    #[must_use]
     pub fn closed(&self) -> watch::Receiver<()> {
         self.inner.closed.clone()
     }

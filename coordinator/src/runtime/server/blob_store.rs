@@ -76,13 +76,11 @@ impl BlobStore {
         })
     }
 
-    #[must_use]
     pub fn contains(&self, blob: BlobId) -> bool {
         self.file(blob).is_file()
     }
 
     /// Resets a blob's age, because its registration may be pending. Returns whether the blob exists and was renewed.
-    #[must_use]
     pub fn renew(&self, blob: BlobId) -> bool {
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(Clock::default().wall().0);
         let _ages = self.ages.lock().unwrap_or_else(PoisonError::into_inner);

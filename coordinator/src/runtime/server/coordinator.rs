@@ -124,12 +124,10 @@ impl Coordinator {
         Ok(Self { node, http_address, stop, servers, ended })
     }
 
-    #[must_use]
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         self.http_address
     }

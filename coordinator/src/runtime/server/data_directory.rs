@@ -92,7 +92,6 @@ impl DataDirectory {
         matches!(path.join("IDENTITY").try_exists(), Ok(false))
     }
 
-    #[must_use]
     pub fn identity(&self) -> Identity {
         self.identity
     }
@@ -102,7 +101,6 @@ impl DataDirectory {
         self.lock = None;
     }
 
-    #[must_use]
     pub fn raft_path(&self) -> PathBuf {
         self.path.join("raft")
     }

@@ -123,23 +123,19 @@ impl Node {
         Ok(Arc::new(node))
     }
 
-    #[must_use]
     pub fn settings(&self) -> &CoordinatorSettings {
         &self.settings
     }
 
     /// Returns this coordinator's name and advertised addresses.
-    #[must_use]
     pub fn own(&self) -> &Member {
         &self.own
     }
 
-    #[must_use]
     pub fn blobs(&self) -> &BlobStore {
         &self.blobs
     }
 
-    #[must_use]
     pub fn clock(&self) -> Clock {
         self.clock
     }
@@ -173,25 +169,21 @@ impl Node {
     }
 
     /// Returns the replica, or `None` until the directory is adopted.
-    #[must_use]
     pub fn replica(&self) -> Option<Replica> {
         self.replica.borrow().clone()
     }
 
     /// Subscribes to the value of [`replica`](Self::replica).
-    #[must_use]
     pub fn replicas(&self) -> watch::Receiver<Option<Replica>> {
         self.replica.subscribe()
     }
 
     /// Subscribes to the shutdown flag. Streams end when it becomes `true`.
-    #[must_use]
     pub fn stopping(&self) -> watch::Receiver<bool> {
         self.stopping.clone()
     }
 
     /// Returns the number of leader changes seen by this process.
-    #[must_use]
     pub fn leader_changes(&self) -> u64 {
         self.leader_changes.load(Ordering::Relaxed)
     }

@@ -21,7 +21,6 @@ pub struct Report {
 
 impl Report {
     /// Starts the clocks.
-    #[must_use]
     pub fn start(workload: &str) -> Self {
         let cpu_before = read(ClockId::ProcessCPUTime);
         Self { workload: workload.to_owned(), started: monotonic(), cpu_before, members: String::new() }

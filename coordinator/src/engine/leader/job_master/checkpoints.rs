@@ -161,7 +161,6 @@ impl JobMaster {
     }
 
     /// Returns the job's checkpoint activity; `None` if checkpointing is disabled.
-    #[must_use]
     pub fn observe_checkpoints(&self, now: Instant) -> Option<CheckpointActivity> {
         self.checkpoints.as_ref().map(|checkpoints| checkpoints.observe(now))
     }

@@ -112,7 +112,6 @@ impl JobMaster {
     }
 
     /// Explains why the records or the commit are delayed; `None` if they are not.
-    #[must_use]
     pub fn waiting_reason(&self) -> Option<String> {
         if self.job.status == JobStatus::Running {
             let mut task_managers = self.job.schedule.as_ref()?.task_managers.keys();

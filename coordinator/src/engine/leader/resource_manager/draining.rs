@@ -19,7 +19,6 @@ impl ResourceManager {
 
     /// Returns the reason why each waiting job lacks slots. A running job waits for slots to leave draining task
     /// managers.
-    #[must_use]
     pub fn waiting(&self) -> BTreeMap<JobId, String> {
         let here = self.draining.iter().filter_map(|id| self.task_managers.get(id));
         let names: Vec<String> = here.map(|known| known.hello.location.name.to_string()).collect();

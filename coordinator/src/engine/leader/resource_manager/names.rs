@@ -46,7 +46,6 @@ impl ResourceManager {
 
     /// Returns the reason to refuse a registration, or `None` to accept it. Refuses if a newer task manager with the
     /// same name is present or has allocated slots. Otherwise the two would evict each other and their tasks forever.
-    #[must_use]
     pub fn refusal(&self, hello: &TaskManagerHello) -> Option<String> {
         let location = &hello.location;
         let named = |other: &&TaskManagerLocation| other.name == location.name && other.id != location.id;

@@ -60,7 +60,6 @@ impl JobState {
     }
 
     /// Returns the final snapshots of the finished subtasks.
-    #[must_use]
     pub fn last_states(&self) -> BTreeMap<ExecutionVertexId, SubtaskState> {
         let last = |(&vertex, state): (&ExecutionVertexId, &TerminalState)| match state {
             TerminalState::Finished { state, .. } => Some((vertex, state.clone())),
@@ -86,7 +85,6 @@ impl JobState {
 
     /// Returns the number of checkpoints to retain; `None` if the job would not restore a checkpoint after losing its
     /// tasks.
-    #[must_use]
     pub fn goes_on(&self) -> Option<usize> {
         let runs = matches!(self.status, JobStatus::Created | JobStatus::Running | JobStatus::Restarting);
         let settings = self.spec.settings.checkpointing.as_ref().filter(|_| runs)?;
@@ -133,7 +131,6 @@ impl JobState {
 
     /// Tells whether the leader must delete files that tasks write after the job's end. If the job retains a
     /// checkpoint, its folder belongs to the user and such files stay.
-    #[must_use]
     pub fn cleans_up_after_stragglers(&self) -> bool {
         let writes = self.spec.settings.checkpointing.is_some() && self.schedule.is_some();
         let forgets = mutant::active(Mutant::StragglersForgotten);
@@ -164,14 +161,12 @@ impl JobState {
     }
 
     /// Tells whether the job is failing, and will retain its checkpoints.
-    #[must_use]
     pub fn fails_with_checkpoints(&self) -> bool {
         matches!(&self.status, JobStatus::Failing(cause) if self.keeps_checkpoints(&JobStatus::Failed(cause.clone())))
     }
 
     /// Tells whether staged output outlives a job that ends without finishing. A retained checkpoint refers to staged
     /// files by name, whereas a savepoint contains their content.
-    #[must_use]
     pub fn keeps_staged(&self) -> bool {
         let end = match &self.status {
             JobStatus::Failing(cause) | JobStatus::Failed(cause) => JobStatus::Failed(cause.clone()),
@@ -203,14 +198,12 @@ impl JobState {
 
     /// Tells whether the job failed because its sinks could not commit the final checkpoint. Only that checkpoint holds
     /// the transactions, and a job restored from it commits them.
-    #[must_use]
     pub fn is_unpublished(&self) -> bool {
         matches!(self.status, JobStatus::Failing(_) | JobStatus::Failed(_))
             && self.checkpoints.final_checkpoint.is_some()
     }
 
     /// Returns the final checkpoint, whose transactions the sinks commit; `None` before all tasks have finished.
-    #[must_use]
     pub fn final_checkpoint(&self) -> Option<RestoreFrom> {
         let checkpoint = self.checkpoints.final_checkpoint?;
         let states = self.checkpoints.completed.get(&checkpoint)?.states.clone();
@@ -218,7 +211,6 @@ impl JobState {
     }
 
     /// Returns the newest completed checkpoint. Its prepared transactions must be committed however the job ends.
-    #[must_use]
     pub fn newest_checkpoint(&self) -> Option<RestoreFrom> {
         let (&checkpoint, completed) = self.checkpoints.completed.last_key_value()?;
         Some(RestoreFrom { checkpoint, states: completed.states.clone() })
