@@ -9,7 +9,7 @@ use tidemill_dataflow::state_check::check_savepoint;
 use tidemill_model::execution::Failure;
 use tidemill_model::job::JobSettings;
 use tidemill_model::job_graph::{JobGraph, JobVertex};
-use tidemill_model::savepoint::{Savepoint, SavepointRestore, UnclaimedState};
+use tidemill_model::savepoint::{Savepoint, SavepointRestore, UnclaimedStatePolicy};
 use tidemill_storage::CheckpointStorage;
 use tokio::runtime::Runtime;
 
@@ -138,7 +138,7 @@ async fn check_operators(restore: &SavepointRestore, graph: &JobGraph) -> Result
     for operator in graph.vertices.iter().flat_map(|vertex| &vertex.operators) {
         missing.remove(&operator.uid);
     }
-    if missing.is_empty() || *unclaimed == UnclaimedState::Leave {
+    if missing.is_empty() || *unclaimed == UnclaimedStatePolicy::Leave {
         return Ok(());
     }
     let operators = savepoint.vertices.iter().flat_map(|vertex| &vertex.operators);

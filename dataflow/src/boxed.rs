@@ -8,7 +8,7 @@ use crate::record::{Batch, ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// Any pipe of `T`.
-pub struct BoxedPipe<T>(Box<dyn AnyPipe<T>>);
+pub struct BoxedPipe<T>(Box<dyn ErasedPipe<T>>);
 
 impl<T: Data> BoxedPipe<T> {
     /// Erases a pipe's type.
@@ -17,12 +17,12 @@ impl<T: Data> BoxedPipe<T> {
     }
 }
 
-trait AnyPipe<T>: Send + Sync {
+trait ErasedPipe<T>: Send + Sync {
     fn fuse_boxed(&self, next: BoxedPush<T>, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure>;
     fn check_boxed(&self, setup: &TaskSetup) -> Result<(), Failure>;
 }
 
-impl<P: Pipe> AnyPipe<P::Out> for P {
+impl<P: Pipe> ErasedPipe<P::Out> for P {
     fn fuse_boxed(&self, next: BoxedPush<P::Out>, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         self.fuse(next, setup)
     }

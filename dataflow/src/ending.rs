@@ -5,12 +5,12 @@ use crate::record::{ControlElement, Timestamp};
 
 /// One of two chain ends, chosen when a subtask opens. With one type for both, the preceding chain is compiled only
 /// once.
-pub(crate) enum ChainEnd<A, B> {
+pub(crate) enum EitherChainEnd<A, B> {
     Usual(A),
     Other(B),
 }
 
-impl<T, A: Push<T>, B: Push<T>> Push<T> for ChainEnd<A, B> {
+impl<T, A: Push<T>, B: Push<T>> Push<T> for EitherChainEnd<A, B> {
     #[inline(always)]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         match self {

@@ -29,7 +29,7 @@ use crate::support::async_pool::AsyncPool;
 use crate::support::clock::ProcessingClock;
 use crate::support::counter::on_behalf_of;
 use crate::support::mailbox::{Mail, TaskWaker};
-pub use crate::support::progress::ProgressWatch;
+pub use crate::support::progress::ProgressMonitor;
 use crate::support::spawn::{TaskKind, spawn_awaited};
 use crate::support::watermark_group::{AlignedSubtask, SharedAlignmentGroup};
 use crate::task::{TaskEnvironment, TaskResources};
@@ -88,7 +88,7 @@ pub struct Executor {
     task_manager: TaskManagerId,
     network: Arc<dyn Network>,
     events: Sender<ExecutorEvent>,
-    progress: ProgressWatch,
+    progress: ProgressMonitor,
     clock: ProcessingClock,
     async_pool: Arc<AsyncPool>,
     wirings: BTreeMap<AttemptNumber, Arc<ChannelRegistry>>,
@@ -120,7 +120,7 @@ impl Executor {
         network: Arc<dyn Network>,
         events: Sender<ExecutorEvent>,
     ) -> Self {
-        let progress = ProgressWatch::default();
+        let progress = ProgressMonitor::default();
         let clock = ProcessingClock::System;
         Self {
             job,
@@ -290,7 +290,7 @@ impl Executor {
 
     /// Returns a live view of the tasks' progress.
     #[must_use]
-    pub fn watch(&self) -> ProgressWatch {
+    pub fn watch(&self) -> ProgressMonitor {
         self.progress.clone()
     }
 }

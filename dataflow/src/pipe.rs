@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::Failure;
 
-use crate::exchange::gate::{ChainConsumer, InputGate, InputTask};
+use crate::exchange::gate::{ChainElementConsumer, InputGate, InputTask};
 use crate::flow::{FlowBuilder, UnkeyedPartitioning, VertexIndex, exchanging};
 use crate::push::Push;
 use crate::record::Data;
@@ -33,12 +33,12 @@ pub struct OperatorPlacement<'a> {
     builder: &'a mut FlowBuilder,
     vertex: VertexIndex,
     parallelism: u32,
-    chaining: Chaining,
+    chaining: ChainingPolicy,
 }
 
 /// Whether an operator may be chained to its predecessor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Chaining {
+pub enum ChainingPolicy {
     /// Chain the operators if their parallelism is equal.
     Allowed,
     /// Always start a new chain.
@@ -47,7 +47,7 @@ pub enum Chaining {
 
 impl<'a> OperatorPlacement<'a> {
     /// Creates a placement for a stream that currently ends in `vertex`.
-    pub fn new(builder: &'a mut FlowBuilder, vertex: VertexIndex, parallelism: u32, chaining: Chaining) -> Self {
+    pub fn new(builder: &'a mut FlowBuilder, vertex: VertexIndex, parallelism: u32, chaining: ChainingPolicy) -> Self {
         Self { builder, vertex, parallelism, chaining }
     }
 
@@ -68,32 +68,32 @@ impl<'a> OperatorPlacement<'a> {
 
     /// Places an operator that follows `upstream`. They stay fused if chaining is allowed and their parallelism is
     /// equal.
-    pub(crate) fn after<P: Pipe>(&mut self, upstream: P) -> Upstream<P> {
+    pub(crate) fn after<P: Pipe>(&mut self, upstream: P) -> ChainedOrExchangedInput<P> {
         if self.builder.is_alone(self.vertex) {
             self.whole_vertex();
-            return Upstream::Fused(upstream);
+            return ChainedOrExchangedInput::Fused(upstream);
         }
-        if self.chaining == Chaining::Allowed && self.builder.parallelism(self.vertex) == self.parallelism {
-            return Upstream::Fused(upstream);
+        if self.chaining == ChainingPolicy::Allowed && self.builder.parallelism(self.vertex) == self.parallelism {
+            return ChainedOrExchangedInput::Fused(upstream);
         }
         self.vertex = self.builder.cut_last_operator(
             self.vertex,
             exchanging(upstream, UnkeyedPartitioning::Rebalance),
             self.parallelism,
         );
-        Upstream::Exchanged(Input::new())
+        ChainedOrExchangedInput::Exchanged(Input::new())
     }
 }
 
 /// The input of an operator with explicit parallelism: the same chain, or an exchange.
-pub enum Upstream<P: Pipe> {
+pub enum ChainedOrExchangedInput<P: Pipe> {
     /// The upstream operators run in the same loop.
     Fused(P),
     /// The upstream operators run in another vertex.
     Exchanged(Input<P::Out>),
 }
 
-impl<P: Pipe> Pipe for Upstream<P> {
+impl<P: Pipe> Pipe for ChainedOrExchangedInput<P> {
     type Out = P::Out;
     type Placed = Self;
 
@@ -142,7 +142,7 @@ impl<T: Data> Pipe for Input<T> {
 
     fn fuse<N: Push<T> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let gate = InputGate::open(std::any::type_name::<T>(), setup)?;
-        Ok(Box::new(InputTask::new(gate, Box::new(ChainConsumer::<T, N>::new(next)))))
+        Ok(Box::new(InputTask::new(gate, Box::new(ChainElementConsumer::<T, N>::new(next)))))
     }
 
     fn check_state(&self, _setup: &TaskSetup) -> Result<(), Failure> {

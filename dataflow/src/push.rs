@@ -48,7 +48,7 @@ pub trait Push<T> {
 
 /// The operator and record that caused a panic in user code.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PanicAttribution {
+pub(crate) struct PanicOrigin {
     pub(crate) operator: String,
     /// The record as text; `None` if it is unavailable.
     pub(crate) record: Option<String>,
@@ -56,7 +56,7 @@ pub(crate) struct PanicAttribution {
 
 thread_local! {
     /// The attribution of this thread's current panic.
-    static BLAMED: RefCell<Option<PanicAttribution>> = const { RefCell::new(None) };
+    static BLAMED: RefCell<Option<PanicOrigin>> = const { RefCell::new(None) };
 }
 
 thread_local! {
@@ -69,7 +69,7 @@ thread_local! {
 fn set_blamed(operator: &OperatorName, record: impl FnOnce() -> Option<String>) {
     if BLAMED.with(|blamed| blamed.borrow().is_none()) {
         let record = record().or_else(|| SHOWN.with(|shown| shown.borrow_mut().take()));
-        let blame = PanicAttribution { operator: operator.to_string(), record };
+        let blame = PanicOrigin { operator: operator.to_string(), record };
         BLAMED.with(|blamed| *blamed.borrow_mut() = Some(blame));
     }
 }
@@ -150,7 +150,7 @@ pub(crate) fn showing<T: Clone + Serialize, R>(record: T, user_code: impl FnOnce
 }
 
 /// Returns and clears the attribution of this thread's last panic.
-pub(crate) fn take_blamed() -> Option<PanicAttribution> {
+pub(crate) fn take_blamed() -> Option<PanicOrigin> {
     BLAMED.with(|blamed| blamed.borrow_mut().take())
 }
 
@@ -165,7 +165,7 @@ mod tests {
             blame(&outer, || blame(&inner, || std::panic::resume_unwind(Box::new("on purpose"))))
         }));
         let _: Result<(), _> = result;
-        assert_eq!(take_blamed(), Some(PanicAttribution { operator: inner.to_string(), record: None }));
+        assert_eq!(take_blamed(), Some(PanicOrigin { operator: inner.to_string(), record: None }));
         assert_eq!(take_blamed(), None);
         blame(&outer, || ());
         blame_on(&outer, &1, || ());
@@ -176,7 +176,7 @@ mod tests {
         let _: Result<(), _> = result;
         assert_eq!(
             take_blamed(),
-            Some(PanicAttribution { operator: inner.to_string(), record: Some("(\"word\", 7)".to_owned()) })
+            Some(PanicOrigin { operator: inner.to_string(), record: Some("(\"word\", 7)".to_owned()) })
         );
     }
 

@@ -11,7 +11,7 @@ use tidemill_model::key_group::KeyGroupRange;
 use tidemill_model::savepoint::SavepointRestore;
 use uuid::Uuid;
 
-use crate::checkpoint::{RestoreOrigin, SavepointSource};
+use crate::checkpoint::{RestoreSourceKind, SavepointSource};
 use crate::executor::checkpoint_failure;
 use crate::flow::Flow;
 use crate::network::NoNetwork;
@@ -45,7 +45,11 @@ pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(
             output_bytes: None,
             state: KeyedStateLocation::Heap,
             local_folder: std::env::temp_dir(),
-            restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin: RestoreOrigin::Sample }),
+            restore: Some(RestoreSource {
+                earlier,
+                storage: source.storage.clone(),
+                origin: RestoreSourceKind::Sample,
+            }),
         };
         let setup = TaskSetup::open(&context(flow, vertex), resources)?;
         // Ignore panics: the function may need resources that exist only where the job runs.

@@ -26,7 +26,7 @@ pub struct EventRecord {
     /// The wall clock, in nanoseconds since the Unix epoch.
     pub wall_ns: u64,
     #[serde(flatten)]
-    pub process: EventProcess,
+    pub process: LoggedProcess,
     #[serde(flatten)]
     pub event: Event,
 }
@@ -49,25 +49,25 @@ impl EventRecord {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EventProcess {
+pub struct LoggedProcess {
     pub host: String,
     pub pid: u32,
     /// Id of the machine's boot. Monotonic times from different boots are not comparable.
     pub boot_id: String,
-    pub role: EventRole,
+    pub role: ProcessRole,
     /// The coordinator's or task manager's own name.
     pub name: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum EventRole {
+pub enum ProcessRole {
     Coordinator,
     /// A task manager, which also logs its executors' events.
     TaskManager,
 }
 
-impl EventRole {
+impl ProcessRole {
     /// Returns the role's name in records and files.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -79,7 +79,7 @@ impl EventRole {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct EventAttempt {
+pub struct LoggedAttempt {
     #[serde(with = "text")]
     pub job: JobId,
     pub vertex: JobVertexId,
@@ -87,7 +87,7 @@ pub struct EventAttempt {
     pub attempt: AttemptNumber,
 }
 
-impl From<ExecutionAttemptId> for EventAttempt {
+impl From<ExecutionAttemptId> for LoggedAttempt {
     fn from(id: ExecutionAttemptId) -> Self {
         Self { job: id.job, vertex: id.vertex.vertex, subtask: id.vertex.subtask, attempt: id.attempt }
     }
@@ -95,7 +95,7 @@ impl From<ExecutionAttemptId> for EventAttempt {
 
 /// A leader's command that a task manager accepted or refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EventCall {
+pub struct LoggedLeaderCommand {
     /// Name of the command, such as `deploy`.
     pub kind: String,
     /// Epoch of the sending leader.
@@ -118,7 +118,7 @@ pub struct EventCall {
 
 /// A command's effect on checkpoints and attempts. Fields that do not apply are `None`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct EventDecision {
+pub struct LoggedCommandEffect {
     /// The completed checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ckpt: Option<u64>,
@@ -131,7 +131,7 @@ pub struct EventDecision {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct EventFile {
+pub struct LoggedFile {
     /// Path relative to the job's folder in the checkpoint storage.
     pub path: String,
     /// Minimum file length: the end of the last range that the checkpoint needs.
@@ -162,7 +162,7 @@ pub enum Event {
         #[serde(with = "text::optional", default, skip_serializing_if = "Option::is_none")]
         job: Option<JobId>,
         #[serde(flatten)]
-        decided: EventDecision,
+        decided: LoggedCommandEffect,
         /// The state machine's response.
         response: String,
         /// `false` for a command of an older epoch, which has no effect.
@@ -177,24 +177,24 @@ pub enum Event {
     /// A task manager accepted a leader's command.
     RpcAccept {
         #[serde(flatten)]
-        call: EventCall,
+        call: LoggedLeaderCommand,
     },
     /// A task manager refused a leader's command.
     RpcReject {
         #[serde(flatten)]
-        call: EventCall,
+        call: LoggedLeaderCommand,
         reason: String,
     },
     /// A subtask's thread started.
     TaskStart {
         #[serde(flatten)]
-        attempt: EventAttempt,
+        attempt: LoggedAttempt,
         #[serde(with = "text")]
         task_manager: TaskManagerId,
     },
     TaskStop {
         #[serde(flatten)]
-        attempt: EventAttempt,
+        attempt: LoggedAttempt,
         #[serde(with = "text")]
         task_manager: TaskManagerId,
         /// The terminal state and its cause.
@@ -209,7 +209,7 @@ pub enum Event {
     /// A subtask's part of a checkpoint is durable.
     CkptAck {
         #[serde(flatten)]
-        attempt: EventAttempt,
+        attempt: LoggedAttempt,
         id: u64,
         /// Hash of the subtask's snapshot.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -226,7 +226,7 @@ pub enum Event {
         manifest_sha: Option<String>,
         /// Files that the checkpoint depends on.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        files: Vec<EventFile>,
+        files: Vec<LoggedFile>,
     },
     /// A checkpoint will not be completed.
     CkptAbort {
@@ -239,7 +239,7 @@ pub enum Event {
     /// A subtask starts from a checkpoint.
     Restore {
         #[serde(flatten)]
-        attempt: EventAttempt,
+        attempt: LoggedAttempt,
         ckpt: u64,
         /// Hash of the restored snapshot. It equals the hash in the acknowledgement.
         #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -139,14 +139,14 @@ impl fmt::Display for Mutant {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot find mutant {0:?}")]
-pub struct UnknownMutant(String);
+pub struct UnknownMutantError(String);
 
 impl FromStr for Mutant {
-    type Err = UnknownMutant;
+    type Err = UnknownMutantError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownMutant> {
+    fn from_str(name: &str) -> Result<Self, UnknownMutantError> {
         let found = Self::ALL.iter().find(|mutant| mutant.name() == name);
-        found.copied().ok_or_else(|| UnknownMutant(name.to_owned()))
+        found.copied().ok_or_else(|| UnknownMutantError(name.to_owned()))
     }
 }
 

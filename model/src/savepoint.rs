@@ -26,12 +26,12 @@ pub fn description(checkpoint: CheckpointId) -> String {
 pub struct SavepointRestore {
     /// The savepoint's folder, as a URL or an absolute path.
     pub path: String,
-    pub unclaimed: UnclaimedState,
+    pub unclaimed: UnclaimedStatePolicy,
 }
 
 /// The handling of savepoint state that matches no operator in the program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-pub enum UnclaimedState {
+pub enum UnclaimedStatePolicy {
     /// Refuse the job, because the operator may have been renamed by mistake.
     #[default]
     Refuse,

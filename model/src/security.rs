@@ -49,7 +49,7 @@ pub struct Digest(pub [u8; 32]);
 
 /// Bytes encrypted with `cluster.key`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sealed(pub Vec<u8>);
+pub struct EncryptedBytes(pub Vec<u8>);
 
 /// What a process needs to verify the cluster's members.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -70,8 +70,8 @@ pub struct Keys {
     pub trust: Trust,
     /// Each recent CA's certificate signed by its predecessor, newest first.
     pub bridges: Vec<Vec<u8>>,
-    pub authority_key: Sealed,
-    pub join_secret: Sealed,
+    pub authority_key: EncryptedBytes,
+    pub join_secret: EncryptedBytes,
     /// Whether plain connections have been ended. Invariant: never goes back to `false`.
     pub closed: bool,
 }

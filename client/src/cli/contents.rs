@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use tidemill_dataflow::engine::snapshot::{ContentIndex, SnapshotIndex, StateIndex};
+use tidemill_dataflow::engine::snapshot::{SnapshotIndex, StateDataLocation, StateIndex};
 use tidemill_model::savepoint::Savepoint;
 
 use super::error::Error;
@@ -55,12 +55,12 @@ pub(super) async fn show(path: &str, as_json: bool) -> Result<ExitCode, Error> {
     print(&if as_json { value(&savepoint, &operators) } else { text(&savepoint, &operators) })
 }
 
-fn entries(content: &ContentIndex) -> Option<u64> {
+fn entries(content: &StateDataLocation) -> Option<u64> {
     match content {
-        ContentIndex::Keyed(groups) => Some(groups.iter().map(|group| group.keys).sum()),
-        ContentIndex::Value(_) | ContentIndex::File(_) => Some(1),
+        StateDataLocation::Keyed(groups) => Some(groups.iter().map(|group| group.keys).sum()),
+        StateDataLocation::Value(_) | StateDataLocation::File(_) => Some(1),
         // A savepoint made from a periodic checkpoint holds RocksDB files, which give no entry count.
-        ContentIndex::Stored(_) | ContentIndex::Store(_) => None,
+        StateDataLocation::Stored(_) | StateDataLocation::Store(_) => None,
     }
 }
 

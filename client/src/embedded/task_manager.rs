@@ -19,7 +19,7 @@ use tidemill_model::execution::{
 use tidemill_model::id::{AttemptNumber, BlobId, ExecutionAttemptId, JobId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::{JobSettings, JobSpec};
 use tidemill_model::protocol::{
-    AddressedCommand, CollectedRecords, ExecutorEvent, FinalizationKind, FinalizationReport, Progress, Report,
+    CollectedRecords, ExecutorEvent, FencedCommand, FinalizationKind, FinalizationReport, Progress, Report,
     TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
 };
 use tidemill_model::slot::SlotOffer;
@@ -51,7 +51,7 @@ impl MemoryBlobStore {
 }
 
 enum AgentMessage {
-    Command(AddressedCommand),
+    Command(FencedCommand),
     Event(ExecutorEvent),
     Stop,
 }

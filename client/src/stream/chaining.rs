@@ -1,7 +1,7 @@
 //! Operator placement: parallelism, chaining and slot sharing.
 
 use tidemill_dataflow::flow::UnkeyedPartitioning;
-use tidemill_dataflow::pipe::{Chaining, Input, OperatorPlacement, Pipe};
+use tidemill_dataflow::pipe::{ChainingPolicy, Input, OperatorPlacement, Pipe};
 
 use super::DataStream;
 
@@ -23,7 +23,7 @@ impl<P: Pipe> DataStream<P> {
     /// # }
     /// ```
     pub fn set_parallelism(self, parallelism: u32) -> DataStream<P::Placed> {
-        self.place(parallelism, Chaining::Allowed)
+        self.place(parallelism, ChainingPolicy::Allowed)
     }
 
     /// Starts a new chain, on a separate thread, at the last operator.
@@ -39,7 +39,7 @@ impl<P: Pipe> DataStream<P> {
     /// ```
     pub fn start_new_chain(self) -> DataStream<P::Placed> {
         let parallelism = self.environment.build(|builder| builder.parallelism(self.vertex));
-        self.place(parallelism, Chaining::Broken)
+        self.place(parallelism, ChainingPolicy::Broken)
     }
 
     /// Prevents chaining of the last operator with its predecessor and successor. Call this after the operator's other
@@ -95,7 +95,7 @@ impl<P: Pipe> DataStream<P> {
         self
     }
 
-    fn place(self, parallelism: u32, chaining: Chaining) -> DataStream<P::Placed> {
+    fn place(self, parallelism: u32, chaining: ChainingPolicy) -> DataStream<P::Placed> {
         let (vertex, pipe) = self.environment.build(|builder| {
             let mut placement = OperatorPlacement::new(builder, self.vertex, parallelism, chaining);
             let pipe = self.pipe.place(&mut placement);

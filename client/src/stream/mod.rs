@@ -48,7 +48,7 @@ mod with_state;
 use tidemill_dataflow::flow::{OperatorIndex, VertexIndex, add_source};
 use tidemill_dataflow::pipe::{Input, Pipe};
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::source::{FromSource, FromSplits, PlainSource, Source, SplitTimeAssigner};
+use tidemill_dataflow::source::{FromSource, FromSplits, Source, SplitTimeAssigner, SplitlessSource};
 
 use crate::environment::Environment;
 
@@ -199,7 +199,7 @@ fn keyed_types<K, In, Out>() -> Vec<String> {
 
 impl Environment {
     /// Adds a source without splits.
-    fn source<S: PlainSource>(
+    fn source<S: SplitlessSource>(
         &self,
         name: &str,
         parameters: Vec<String>,

@@ -2,8 +2,8 @@
 
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::sink::{
-    BatchOptions, BatchSink, BatchingSink, FunctionSink, MarkSink, MarkedSink, SinkFunction, TransactionSink,
-    TransactionalSink, UserError,
+    BatchOptions, BatchSink, BatchingSink, FunctionSink, MarkedSink, MarkedSinkAdapter, SinkFunction,
+    TransactionalSink, TransactionalSinkAdapter, UserError,
 };
 
 use super::{DataSink, DataStream};
@@ -111,7 +111,8 @@ impl<P: Pipe> DataStream<P> {
     pub fn sink_in_transactions<F: TransactionalSink<P::Out>>(self, function: F) -> DataSink {
         let parameters = vec![format!("sink {}", std::any::type_name::<F>())];
         let committed = function.clone();
-        let sink = self.end("Sink: transactions", parameters, |operator| TransactionSink::new(function, operator));
+        let sink =
+            self.end("Sink: transactions", parameters, |operator| TransactionalSinkAdapter::new(function, operator));
         sink.environment.build(|builder| builder.add_transactions(sink.operator, committed));
         sink
     }
@@ -123,7 +124,7 @@ impl<P: Pipe> DataStream<P> {
     pub fn sink_with_marks<F: MarkedSink<P::Out>>(self, function: F) -> DataSink {
         let parameters = vec![format!("sink {}", std::any::type_name::<F>())];
         let committed = function.clone();
-        let sink = self.end("Sink: marks", parameters, |operator| MarkSink::new(function, operator));
+        let sink = self.end("Sink: marks", parameters, |operator| MarkedSinkAdapter::new(function, operator));
         sink.environment.build(|builder| {
             builder.add_marks(sink.operator, committed);
             builder.mark_needs_time(sink.operator);

@@ -1,6 +1,6 @@
 //! `sort_by_time`: each key's records in the order of their event times.
 
-use tidemill_dataflow::function::SortByTime;
+use tidemill_dataflow::function::EventTimeSorter;
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::{KeyedProcess, SortedProcess};
 
@@ -33,8 +33,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> SortedStream<P, S> {
-    fn sort(self, late: Option<OutputTag<P::Out>>) -> DataStream<KeyedProcess<P::Out, S, SortByTime<P::Out>>> {
-        self.0.process_as("Sort", SortByTime::new(late)).requiring_time()
+    fn sort(self, late: Option<OutputTag<P::Out>>) -> DataStream<KeyedProcess<P::Out, S, EventTimeSorter<P::Out>>> {
+        self.0.process_as("Sort", EventTimeSorter::new(late)).requiring_time()
     }
 
     /// Returns the sorted records.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tidemill_dataflow::engine::watermark_clock::WatermarkClock;
+use tidemill_dataflow::engine::watermark_clock::WatermarkTiming;
 use tidemill_dataflow::flow::{self, WatermarkAlignment};
 use tidemill_dataflow::function::{BoundedOutOfOrderness, WatermarkGenerator};
-use tidemill_dataflow::operator::{AssignTimestamps, WithoutEventTime};
+use tidemill_dataflow::operator::{AssignTimestamps, UntimedPipe};
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::source::{SourceTime, WithTimes};
 
@@ -39,7 +39,7 @@ use super::{DataStream, types};
 pub struct WatermarkStrategy<F, G> {
     assigner: F,
     generator: G,
-    clock: WatermarkClock,
+    clock: WatermarkTiming,
     splits_in_order: bool,
     alignment: Option<WatermarkAlignment>,
 }
@@ -74,7 +74,7 @@ impl<F> WatermarkStrategy<F, BoundedOutOfOrderness> {
         Self {
             assigner,
             generator: BoundedOutOfOrderness::new(bound),
-            clock: WatermarkClock::default(),
+            clock: WatermarkTiming::default(),
             splits_in_order: false,
             alignment: None,
         }
@@ -95,7 +95,7 @@ impl WatermarkStrategy<SourceTime, BoundedOutOfOrderness> {
         Self {
             assigner: SourceTime,
             generator: BoundedOutOfOrderness::new(bound),
-            clock: WatermarkClock::default(),
+            clock: WatermarkTiming::default(),
             splits_in_order: false,
             alignment: None,
         }
@@ -129,7 +129,7 @@ impl<F, G> WatermarkStrategy<F, G> {
         F: FnMut(&T) -> i64,
         G: WatermarkGenerator<T>,
     {
-        Self { assigner, generator, clock: WatermarkClock::default(), splits_in_order: false, alignment: None }
+        Self { assigner, generator, clock: WatermarkTiming::default(), splits_in_order: false, alignment: None }
     }
 
     /// Returns the per-split form of the strategy and its alignment, if any.
@@ -151,7 +151,7 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// ```
     #[must_use]
     pub fn with_idleness(self, after: Duration) -> Self {
-        Self { clock: WatermarkClock { idle_after: Some(after), ..self.clock }, ..self }
+        Self { clock: WatermarkTiming { idle_after: Some(after), ..self.clock }, ..self }
     }
 
     /// Sets the processing-time interval between watermarks, in whole milliseconds. The default is 200 ms and the
@@ -178,7 +178,7 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// ```
     #[must_use]
     pub fn with_interval(self, interval: Duration) -> Self {
-        Self { clock: WatermarkClock { interval, ..self.clock }, ..self }
+        Self { clock: WatermarkTiming { interval, ..self.clock }, ..self }
     }
 
     /// Makes the built-in strategies also send watermarks by a count of records: every 8,000 at parallelism 2.
@@ -191,7 +191,7 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// ```
     #[must_use]
     pub fn with_early_watermarks(self) -> Self {
-        Self { clock: WatermarkClock { allows_early: true, ..self.clock }, ..self }
+        Self { clock: WatermarkTiming { allows_early: true, ..self.clock }, ..self }
     }
 
     /// Declares that the source's splits are in time order, like daily logs named by date. Event time then advances
@@ -357,6 +357,6 @@ impl<P: Pipe> DataStream<P> {
     /// # }
     /// ```
     pub fn without_event_time(self) -> DataStream<impl Pipe<Out = P::Out> + use<P>> {
-        self.then("Without Event Time", types::<P::Out, P::Out>(), |pipe, _| WithoutEventTime(pipe))
+        self.then("Without Event Time", types::<P::Out, P::Out>(), |pipe, _| UntimedPipe(pipe))
     }
 }

@@ -93,14 +93,14 @@ fn table(url: &str, format: &str) -> UserError {
     permanent(format!("cannot use {url}: {}", table_refusal(format)))
 }
 
-pub(crate) struct Listing {
+pub(crate) struct ScannedFolder {
     pub(crate) files: Vec<FoundFile>,
     /// The paths and sizes of the files that are left out as unfinished.
     pub(crate) uploads: Vec<(PathBuf, u64)>,
     hidden: BTreeSet<String>,
 }
 
-impl Listing {
+impl ScannedFolder {
     /// Lists the files in the order of their paths. A folder that does not exist is empty.
     pub(crate) fn of(store: &Store, url: &str, is_watched: bool) -> Result<Self, UserError> {
         let root = PathBuf::from(format!("/{}", store.root));

@@ -14,7 +14,7 @@ use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
 use tidemill::{TextInput, UserError, permanent};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::listing::{FoundFile, Listing, local_version};
+use crate::listing::{FoundFile, ScannedFolder, local_version};
 
 /// The size of one request when a file is read from start to end.
 const READ_BYTES: usize = 8 * 1024 * 1024;
@@ -186,7 +186,8 @@ impl InputFile {
     fn open_local(&self) -> io::Result<File> {
         let version = std::fs::metadata(self.name()).ok().map(|metadata| local_version(&metadata));
         let is_away = self.found.version.is_some() && version != self.found.version;
-        let others = is_away.then(|| Listing::of(&self.store, "", true).ok()).flatten().map(|listing| listing.files);
+        let others =
+            is_away.then(|| ScannedFolder::of(&self.store, "", true).ok()).flatten().map(|listing| listing.files);
         let renamed = others.into_iter().flatten().find(|other| other.version == self.found.version);
         File::open(format!("/{}", renamed.as_ref().unwrap_or(&self.found).path))
     }

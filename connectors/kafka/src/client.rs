@@ -114,7 +114,7 @@ impl ProducerContext for ClientCallbacks {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TopicSize {
+pub(crate) struct PartitionAndReplicaCounts {
     pub(crate) partitions: i32,
     pub(crate) replicas: i32,
 }
@@ -141,7 +141,7 @@ pub(crate) trait KafkaClientExt {
     }
 
     /// Looks a topic up. Returns `None` if it does not exist.
-    fn find_topic(&self, name: &str) -> Result<Option<TopicSize>, UserError> {
+    fn find_topic(&self, name: &str) -> Result<Option<PartitionAndReplicaCounts>, UserError> {
         let failed = |error| self.explain(&format!("look up topic {name:?}"), &error);
         let metadata = self.handle().fetch_metadata(Some(name), REQUEST_TIME).map_err(failed)?;
         let Some(topic) = metadata.topics().first() else { return Ok(None) };
@@ -150,13 +150,16 @@ pub(crate) trait KafkaClientExt {
             Some(code) => Err(failed(KafkaError::MetadataFetch(code))),
             None => {
                 let replicas = topic.partitions().first().map_or(1, |partition| partition.replicas().len());
-                Ok(Some(TopicSize { partitions: topic.partitions().len().try_into()?, replicas: replicas.try_into()? }))
+                Ok(Some(PartitionAndReplicaCounts {
+                    partitions: topic.partitions().len().try_into()?,
+                    replicas: replicas.try_into()?,
+                }))
             }
         }
     }
 
     /// Looks a topic up until all brokers must have learnt of it.
-    fn await_topic(&self, name: &str) -> Result<Option<TopicSize>, UserError> {
+    fn await_topic(&self, name: &str) -> Result<Option<PartitionAndReplicaCounts>, UserError> {
         let started = Instant::now();
         loop {
             let (is_last_try, found) = (started.elapsed() > PROPAGATION_TIME, self.find_topic(name)?);
@@ -168,7 +171,7 @@ pub(crate) trait KafkaClientExt {
     }
 
     /// Looks up a topic that must exist.
-    fn topic(&self, name: &str) -> Result<TopicSize, UserError> {
+    fn topic(&self, name: &str) -> Result<PartitionAndReplicaCounts, UserError> {
         let servers = &self.handle().context().servers;
         let absent =
             || permanent(format!("topic {name:?} does not exist at {servers}; create it, or correct the name"));

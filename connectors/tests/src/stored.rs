@@ -42,7 +42,8 @@ pub(crate) fn job(
 ) -> Result<DataSink, UserError> {
     macro_rules! read {
         ($source:expr, $number:expr) => {{
-            let source = RecordLimit { inner: $source, folder: recording.map(Path::to_owned), emitted: Arc::default() };
+            let source =
+                LimitedSource { inner: $source, folder: recording.map(Path::to_owned), emitted: Arc::default() };
             let numbers = env.from_source(source).uid("source").set_parallelism(1).map($number).uid("numbers");
             numbers.set_parallelism(1).partition_custom(in_turn)
         }};
@@ -105,18 +106,18 @@ fn in_turn(record: &Number, subtasks: usize) -> usize {
 
 /// A source or reader that emits as many records as the file `limit` says, and then creates `reached-LIMIT`.
 #[derive(Clone)]
-struct RecordLimit<S> {
+struct LimitedSource<S> {
     inner: S,
     /// The folder of both files. `None`: no limit.
     folder: Option<PathBuf>,
     emitted: Arc<AtomicU64>,
 }
 
-impl<S: Source> Source for RecordLimit<S> {
+impl<S: Source> Source for LimitedSource<S> {
     type Out = S::Out;
     type Split = S::Split;
     type Enumerator = LimitedEnumerator<S::Enumerator>;
-    type Reader = RecordLimit<S::Reader>;
+    type Reader = LimitedSource<S::Reader>;
 
     fn boundedness(&self) -> Boundedness {
         self.inner.boundedness()
@@ -132,7 +133,11 @@ impl<S: Source> Source for RecordLimit<S> {
     }
 
     fn reader(&self, split: S::Split) -> Result<Self::Reader, UserError> {
-        Ok(RecordLimit { inner: self.inner.reader(split)?, folder: self.folder.clone(), emitted: self.emitted.clone() })
+        Ok(LimitedSource {
+            inner: self.inner.reader(split)?,
+            folder: self.folder.clone(),
+            emitted: self.emitted.clone(),
+        })
     }
 
     fn set_job(&mut self, job: &str) {
@@ -144,7 +149,7 @@ impl<S: Source> Source for RecordLimit<S> {
     }
 }
 
-impl<R: SplitReader> SplitReader for RecordLimit<R> {
+impl<R: SplitReader> SplitReader for LimitedSource<R> {
     type Out = R::Out;
     type Split = R::Split;
 

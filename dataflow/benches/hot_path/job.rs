@@ -10,7 +10,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, bounded, select};
 use tidemill_dataflow::executor::Executor;
 use tidemill_dataflow::flow::Flow;
-use tidemill_dataflow::network::{Handshake, Identity, Network, NoNetwork, TcpNetwork};
+use tidemill_dataflow::network::{ExecutorIdentity, Handshake, Network, NoNetwork, TcpNetwork};
 use tidemill_model::execution::{ExecutionState, JobDeployment, Schedule, ScheduledAttempt, TaskManagerLocation};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::ExecutorEvent;
@@ -44,7 +44,7 @@ impl Job {
             let cluster = id(1);
             let job = id(2);
             let attempt = AttemptNumber(0);
-            let network = TcpNetwork::new(Identity { cluster, job, attempt, task_manager }, &graph, schedule);
+            let network = TcpNetwork::new(ExecutorIdentity { cluster, job, attempt, task_manager }, &graph, schedule);
             let network = Arc::new(network);
             let port = ports.next().expect("one for each executor");
             let accepting = Arc::downgrade(&network);

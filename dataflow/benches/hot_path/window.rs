@@ -5,8 +5,8 @@ use std::hint::black_box;
 use criterion::{Criterion, Throughput};
 use tidemill_dataflow::engine::timers::TimerQueue;
 use tidemill_dataflow::engine::window::{
-    AddOutcome, Assigner, CurrentTimes, FiredWindowContents, KeyWindows, PaneSharing, TimeDomain, TimeWindow,
-    TimerSink, WindowCallbacks, WindowDefinition,
+    AddRecordOutcome, Assigner, FiredWindowContents, KeyWindows, PaneSharingMode, TimeDomain, TimeWindow,
+    TimerRegistrar, WatermarkAndProcessingTime, WindowCallbacks, WindowDefinition,
 };
 use tidemill_model::key::{Key, KeyHash};
 
@@ -33,7 +33,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
         let assigner = assigner.expect("the lengths are positive");
         group.bench_function(name, |bencher| {
             let windowing =
-                WindowDefinition::new(assigner, None, 0, PaneSharing::Panes).expect("the settings are lawful");
+                WindowDefinition::new(assigner, None, 0, PaneSharingMode::Panes).expect("the settings are lawful");
             let mut stream = Stream::new(windowing);
             bencher.iter_custom(|iterations| cpu::of_calls(iterations, || (0..RECORDS).for_each(|_| stream.record())));
         });
@@ -59,7 +59,7 @@ struct BenchWindowCallbacks<'a> {
     hash: KeyHash,
 }
 
-impl TimerSink for BenchWindowCallbacks<'_> {
+impl TimerRegistrar for BenchWindowCallbacks<'_> {
     fn register(&mut self, _domain: TimeDomain, time: i64) {
         self.timers.set(time, self.hash, self.key);
     }
@@ -102,7 +102,7 @@ impl Stream {
         let key = usize::try_from(key).expect("small");
         let mut host = BenchWindowCallbacks { timers: &mut self.timers, key, hash };
         let added = self.windowing.add(&mut self.keys[key], random >> 32, time, now, &mut host);
-        assert!(matches!(added, AddOutcome::Kept), "records come in order");
+        assert!(matches!(added, AddRecordOutcome::Kept), "records come in order");
         if self.number.is_multiple_of(RECORDS_PER_WATERMARK) {
             self.advance(time - 1);
         }
@@ -119,7 +119,7 @@ impl Stream {
         }
     }
 
-    fn now(&self) -> CurrentTimes {
-        CurrentTimes { watermark: self.watermark, processing_time: 0 }
+    fn now(&self) -> WatermarkAndProcessingTime {
+        WatermarkAndProcessingTime { watermark: self.watermark, processing_time: 0 }
     }
 }

@@ -34,8 +34,8 @@ use crate::engine::state_shape::StateShape;
 use crate::state::{KeyedStateSnapshot, ValueSnapshot};
 
 pub(crate) use notices::CheckpointNotifications;
-pub(crate) use piece::{LocalFileRange, StagedPiece};
-pub(crate) use restore::{PreviousSubtaskSnapshot, RestoreOrigin, RestoredInProgressFile, RestoredSnapshots};
+pub(crate) use piece::{LocalFileRange, StagedSinkBytes};
+pub(crate) use restore::{PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots};
 pub(crate) use savepoint::SavepointSource;
 pub(crate) use text::CheckpointedFilePrefix;
 pub(crate) use writer::{SnapshotWriter, WriterCommand};
@@ -160,7 +160,7 @@ fn waiting_runtime() -> Result<tokio::runtime::Runtime, Error> {
 }
 
 /// One state of a subtask, for a snapshot.
-pub(crate) struct StatePart {
+pub(crate) struct StateSnapshotEntry {
     pub(crate) id: StateId,
     /// Names of the state's component types.
     pub(crate) types: Vec<String>,
@@ -177,7 +177,7 @@ pub(crate) enum SnapshotContent {
     /// snapshot that may outlive the job first copies the text.
     File(Box<dyn ValueSnapshot>, FilePrefix, Option<CheckpointedFilePrefix>),
     /// A non-keyed value and staged bytes. Each piece is stored once, and later checkpoints refer to it.
-    Pieces(Box<dyn ValueSnapshot>, Vec<StagedPiece>),
+    Pieces(Box<dyn ValueSnapshot>, Vec<StagedSinkBytes>),
     /// The subtask's in-flight input, in wire form.
     InFlight(Bytes),
 }
@@ -191,13 +191,13 @@ pub(crate) struct FilePrefix {
 
 /// A subtask's handles for writing snapshots and reporting on checkpoints.
 #[derive(Clone)]
-pub(crate) struct TaskCheckpoints {
+pub(crate) struct TaskCheckpointHandles {
     pub(crate) checkpointing: CheckpointConfig,
     pub(crate) writer: SnapshotWriter,
     pub(crate) events: Sender<ExecutorEvent>,
 }
 
-impl TaskCheckpoints {
+impl TaskCheckpointHandles {
     pub(crate) fn report(&self, report: CheckpointReport) {
         // Sending fails only while the executor is being dropped.
         let _ = self.events.send(ExecutorEvent::Checkpoint(report));

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 /// Staged bytes. Clones share them.
 #[derive(Debug, Clone)]
-pub(crate) struct StagedPiece {
+pub(crate) struct StagedSinkBytes {
     /// The piece's number, unique in its state during one attempt.
     pub(crate) mark: u64,
     pub(crate) bytes: LocalFileRange,
@@ -26,7 +26,7 @@ pub(crate) enum LocalFileRange {
     },
 }
 
-impl StagedPiece {
+impl StagedSinkBytes {
     pub(crate) fn length(&self) -> usize {
         match &self.bytes {
             LocalFileRange::Memory(bytes) => bytes.len(),

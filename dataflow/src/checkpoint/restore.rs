@@ -13,7 +13,7 @@ use tidemill_storage::JobStorage;
 
 use super::{Error, StateName, waiting_runtime};
 use crate::engine::snapshot::{
-    ContentIndex, FileIndex, Location, SnapshotIndex, StateId, StateIndex, StateType, ValueEncoding,
+    FileIndex, Location, SnapshotIndex, StateDataLocation, StateId, StateIndex, StateType, ValueEncoding,
 };
 #[cfg(feature = "rocksdb")]
 use crate::engine::snapshot::{StoreIndex, StoredFile};
@@ -42,7 +42,7 @@ pub(crate) struct PreviousSubtaskSnapshot {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RestoreOrigin {
+pub(crate) enum RestoreSourceKind {
     /// A checkpoint of the job itself.
     Checkpoint,
     /// A savepoint, possibly from another program.
@@ -66,7 +66,11 @@ impl Snapshot {
     ///
     /// # Errors
     /// The shape is incompatible, or the types differ and the state is in wire form, which is not self-describing.
-    fn content(&self, id: &StateId, wanted: StateType<'_>) -> Result<Option<(ValueEncoding, &ContentIndex)>, Error> {
+    fn content(
+        &self,
+        id: &StateId,
+        wanted: StateType<'_>,
+    ) -> Result<Option<(ValueEncoding, &StateDataLocation)>, Error> {
         let Some(state) = self.index.state(id) else { return Ok(None) };
         let StateType { types, shape } = wanted;
         let types = stored_names(types);
@@ -80,7 +84,7 @@ impl Snapshot {
         }
         // Skip a first type name that only repeats the shape. Store files are reused unchanged, so all names must
         // match.
-        let stored = matches!(state.content, ContentIndex::Stored(_));
+        let stored = matches!(state.content, StateDataLocation::Stored(_));
         let first = usize::from(!stored && StateShape::of_types(&state.types).is_some());
         if state.form == ValueEncoding::Wire && state.types.get(first..) != types.get(first..) {
             return Err(Error::Types { state: StateName(id.clone()), old: state.types.clone(), new: types });
@@ -97,7 +101,7 @@ pub(crate) struct RestoredSnapshots {
     snapshots: Vec<Snapshot>,
     subtask: u32,
     parallelism: u32,
-    origin: RestoreOrigin,
+    origin: RestoreSourceKind,
     /// Whether state in earlier stores is restored through this subtask's store.
     store_is_open: Cell<bool>,
 }
@@ -118,7 +122,7 @@ impl RestoredSnapshots {
         earlier: Vec<PreviousSubtaskSnapshot>,
         storage: &JobStorage,
         (subtask, parallelism): (u32, u32),
-        origin: RestoreOrigin,
+        origin: RestoreSourceKind,
     ) -> Result<Self, Error> {
         let open = |PreviousSubtaskSnapshot { subtask, parallelism, state: SubtaskState(handles) }| {
             let index = match handles.first() {
@@ -130,7 +134,7 @@ impl RestoredSnapshots {
         };
         let snapshots = earlier.into_iter().map(open).collect::<Result<_, Error>>()?;
         // Sampling skips state that needs a store.
-        let store_is_open = Cell::new(origin == RestoreOrigin::Sample);
+        let store_is_open = Cell::new(origin == RestoreSourceKind::Sample);
         Ok(Self { storage: storage.clone(), snapshots, subtask, parallelism, origin, store_is_open })
     }
 
@@ -140,11 +144,11 @@ impl RestoredSnapshots {
             vec![PreviousSubtaskSnapshot { subtask: 0, parallelism: 1, state }],
             storage,
             (0, 1),
-            RestoreOrigin::Checkpoint,
+            RestoreSourceKind::Checkpoint,
         )
     }
 
-    pub(crate) fn origin(&self) -> RestoreOrigin {
+    pub(crate) fn origin(&self) -> RestoreSourceKind {
         self.origin
     }
 
@@ -179,7 +183,7 @@ impl RestoredSnapshots {
     pub(crate) fn count(&self, name: &str) -> Option<u64> {
         let states = self.snapshots.iter().flat_map(|snapshot| &snapshot.index.states);
         let count = |state: &StateIndex| {
-            if let ContentIndex::Keyed(groups) = &state.content {
+            if let StateDataLocation::Keyed(groups) = &state.content {
                 Some(groups.iter().map(|group| group.keys).sum::<u64>())
             } else {
                 None
@@ -203,10 +207,10 @@ impl RestoredSnapshots {
     ) -> Result<(), Error> {
         for snapshot in &self.snapshots {
             match snapshot.content(id, wanted)? {
-                Some((form, ContentIndex::Keyed(groups))) => {
+                Some((form, StateDataLocation::Keyed(groups))) => {
                     let mut groups: Vec<_> =
                         groups.iter().filter(|group| range.contains(KeyGroup(group.group))).collect();
-                    if self.origin == RestoreOrigin::Sample {
+                    if self.origin == RestoreSourceKind::Sample {
                         groups = groups.into_iter().min_by_key(|group| group.location.length).into_iter().collect();
                     }
                     for (index, group) in groups.iter().enumerate() {
@@ -216,12 +220,14 @@ impl RestoredSnapshots {
                         take(&section).map_err(|source| self.unreadable(id, wanted.types, source))?;
                     }
                 }
-                Some((_, ContentIndex::Value(_) | ContentIndex::File(_) | ContentIndex::Store(_))) => {
+                Some((_, StateDataLocation::Value(_) | StateDataLocation::File(_) | StateDataLocation::Store(_))) => {
                     return Err(other_kind(id, "a value of the subtask", "values by key"));
                 }
                 // Restored with the store.
-                Some((_, ContentIndex::Stored(_))) if self.store_is_open.get() => {}
-                Some((_, ContentIndex::Stored(_))) => return Err(Error::OtherBackend { state: StateName(id.clone()) }),
+                Some((_, StateDataLocation::Stored(_))) if self.store_is_open.get() => {}
+                Some((_, StateDataLocation::Stored(_))) => {
+                    return Err(Error::OtherBackend { state: StateName(id.clone()) });
+                }
                 None => {}
             }
         }
@@ -248,10 +254,11 @@ impl RestoredSnapshots {
         let store = |snapshot: &'_ Snapshot| {
             let of = KeyGroupRange::of(SubtaskIndex(snapshot.subtask), snapshot.parallelism, max_parallelism);
             let number = |state: &StateIndex| match state.content {
-                ContentIndex::Stored(number) => Some((state.id.clone(), number)),
-                ContentIndex::Keyed(_) | ContentIndex::Value(_) | ContentIndex::Store(_) | ContentIndex::File(_) => {
-                    None
-                }
+                StateDataLocation::Stored(number) => Some((state.id.clone(), number)),
+                StateDataLocation::Keyed(_)
+                | StateDataLocation::Value(_)
+                | StateDataLocation::Store(_)
+                | StateDataLocation::File(_) => None,
             };
             let states = snapshot.index.states.iter().filter_map(number).collect();
             (of, states)
@@ -314,10 +321,13 @@ impl RestoredSnapshots {
         let mut values = Vec::new();
         for snapshot in snapshots {
             match snapshot.index.state(id).map(|state| (state.form, &state.content)) {
-                Some((form, ContentIndex::Value(location) | ContentIndex::File(FileIndex { value: location, .. }))) => {
+                Some((
+                    form,
+                    StateDataLocation::Value(location) | StateDataLocation::File(FileIndex { value: location, .. }),
+                )) => {
                     values.push(EncodedOperatorState { form, bytes: self.read(snapshot, id, *location)? });
                 }
-                Some((_, ContentIndex::Keyed(_) | ContentIndex::Stored(_) | ContentIndex::Store(_))) => {
+                Some((_, StateDataLocation::Keyed(_) | StateDataLocation::Stored(_) | StateDataLocation::Store(_))) => {
                     return Err(other_kind(id, "values by key", "a value of the subtask"));
                 }
                 None => {}

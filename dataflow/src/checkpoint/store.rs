@@ -10,8 +10,10 @@ use tidemill_model::id::ExecutionVertexId;
 
 use super::Error;
 use super::file::{CheckpointFile, INLINE_BYTES_MAX};
-use super::subtask::StoredRange;
-use crate::engine::snapshot::{ContentIndex, Location, StateId, StateIndex, StoreIndex, StoredFile, ValueEncoding};
+use super::subtask::CheckpointFileRange;
+use crate::engine::snapshot::{
+    Location, StateDataLocation, StateId, StateIndex, StoreIndex, StoredFile, ValueEncoding,
+};
 use crate::state::StoreFiles;
 
 /// Number of files uploaded concurrently. Each is held in memory during the upload.
@@ -31,14 +33,14 @@ pub(super) struct StoredFiles {
 /// Writes the files that the base does not have.
 pub(super) async fn keep(
     files: &StoreFiles,
-    base: Option<&BTreeMap<String, StoredRange>>,
+    base: Option<&BTreeMap<String, CheckpointFileRange>>,
     (file, vertex): (&CheckpointFile, ExecutionVertexId),
 ) -> Result<StoredFiles, Error> {
     let wanted = |name: &&String| name.ends_with(TABLE) || MANIFEST.iter().any(|prefix| name.starts_with(prefix));
     let kept = files.names().iter().filter(wanted).map(|name| async move {
         let known = base.and_then(|base| base.get(name)).filter(|_| name.ends_with(TABLE));
         let handle = match known.cloned() {
-            Some(StoredRange { path, offset, length, checksum }) => {
+            Some(CheckpointFileRange { path, offset, length, checksum }) => {
                 StateHandle::File { path, offset, length, checksum }
             }
             None => write(&files.folder().join(name), file.beside(vertex, name)).await?,
@@ -74,15 +76,15 @@ impl StoredFiles {
             let location = Location { handle: handle_index, offset: 0, length: handle.size_bytes(), checksum };
             files.push(StoredFile { name: name.clone(), location });
         }
-        let content = ContentIndex::Store(StoreIndex { next_state: self.next_state, files });
+        let content = StateDataLocation::Store(StoreIndex { next_state: self.next_state, files });
         Ok(StateIndex { id: StateId::store(), types: Vec::new(), shape: None, form: ValueEncoding::Wire, content })
     }
 
     /// Returns the tables' locations, for reuse by a later snapshot.
-    pub(super) fn places(self) -> BTreeMap<String, StoredRange> {
+    pub(super) fn places(self) -> BTreeMap<String, CheckpointFileRange> {
         let place = |(name, handle): (String, StateHandle)| match handle {
             StateHandle::File { path, offset, length, checksum } if name.ends_with(TABLE) => {
-                Some((name, StoredRange { path, offset, length, checksum }))
+                Some((name, CheckpointFileRange { path, offset, length, checksum }))
             }
             StateHandle::File { .. } | StateHandle::Inline(_) => None,
         };

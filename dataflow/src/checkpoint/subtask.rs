@@ -10,9 +10,9 @@ use tidemill_model::checkpoint::{CheckpointKind, StateHandle, SubtaskState};
 use tidemill_model::id::ExecutionVertexId;
 
 use super::file::{CheckpointFile, INLINE_BYTES_MAX, SubtaskByteRange};
-use super::{CheckpointedFilePrefix, Error, SnapshotContent, StagedPiece, StateName, StatePart, store};
+use super::{CheckpointedFilePrefix, Error, SnapshotContent, StagedSinkBytes, StateName, StateSnapshotEntry, store};
 use crate::engine::snapshot::{
-    ContentIndex, FileIndex, GroupIndex, Location, SnapshotIndex, StateId, StateIndex, ValueEncoding,
+    FileIndex, KeyGroupLocation, Location, SnapshotIndex, StateDataLocation, StateId, StateIndex, ValueEncoding,
 };
 use crate::engine::stored_type::stored_names;
 use crate::state::{KeyedStateSnapshot, LaterFiles, ValueSnapshot};
@@ -28,11 +28,11 @@ struct WrittenKeyGroup {
     version: u64,
     keys: u64,
     /// `None` if the group is empty or stored inline.
-    place: Option<StoredRange>,
+    place: Option<CheckpointFileRange>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct StoredRange {
+pub(super) struct CheckpointFileRange {
     pub(super) path: String,
     pub(super) offset: u64,
     pub(super) length: u64,
@@ -41,22 +41,22 @@ pub(super) struct StoredRange {
 
 /// A snapshot's locations, which a later incremental snapshot may reuse.
 #[derive(Debug, Clone, Default)]
-pub(super) struct IncrementalBase {
+pub(super) struct IncrementalSnapshotBase {
     groups: BTreeMap<(StateId, u32), WrittenKeyGroup>,
     /// Staged pieces, by mark.
-    pieces: BTreeMap<(StateId, u64), StoredRange>,
+    pieces: BTreeMap<(StateId, u64), CheckpointFileRange>,
     /// The store's immutable files, by name.
-    files: BTreeMap<String, StoredRange>,
+    files: BTreeMap<String, CheckpointFileRange>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SnapshotPoint {
+pub(super) enum SnapshotTrigger {
     Barrier(CheckpointKind),
     /// At the end of input.
     End,
 }
 
-impl SnapshotPoint {
+impl SnapshotTrigger {
     /// Returns whether state in a store is checkpointed as the store's files. Savepoints must work with any backend,
     /// and final snapshots become part of savepoints.
     fn keeps_files(self) -> bool {
@@ -75,13 +75,13 @@ impl SnapshotPoint {
 
 struct SnapshotInProgress<'a> {
     vertex: ExecutionVertexId,
-    occasion: SnapshotPoint,
+    occasion: SnapshotTrigger,
     file: &'a mut CheckpointFile,
-    base: Option<&'a IncrementalBase>,
+    base: Option<&'a IncrementalSnapshotBase>,
     range: SubtaskByteRange,
     states: Vec<StateIndex>,
     /// Reused key groups and pieces: index in `states`, index within that state, and location.
-    older: Vec<(usize, usize, StoredRange)>,
+    older: Vec<(usize, usize, CheckpointFileRange)>,
     /// Copied file texts, each with its index in `states`.
     texts: Vec<(usize, &'a CheckpointedFilePrefix)>,
     versions: BTreeMap<(StateId, u32), u64>,
@@ -100,23 +100,23 @@ const NEW: u32 = 1;
 /// Writing fails, or the user's encoding code panics. The partly written file is then unusable.
 pub(super) async fn write(
     vertex: ExecutionVertexId,
-    parts: &[StatePart],
-    occasion: SnapshotPoint,
-    base: Option<&IncrementalBase>,
+    parts: &[StateSnapshotEntry],
+    occasion: SnapshotTrigger,
+    base: Option<&IncrementalSnapshotBase>,
     file: &mut CheckpointFile,
-) -> Result<(SubtaskState, IncrementalBase), Error> {
+) -> Result<(SubtaskState, IncrementalSnapshotBase), Error> {
     let written = AssertUnwindSafe(write_parts(vertex, parts, occasion, base, file)).catch_unwind().await;
     written.unwrap_or_else(|panic| Err(Error::Panicked(panic_message(panic.as_ref()))))
 }
 
 async fn write_parts(
     vertex: ExecutionVertexId,
-    parts: &[StatePart],
-    occasion: SnapshotPoint,
-    base: Option<&IncrementalBase>,
+    parts: &[StateSnapshotEntry],
+    occasion: SnapshotTrigger,
+    base: Option<&IncrementalSnapshotBase>,
     file: &mut CheckpointFile,
-) -> Result<(SubtaskState, IncrementalBase), Error> {
-    let reused = |base: &IncrementalBase| parts.iter().map(|part| base.reusable(part)).sum::<usize>();
+) -> Result<(SubtaskState, IncrementalSnapshotBase), Error> {
+    let reused = |base: &IncrementalSnapshotBase| parts.iter().map(|part| base.reusable(part)).sum::<usize>();
     let base = base.filter(|base| occasion.form() == ValueEncoding::Wire && reused(base) <= OLDER_RANGES_MAX);
     let range = SubtaskByteRange::begin(file);
     let mut writing = SnapshotInProgress {
@@ -137,10 +137,10 @@ async fn write_parts(
     writing.end(parts).await
 }
 
-impl IncrementalBase {
+impl IncrementalSnapshotBase {
     /// Counts the ranges of older files that a snapshot of this state would reuse.
-    fn reusable(&self, part: &StatePart) -> usize {
-        let places: Vec<&StoredRange> = match &part.content {
+    fn reusable(&self, part: &StateSnapshotEntry) -> usize {
+        let places: Vec<&CheckpointFileRange> = match &part.content {
             SnapshotContent::Keyed(frozen) if frozen.stored().is_none() => {
                 let groups = frozen.groups().into_iter();
                 groups
@@ -164,7 +164,7 @@ impl IncrementalBase {
         ranges
     }
 
-    fn piece(&self, state: &StateId, piece: &StagedPiece) -> Option<&StoredRange> {
+    fn piece(&self, state: &StateId, piece: &StagedSinkBytes) -> Option<&CheckpointFileRange> {
         self.pieces.get(&(state.clone(), piece.mark))
     }
 
@@ -174,31 +174,31 @@ impl IncrementalBase {
 }
 
 impl<'a> SnapshotInProgress<'a> {
-    async fn part(&mut self, part: &'a StatePart) -> Result<(), Error> {
+    async fn part(&mut self, part: &'a StateSnapshotEntry) -> Result<(), Error> {
         let form = self.occasion.form();
         let (form, content) = match &part.content {
             SnapshotContent::File(value, _, Some(text)) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 self.texts.push((self.states.len(), text));
                 // `end` fills in the pieces once all handles are known.
-                (form, ContentIndex::File(FileIndex { value, pieces: Vec::new() }))
+                (form, StateDataLocation::File(FileIndex { value, pieces: Vec::new() }))
             }
             SnapshotContent::Value(value) | SnapshotContent::File(value, _, None) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
-                (form, ContentIndex::Value(value))
+                (form, StateDataLocation::Value(value))
             }
             SnapshotContent::Pieces(value, pieces) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
-                (form, ContentIndex::File(FileIndex { value, pieces: self.pieces(&part.id, pieces).await? }))
+                (form, StateDataLocation::File(FileIndex { value, pieces: self.pieces(&part.id, pieces).await? }))
             }
             SnapshotContent::InFlight(bytes) => {
-                (ValueEncoding::Wire, ContentIndex::Value(self.bytes(bytes.clone()).await?))
+                (ValueEncoding::Wire, StateDataLocation::Value(self.bytes(bytes.clone()).await?))
             }
             SnapshotContent::Keyed(frozen) => match frozen.stored().filter(|_| self.occasion.keeps_files()) {
                 Some(stored) => {
                     self.store.get_or_insert_with(|| LaterFiles::clone(&stored.files));
                     if let Some(pages) = stored.pages {
-                        let content = ContentIndex::Stored(pages);
+                        let content = StateDataLocation::Stored(pages);
                         self.states.push(StateIndex {
                             id: part.id.pages(),
                             types: Vec::new(),
@@ -207,12 +207,12 @@ impl<'a> SnapshotInProgress<'a> {
                             content,
                         });
                     }
-                    (ValueEncoding::Wire, ContentIndex::Stored(stored.number))
+                    (ValueEncoding::Wire, StateDataLocation::Stored(stored.number))
                 }
-                None => (form, ContentIndex::Keyed(self.keyed(&part.id, frozen.as_ref()).await?)),
+                None => (form, StateDataLocation::Keyed(self.keyed(&part.id, frozen.as_ref()).await?)),
             },
         };
-        let StatePart { id, types, shape, .. } = part;
+        let StateSnapshotEntry { id, types, shape, .. } = part;
         self.states.push(StateIndex {
             id: id.clone(),
             types: stored_names(types),
@@ -235,7 +235,7 @@ impl<'a> SnapshotInProgress<'a> {
         Ok(location)
     }
 
-    async fn pieces(&mut self, id: &StateId, pieces: &[StagedPiece]) -> Result<Vec<Location>, Error> {
+    async fn pieces(&mut self, id: &StateId, pieces: &[StagedSinkBytes]) -> Result<Vec<Location>, Error> {
         let mut locations = Vec::new();
         for piece in pieces {
             if let Some(place) = self.base.and_then(|base| base.piece(id, piece)) {
@@ -249,7 +249,7 @@ impl<'a> SnapshotInProgress<'a> {
         Ok(locations)
     }
 
-    async fn keyed(&mut self, id: &StateId, frozen: &dyn KeyedStateSnapshot) -> Result<Vec<GroupIndex>, Error> {
+    async fn keyed(&mut self, id: &StateId, frozen: &dyn KeyedStateSnapshot) -> Result<Vec<KeyGroupLocation>, Error> {
         let mut groups = Vec::new();
         for (index, (group, version)) in frozen.groups().into_iter().enumerate() {
             self.versions.insert((id.clone(), group.0), version);
@@ -258,7 +258,7 @@ impl<'a> SnapshotInProgress<'a> {
                 self.older.push((self.states.len(), groups.len(), place.clone()));
                 // `end` fills in the handle and offset once all ranges are known.
                 let location = Location { handle: 0, offset: 0, length: place.length, checksum: place.checksum };
-                groups.push(GroupIndex { group: group.0, keys: *keys, location });
+                groups.push(KeyGroupLocation { group: group.0, keys: *keys, location });
                 continue;
             }
             let offset = self.range.length();
@@ -268,14 +268,14 @@ impl<'a> SnapshotInProgress<'a> {
                 .map_err(|source| Error::Record { state: StateName(id.clone()), source })?;
             if keys > 0 {
                 let location = new_location(offset, &self.range.buffer()[begin..]);
-                groups.push(GroupIndex { group: group.0, keys, location });
+                groups.push(KeyGroupLocation { group: group.0, keys, location });
                 self.range.settle(self.file).await?;
             }
         }
         Ok(groups)
     }
 
-    async fn end(mut self, parts: &[StatePart]) -> Result<(SubtaskState, IncrementalBase), Error> {
+    async fn end(mut self, parts: &[StateSnapshotEntry]) -> Result<(SubtaskState, IncrementalSnapshotBase), Error> {
         let new = self.range.end(self.file).await?;
         // Without new bytes, the handles of older ranges directly follow the index.
         let mut handles: Vec<StateHandle> = new.iter().cloned().collect();
@@ -283,23 +283,23 @@ impl<'a> SnapshotInProgress<'a> {
             let offset = join(&mut handles, place, new.is_some());
             let handle = u32::try_from(handles.len()).unwrap_or(u32::MAX);
             let location = match &mut self.states[state].content {
-                ContentIndex::Keyed(groups) => &mut groups[entry].location,
-                ContentIndex::File(file) => &mut file.pieces[entry],
-                ContentIndex::Value(_) | ContentIndex::Stored(_) | ContentIndex::Store(_) => continue,
+                StateDataLocation::Keyed(groups) => &mut groups[entry].location,
+                StateDataLocation::File(file) => &mut file.pieces[entry],
+                StateDataLocation::Value(_) | StateDataLocation::Stored(_) | StateDataLocation::Store(_) => continue,
             };
             (location.handle, location.offset) = (handle, offset);
         }
         for (state, text) in std::mem::take(&mut self.texts) {
-            if let ContentIndex::File(file) = &mut self.states[state].content {
+            if let StateDataLocation::File(file) = &mut self.states[state].content {
                 file.pieces = text.index(&mut handles);
             }
         }
         let mut base = match self.occasion.form() {
-            ValueEncoding::Wire => IncrementalBase {
+            ValueEncoding::Wire => IncrementalSnapshotBase {
                 pieces: places_of_pieces(parts, &self.states, &handles),
                 ..base_of(&self.states, &self.versions, &handles)
             },
-            ValueEncoding::Described => IncrementalBase::default(),
+            ValueEncoding::Described => IncrementalSnapshotBase::default(),
         };
         if let Some(store) = self.store.take() {
             let files = store.files().map_err(Error::Store)?;
@@ -307,7 +307,7 @@ impl<'a> SnapshotInProgress<'a> {
             self.states.push(kept.index(&mut handles)?);
             base.files = kept.places();
         }
-        let finished = self.occasion == SnapshotPoint::End;
+        let finished = self.occasion == SnapshotTrigger::End;
         let index = SnapshotIndex { finished, states: self.states }.encode()?;
         let index = match index.len() {
             0..=INLINE_BYTES_MAX if !self.file.is_wanted() => StateHandle::Inline(index),
@@ -328,28 +328,28 @@ fn base_of(
     states: &[StateIndex],
     versions: &BTreeMap<(StateId, u32), u64>,
     handles: &[StateHandle],
-) -> IncrementalBase {
+) -> IncrementalSnapshotBase {
     let mut base = BTreeMap::new();
     for state in states {
-        let ContentIndex::Keyed(groups) = &state.content else { continue };
-        for GroupIndex { group, keys, location } in groups {
+        let StateDataLocation::Keyed(groups) = &state.content else { continue };
+        for KeyGroupLocation { group, keys, location } in groups {
             let key = (state.id.clone(), *group);
             let Some(&version) = versions.get(&key) else { continue };
             base.insert(key, WrittenKeyGroup { version, keys: *keys, place: place_of(location, handles) });
         }
     }
-    IncrementalBase { groups: base, ..IncrementalBase::default() }
+    IncrementalSnapshotBase { groups: base, ..IncrementalSnapshotBase::default() }
 }
 
 fn places_of_pieces(
-    parts: &[StatePart],
+    parts: &[StateSnapshotEntry],
     states: &[StateIndex],
     handles: &[StateHandle],
-) -> BTreeMap<(StateId, u64), StoredRange> {
+) -> BTreeMap<(StateId, u64), CheckpointFileRange> {
     let mut places = BTreeMap::new();
     for part in parts {
         if let SnapshotContent::Pieces(_, pieces) = &part.content
-            && let Some(StateIndex { content: ContentIndex::File(file), .. }) =
+            && let Some(StateIndex { content: StateDataLocation::File(file), .. }) =
                 states.iter().find(|state| state.id == part.id)
         {
             for (piece, location) in pieces.iter().zip(&file.pieces) {
@@ -361,11 +361,11 @@ fn places_of_pieces(
 }
 
 /// Returns a location's range in a file, or `None` if its bytes are inline. `handles` lacks the index's handle.
-fn place_of(location: &Location, handles: &[StateHandle]) -> Option<StoredRange> {
+fn place_of(location: &Location, handles: &[StateHandle]) -> Option<CheckpointFileRange> {
     let Location { handle, offset: within, length, checksum } = *location;
     match handles.get(usize::try_from(handle).ok()?.checked_sub(1)?)? {
         StateHandle::File { path, offset, .. } => {
-            Some(StoredRange { path: path.clone(), offset: offset + within, length, checksum })
+            Some(CheckpointFileRange { path: path.clone(), offset: offset + within, length, checksum })
         }
         StateHandle::Inline(_) => None,
     }
@@ -378,7 +378,7 @@ fn new_location(offset: u64, bytes: &[u8]) -> Location {
 
 /// Appends a range of an older file to `handles`, merging it into the last handle if adjacent. Returns the range's
 /// offset within the last handle.
-fn join(handles: &mut Vec<StateHandle>, place: StoredRange, first_is_new: bool) -> u64 {
+fn join(handles: &mut Vec<StateHandle>, place: CheckpointFileRange, first_is_new: bool) -> u64 {
     let joinable = handles.len() > usize::from(first_is_new);
     if let Some(StateHandle::File { path, offset, length, checksum }) = handles.last_mut().filter(|_| joinable)
         && *path == place.path
@@ -390,7 +390,7 @@ fn join(handles: &mut Vec<StateHandle>, place: StoredRange, first_is_new: bool) 
         *length += place.length;
         return *length - place.length;
     }
-    let StoredRange { path, offset, length, checksum } = place;
+    let CheckpointFileRange { path, offset, length, checksum } = place;
     handles.push(StateHandle::File { path, offset, length, checksum });
     0
 }

@@ -18,8 +18,8 @@ use tidemill_storage::JobStorage;
 
 use super::file::CheckpointFile;
 use super::local::LocalSnapshotCopies;
-use super::subtask::{self, IncrementalBase, SnapshotPoint};
-use super::{CheckpointConfig, CheckpointedFilePrefix, Error, StatePart, waiting_runtime};
+use super::subtask::{self, IncrementalSnapshotBase, SnapshotTrigger};
+use super::{CheckpointConfig, CheckpointedFilePrefix, Error, StateSnapshotEntry, waiting_runtime};
 use crate::engine::awaited::AwaitedCheckpoints;
 use crate::support::spawn::{TaskKind, spawn_awaited};
 
@@ -36,9 +36,9 @@ pub(crate) enum WriterCommand {
     /// A checkpoint was triggered for these local attempts.
     Trigger { checkpoint: CheckpointId, kind: CheckpointKind, attempts: Vec<ExecutionAttemptId> },
     /// An attempt's state at a checkpoint's barrier.
-    Snapshot { attempt: ExecutionAttemptId, checkpoint: CheckpointId, parts: Vec<StatePart> },
+    Snapshot { attempt: ExecutionAttemptId, checkpoint: CheckpointId, parts: Vec<StateSnapshotEntry> },
     /// An attempt's state at the end of input, which is also its state at every later barrier.
-    AtEnd { attempt: ExecutionAttemptId, parts: Vec<StatePart> },
+    AtEnd { attempt: ExecutionAttemptId, parts: Vec<StateSnapshotEntry> },
     /// The attempt has copied its files' texts and requests its final snapshot. It joins no further checkpoints.
     Last { attempt: ExecutionAttemptId, texts: Vec<CheckpointedFilePrefix>, reply: Sender<Result<SubtaskState, Error>> },
     /// An attempt ended without a final snapshot.
@@ -100,13 +100,13 @@ impl SnapshotWriter {
     }
 }
 
-struct OpenCheckpoint {
+struct CheckpointBeingWritten {
     file: CheckpointFile,
     /// The checkpoint's kind and local participants. `None` until the trigger arrives; a barrier from another process
     /// may arrive first.
     wanted: Option<(CheckpointKind, BTreeSet<ExecutionAttemptId>)>,
     /// Snapshots that arrived before the trigger, whose kind determines their encoding.
-    early: Vec<(ExecutionAttemptId, Vec<StatePart>)>,
+    early: Vec<(ExecutionAttemptId, Vec<StateSnapshotEntry>)>,
     /// Snapshots written but not yet acknowledged.
     states: BTreeMap<ExecutionAttemptId, SubtaskState>,
     acknowledged: BTreeSet<ExecutionAttemptId>,
@@ -121,20 +121,20 @@ struct Writer {
     awaited: AwaitedCheckpoints,
     /// Id of the last aborted checkpoint, shared so that a copy in progress can stop.
     aborted: Arc<AtomicU64>,
-    pending: BTreeMap<CheckpointId, OpenCheckpoint>,
+    pending: BTreeMap<CheckpointId, CheckpointBeingWritten>,
     /// Latest completed checkpoint. Older checkpoints are closed.
     completed: CheckpointId,
     /// Closed checkpoints newer than `completed`. Late snapshots for them are ignored.
     closed: BTreeSet<CheckpointId>,
     /// Attempts at the end of input whose final snapshot is not yet written.
-    at_end: BTreeMap<ExecutionAttemptId, Vec<StatePart>>,
+    at_end: BTreeMap<ExecutionAttemptId, Vec<StateSnapshotEntry>>,
     /// Attempts that will send no more snapshots.
     ended: BTreeSet<ExecutionAttemptId>,
     /// The base for each attempt's next snapshot. Invariant: it comes from the attempt's latest notified checkpoint,
     /// because the files of older checkpoints are deleted.
-    bases: BTreeMap<ExecutionAttemptId, IncrementalBase>,
+    bases: BTreeMap<ExecutionAttemptId, IncrementalSnapshotBase>,
     /// Candidate bases from checkpoints not yet known to be complete.
-    written: BTreeMap<CheckpointId, BTreeMap<ExecutionAttemptId, IncrementalBase>>,
+    written: BTreeMap<CheckpointId, BTreeMap<ExecutionAttemptId, IncrementalSnapshotBase>>,
 }
 
 /// Lowers this thread's priority, because record processing is more urgent than snapshots.
@@ -247,7 +247,7 @@ impl Writer {
     }
 
     /// Gets or creates a pending checkpoint. Returns `None` if it is closed.
-    fn pending(&mut self, checkpoint: CheckpointId) -> Option<&mut OpenCheckpoint> {
+    fn pending(&mut self, checkpoint: CheckpointId) -> Option<&mut CheckpointBeingWritten> {
         if checkpoint <= self.completed || self.closed.contains(&checkpoint) {
             return None;
         }
@@ -255,7 +255,7 @@ impl Writer {
         let storage = &self.checkpointing.storage;
         let process = &self.process;
         let shown = self.bases.is_empty();
-        Some(self.pending.entry(checkpoint).or_insert_with(|| OpenCheckpoint {
+        Some(self.pending.entry(checkpoint).or_insert_with(|| CheckpointBeingWritten {
             file: CheckpointFile::new(storage.clone(), checkpoint, process).showing(shown),
             wanted: None,
             early: Vec::new(),
@@ -280,22 +280,22 @@ impl Writer {
         &mut self,
         attempt: ExecutionAttemptId,
         (checkpoint, kind): (CheckpointId, CheckpointKind),
-        mut parts: Vec<StatePart>,
+        mut parts: Vec<StateSnapshotEntry>,
     ) {
         if kind == CheckpointKind::Savepoint
             && let Err(error) = self.keep_texts(attempt, checkpoint, &mut parts).await
         {
             return self.decline(checkpoint, attempt, &error);
         }
-        self.write(attempt, checkpoint, SnapshotPoint::Barrier(kind), &parts).await;
+        self.write(attempt, checkpoint, SnapshotTrigger::Barrier(kind), &parts).await;
     }
 
     async fn write(
         &mut self,
         attempt: ExecutionAttemptId,
         checkpoint: CheckpointId,
-        occasion: SnapshotPoint,
-        parts: &[StatePart],
+        occasion: SnapshotTrigger,
+        parts: &[StateSnapshotEntry],
     ) {
         let base = self.bases.get(&attempt).cloned();
         let Some(pending) = self.pending(checkpoint) else { return };
@@ -314,7 +314,7 @@ impl Writer {
     async fn acknowledge_first(&mut self, attempt: ExecutionAttemptId) {
         for checkpoint in self.pending.keys().copied().collect::<Vec<_>>() {
             self.write_early(attempt, checkpoint).await;
-            let with_it = |pending: &&mut OpenCheckpoint| pending.states.contains_key(&attempt);
+            let with_it = |pending: &&mut CheckpointBeingWritten| pending.states.contains_key(&attempt);
             let Some(pending) = self.pending.get_mut(&checkpoint).filter(with_it) else { continue };
             let next = pending.file.next();
             let file = std::mem::replace(&mut pending.file, next);
@@ -345,7 +345,7 @@ impl Writer {
     /// Closes the file once all local participants are done, then acknowledges. Acknowledged state is therefore
     /// durable.
     async fn finish_if_whole(&mut self, checkpoint: CheckpointId) {
-        let Some(OpenCheckpoint { wanted: Some((_, expected)), states, acknowledged, .. }) =
+        let Some(CheckpointBeingWritten { wanted: Some((_, expected)), states, acknowledged, .. }) =
             self.pending.get(&checkpoint)
         else {
             return;
@@ -356,7 +356,7 @@ impl Writer {
         if states.len() + acknowledged.len() + self.ended.len() < expected.len() || !expected.iter().all(done) {
             return;
         }
-        let Some(OpenCheckpoint { file, states, .. }) = self.pending.remove(&checkpoint) else { return };
+        let Some(CheckpointBeingWritten { file, states, .. }) = self.pending.remove(&checkpoint) else { return };
         self.closed.insert(checkpoint);
         self.close(checkpoint, file, states).await;
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 pub(super) type Kind = (&'static str, usize);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum PartLayout {
+pub(super) enum CompoundLayout {
     /// One column per part.
     Fixed(usize),
     /// One column for all parts.
@@ -21,7 +21,7 @@ pub(super) struct Columns {
     places: Vec<ColumnNode>,
     at: usize,
     /// Incomplete values: position, layout and number of parts seen.
-    open: Vec<(usize, PartLayout, usize)>,
+    open: Vec<(usize, CompoundLayout, usize)>,
     /// Whether each position received only one kind of value.
     pub(super) are_steady: bool,
 }
@@ -67,13 +67,13 @@ impl Columns {
     }
 
     /// Starts a compound value.
-    pub(super) fn open(&mut self, parts: PartLayout) {
+    pub(super) fn open(&mut self, parts: CompoundLayout) {
         match parts {
             // A single-part value shares the column of its part.
-            PartLayout::Fixed(1) => {}
-            PartLayout::Fixed(count) => self.see(("fields", count)),
-            PartLayout::List => self.see(("list", 0)),
-            PartLayout::Map => self.see(("map", 0)),
+            CompoundLayout::Fixed(1) => {}
+            CompoundLayout::Fixed(count) => self.see(("fields", count)),
+            CompoundLayout::List => self.see(("list", 0)),
+            CompoundLayout::Map => self.see(("map", 0)),
         }
         self.open.push((self.at, parts, 0));
     }
@@ -85,10 +85,10 @@ impl Columns {
         let number = *count;
         *count += 1;
         self.at = match parts {
-            PartLayout::Fixed(1) => of,
-            PartLayout::Fixed(_) => self.part(of, number),
-            PartLayout::List => self.part(of, 0),
-            PartLayout::Map => self.part(of, number % 2),
+            CompoundLayout::Fixed(1) => of,
+            CompoundLayout::Fixed(_) => self.part(of, number),
+            CompoundLayout::List => self.part(of, 0),
+            CompoundLayout::Map => self.part(of, number % 2),
         };
     }
 

@@ -35,11 +35,11 @@ struct EncodingCacheEntry {
     /// Set once the type has been probed without real values.
     is_begun: OnceLock<()>,
     /// Samples collected while the encoding is undecided.
-    seen: Mutex<ObservedValues>,
+    seen: Mutex<ObservedValueSamples>,
 }
 
 #[derive(Debug, Default)]
-struct ObservedValues {
+struct ObservedValueSamples {
     texts: SampleStrings,
     lists: u32,
 }

@@ -9,7 +9,7 @@ use super::columns::Columns;
 use super::inventor::{EMPTY, STYLES, SampleGenerator};
 use super::named::{self, Writer};
 use super::texts::SampleStrings;
-use crate::erased::{ErasedDeserializer, ErasedSeed, Error, PendingValue};
+use crate::erased::{ErasedDeserializer, ErasedSeed, Error, SeedAndValueSlot};
 
 /// Maximum number of values generated per style. A type that reaches the limit counts as covered.
 const VALUES_MAX: usize = 2048;
@@ -95,7 +95,7 @@ pub(super) fn attempt<T: Serialize + DeserializeOwned>(
 }
 
 fn invent<T: DeserializeOwned>(from: &mut dyn ErasedDeserializer<'static>) -> Result<T, Error> {
-    let mut value = PendingValue::new(std::marker::PhantomData::<T>);
+    let mut value = SeedAndValueSlot::new(std::marker::PhantomData::<T>);
     value.read(from)?;
     value.take()
 }

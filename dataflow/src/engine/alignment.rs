@@ -33,7 +33,7 @@ struct Channel {
 
 /// Role of an unprocessed element in the current unaligned checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum InFlightRole {
+pub enum InFlightElementKind {
     /// Channel state: sent before the barrier, but not reflected in the snapshot.
     InFlight,
     /// The awaited barrier, which needs no further processing.
@@ -398,27 +398,27 @@ impl GateAlignment {
 
     /// Classifies a control element for the unaligned checkpoint. For batches, use
     /// [`is_in_flight`](Self::is_in_flight).
-    pub fn arrive(&mut self, channel: usize, control: ControlElement) -> InFlightRole {
+    pub fn arrive(&mut self, channel: usize, control: ControlElement) -> InFlightElementKind {
         let Some(overtaking) = self.overtaking.filter(|_| self.channels[channel].in_flight) else {
-            return InFlightRole::Other;
+            return InFlightElementKind::Other;
         };
         match control {
             // A finished producer resends this element, behind its `Ending`.
-            ControlElement::Watermark(END_OF_TIME) => InFlightRole::Other,
-            ControlElement::Watermark(_) => InFlightRole::InFlight,
+            ControlElement::Watermark(END_OF_TIME) => InFlightElementKind::Other,
+            ControlElement::Watermark(_) => InFlightElementKind::InFlight,
             ControlElement::Barrier(checkpoint) if checkpoint == overtaking => {
                 self.channels[channel].in_flight = false;
-                InFlightRole::Barrier
+                InFlightElementKind::Barrier
             }
             // The producer abandoned the older checkpoint, so its barrier will never arrive.
             ControlElement::Barrier(checkpoint) if checkpoint > overtaking => {
                 self.give_up();
-                InFlightRole::Other
+                InFlightElementKind::Other
             }
             // The producer is restored as finished and resends this element.
             ControlElement::EndOfInput => {
                 self.channels[channel].in_flight = false;
-                InFlightRole::Other
+                InFlightElementKind::Other
             }
             // Older barriers are stale, and a restarted producer does not restore idleness.
             ControlElement::Barrier(_)
@@ -431,7 +431,7 @@ impl GateAlignment {
             | ControlElement::SplitBegins
             | ControlElement::SplitsWait(_)
             | ControlElement::Completed(_)
-            | ControlElement::FinishedBefore => InFlightRole::Other,
+            | ControlElement::FinishedBefore => InFlightElementKind::Other,
         }
     }
 

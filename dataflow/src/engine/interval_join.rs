@@ -7,7 +7,7 @@ use crate::record::Timestamp;
 
 /// A right record joins a left one if it is from `lower` to `upper` milliseconds later, both included.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Bounds {
+pub(crate) struct JoinBounds {
     pub(crate) lower: i64,
     pub(crate) upper: i64,
 }
@@ -19,7 +19,7 @@ pub(crate) struct JoinTimeRange {
     pub(crate) last: Timestamp,
 }
 
-impl Bounds {
+impl JoinBounds {
     #[inline(always)]
     pub(crate) fn of_left(self, time: Timestamp) -> JoinTimeRange {
         JoinTimeRange { first: time.saturating_add(self.lower), last: time.saturating_add(self.upper) }
@@ -106,7 +106,7 @@ impl<L, R> Buffers<L, R> {
 
     /// Returns when the first record expires; `None` if there is no record.
     #[inline(always)]
-    pub(crate) fn next_expiry(&self, bounds: Bounds) -> Option<Timestamp> {
+    pub(crate) fn next_expiry(&self, bounds: JoinBounds) -> Option<Timestamp> {
         let left = self.left.earliest().map(|time| bounds.of_left(time).last);
         let right = self.right.earliest().map(|time| bounds.of_right(time).last);
         match (left, right) {
@@ -117,7 +117,7 @@ impl<L, R> Buffers<L, R> {
 
     /// Discards the records whose partners would all be late.
     #[inline(always)]
-    pub(crate) fn expire(&mut self, bounds: Bounds, watermark: Timestamp) {
+    pub(crate) fn expire(&mut self, bounds: JoinBounds, watermark: Timestamp) {
         self.left.discard_while(|time| bounds.of_left(time).last <= watermark);
         self.right.discard_while(|time| bounds.of_right(time).last <= watermark);
     }
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn record_expires_once_it_can_no_longer_match() {
-        let bounds = Bounds { lower: -3, upper: 5 };
+        let bounds = JoinBounds { lower: -3, upper: 5 };
         let mut buffers = Buffers::new();
         buffers.left.insert(10, ());
         buffers.right.insert(10, ());

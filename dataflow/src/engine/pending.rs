@@ -6,7 +6,7 @@ use crate::record::{ControlElement, Timestamp};
 
 /// Emission order of results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum OutputOrder {
     /// Input order.
     Ordered,
     /// Completion order, without crossing control elements.
@@ -51,7 +51,7 @@ impl<R> AsyncCallSegment<R> {
 /// segment is open.
 #[derive(Debug)]
 pub struct PendingCalls<R> {
-    order: Order,
+    order: OutputOrder,
     capacity: usize,
     segments: VecDeque<AsyncCallSegment<R>>,
     /// The number of the first segment.
@@ -62,7 +62,7 @@ pub struct PendingCalls<R> {
 impl<R> PendingCalls<R> {
     /// Creates an empty queue for `capacity` concurrent calls.
     #[must_use]
-    pub fn new(order: Order, capacity: usize) -> Self {
+    pub fn new(order: OutputOrder, capacity: usize) -> Self {
         Self { order, capacity, segments: VecDeque::new(), first: 0, len: 0 }
     }
 
@@ -88,7 +88,7 @@ impl<R> PendingCalls<R> {
         let segment = self.first + u64::try_from(self.segments.len()).expect("a usize fits") - 1;
         if let Some(last) = self.segments.back_mut() {
             last.running += 1;
-            last.closed = self.order == Order::Ordered;
+            last.closed = self.order == OutputOrder::Ordered;
         }
         AsyncCallId { segment, time }
     }

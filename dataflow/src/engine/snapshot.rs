@@ -74,7 +74,7 @@ pub struct StateIndex {
     /// Encoding of the values.
     pub form: ValueEncoding,
     /// Location of the data.
-    pub content: ContentIndex,
+    pub content: StateDataLocation,
 }
 
 /// The type that a program expects of a state.
@@ -105,9 +105,9 @@ pub enum ValueEncoding {
 
 /// Location of a state's data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ContentIndex {
+pub enum StateDataLocation {
     /// By key group; groups without keys are left out.
-    Keyed(Vec<GroupIndex>),
+    Keyed(Vec<KeyGroupLocation>),
     /// One value for the whole subtask.
     Value(Location),
     /// By key, under this number in the files of the subtask's store.
@@ -147,7 +147,7 @@ pub struct StoredFile {
 
 /// One key group of a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupIndex {
+pub struct KeyGroupLocation {
     /// Key group number.
     pub group: u32,
     /// Number of keys.
@@ -250,9 +250,9 @@ impl SnapshotIndex {
     #[must_use]
     pub fn has_keys(&self) -> bool {
         self.states.iter().any(|state| match &state.content {
-            ContentIndex::Keyed(groups) => !groups.is_empty(),
-            ContentIndex::Stored(_) => true,
-            ContentIndex::Value(_) | ContentIndex::Store(_) | ContentIndex::File(_) => false,
+            StateDataLocation::Keyed(groups) => !groups.is_empty(),
+            StateDataLocation::Stored(_) => true,
+            StateDataLocation::Value(_) | StateDataLocation::Store(_) | StateDataLocation::File(_) => false,
         })
     }
 
@@ -261,7 +261,7 @@ impl SnapshotIndex {
     pub fn store(&self) -> Option<&StoreIndex> {
         self.states
             .iter()
-            .find_map(|state| if let ContentIndex::Store(store) = &state.content { Some(store) } else { None })
+            .find_map(|state| if let StateDataLocation::Store(store) = &state.content { Some(store) } else { None })
     }
 
     /// Looks up a state.
@@ -277,27 +277,27 @@ mod tests {
 
     use super::*;
     use crate::engine::state_shape::{StateKind, StoredTimeToLive};
-    use crate::engine::window::{Assigner, PaneSharing, WindowDefinition};
+    use crate::engine::window::{Assigner, PaneSharingMode, WindowDefinition};
 
     fn index() -> SnapshotIndex {
         let id = |name: &str| StateId { operator: "count".to_owned(), name: name.to_owned() };
         let location = Location { handle: 1, offset: 2, length: 300, checksum: 0xDEAD_BEEF };
-        let keyed = ContentIndex::Keyed(vec![GroupIndex { group: 7, keys: 9, location }]);
-        let value = ContentIndex::Value(Location { handle: 2, ..location });
+        let keyed = StateDataLocation::Keyed(vec![KeyGroupLocation { group: 7, keys: 9, location }]);
+        let value = StateDataLocation::Value(Location { handle: 2, ..location });
         let files = vec![StoredFile { name: "000008.sst".to_owned(), location }];
-        let store = ContentIndex::Store(StoreIndex { next_state: 4, files });
-        let file = ContentIndex::File(FileIndex { value: location, pieces: vec![location] });
+        let store = StateDataLocation::Store(StoreIndex { next_state: 4, files });
+        let file = StateDataLocation::File(FileIndex { value: location, pieces: vec![location] });
         let states = vec![
             state(id("sums"), &["u64"], ValueEncoding::Wire, keyed),
             state(id("offset"), &[], ValueEncoding::Described, value),
-            state(id("counts"), &[], ValueEncoding::Wire, ContentIndex::Stored(3)),
+            state(id("counts"), &[], ValueEncoding::Wire, StateDataLocation::Stored(3)),
             state(StateId::store(), &[], ValueEncoding::Wire, store),
             state(id("part"), &[], ValueEncoding::Described, file),
         ];
         SnapshotIndex { finished: false, states }
     }
 
-    fn state(id: StateId, types: &[&str], form: ValueEncoding, content: ContentIndex) -> StateIndex {
+    fn state(id: StateId, types: &[&str], form: ValueEncoding, content: StateDataLocation) -> StateIndex {
         let types = types.iter().map(|name| (*name).to_owned()).collect();
         StateIndex { id, types, shape: None, form, content }
     }
@@ -328,7 +328,8 @@ mod tests {
     fn state_descriptors_are_appended_backward_compatibly() {
         let time_to_live = StoredTimeToLive { milliseconds: Some(86_400_000), reads_count: true, ended: -1 };
         let windowing =
-            WindowDefinition::<()>::new(Assigner::sliding(60, 20, 7).unwrap(), None, 5, PaneSharing::Panes).unwrap();
+            WindowDefinition::<()>::new(Assigner::sliding(60, 20, 7).unwrap(), None, 5, PaneSharingMode::Panes)
+                .unwrap();
         let mut shaped = index();
         shaped.states[0].shape =
             Some(StateShape { time_to_live: Some(time_to_live), ..StateShape::of(StateKind::Map) });

@@ -9,7 +9,7 @@ const RECORDS_PER_CHANNEL: u64 = 2_000;
 
 /// The timing of a watermark generator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WatermarkClock {
+pub struct WatermarkTiming {
     /// The time between two periodic watermarks.
     pub interval: Duration,
     /// Whether a fast stream may also get watermarks before the interval ends.
@@ -18,14 +18,14 @@ pub struct WatermarkClock {
     pub idle_after: Option<Duration>,
 }
 
-impl Default for WatermarkClock {
+impl Default for WatermarkTiming {
     /// Has the interval of Flink's `pipeline.auto-watermark-interval`.
     fn default() -> Self {
         Self { interval: Duration::from_millis(200), allows_early: false, idle_after: None }
     }
 }
 
-impl WatermarkClock {
+impl WatermarkTiming {
     pub(crate) fn idle_after_ms(self) -> Option<Timestamp> {
         self.idle_after.map(milliseconds)
     }

@@ -16,8 +16,8 @@ mod reader;
 
 use std::fmt::{self, Display};
 
-pub(crate) use self::format::{IdentifierRequest, SeedAdapter};
-pub(crate) use self::reader::PendingValue;
+pub(crate) use self::format::{IdentifierMode, SeedAdapter};
+pub(crate) use self::reader::SeedAndValueSlot;
 
 #[derive(Debug)]
 pub(crate) struct Error(String);

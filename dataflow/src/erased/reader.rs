@@ -9,12 +9,12 @@ use super::{
     RequestedKind,
 };
 
-pub(crate) struct PendingValue<S, T> {
+pub(crate) struct SeedAndValueSlot<S, T> {
     seed: Option<S>,
     value: Option<T>,
 }
 
-impl<S, T> PendingValue<S, T> {
+impl<S, T> SeedAndValueSlot<S, T> {
     pub(crate) fn new(seed: S) -> Self {
         Self { seed: Some(seed), value: None }
     }
@@ -34,7 +34,7 @@ fn unexpected() -> Error {
     Error::custom("the format has another value than it was asked for")
 }
 
-impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for PendingValue<S, S::Value> {
+impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for SeedAndValueSlot<S, S::Value> {
     fn read(&mut self, from: &mut dyn ErasedDeserializer<'de>) -> Result<(), Error> {
         let seed = self.seed.take().ok_or_else(unexpected)?;
         self.value = Some(seed.deserialize(Reader(from))?);
@@ -216,7 +216,7 @@ impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        let mut element = PendingValue::new(seed);
+        let mut element = SeedAndValueSlot::new(seed);
         if self.0.next(&mut element)? { element.take().map(Some) } else { Ok(None) }
     }
 
@@ -231,12 +231,12 @@ impl<'de> MapAccess<'de> for EntryReader<'_, 'de> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        let mut key = PendingValue::new(seed);
+        let mut key = SeedAndValueSlot::new(seed);
         if self.0.next_key(&mut key)? { key.take().map(Some) } else { Ok(None) }
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        let mut value = PendingValue::new(seed);
+        let mut value = SeedAndValueSlot::new(seed);
         self.0.next_value(&mut value)?;
         value.take()
     }
@@ -253,7 +253,7 @@ impl<'de> EnumAccess<'de> for VariantReader<'_, 'de> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
-        let mut name = PendingValue::new(seed);
+        let mut name = SeedAndValueSlot::new(seed);
         self.0.name(&mut name)?;
         Ok((name.take()?, self))
     }
@@ -267,7 +267,7 @@ impl<'de> VariantAccess<'de> for VariantReader<'_, 'de> {
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {
-        let mut value = PendingValue::new(seed);
+        let mut value = SeedAndValueSlot::new(seed);
         self.0.newtype(&mut value)?;
         value.take()
     }

@@ -16,9 +16,9 @@ use tidemill_model::job::RuntimeMode;
 
 use self::channel::InputChannel;
 use self::element::{ChannelCloseReason, ChannelItem, ChannelReadMode, Element};
-pub(crate) use self::intake::{ChainConsumer, ElementConsumer};
+pub(crate) use self::intake::{ChainElementConsumer, ElementConsumer};
 use self::overtaking::UnalignedSnapshot;
-use crate::engine::alignment::{GateAlignment, InFlightRole};
+use crate::engine::alignment::{GateAlignment, InFlightElementKind};
 use crate::engine::pieces::AdaptiveChunkSize;
 use crate::engine::read_order::{ChannelReadOrder, PollResult};
 use crate::engine::width::ChannelCount;
@@ -237,13 +237,13 @@ fn keeps_waiting(
 ) -> bool {
     let arrival = match element.control() {
         Some(control) => alignment.arrive(index, control),
-        None if alignment.is_in_flight(index) => InFlightRole::InFlight,
-        None => InFlightRole::Other,
+        None if alignment.is_in_flight(index) => InFlightElementKind::InFlight,
+        None => InFlightElementKind::Other,
     };
     match arrival {
-        InFlightRole::Barrier => return false,
-        InFlightRole::Other => {}
-        InFlightRole::InFlight => {
+        InFlightElementKind::Barrier => return false,
+        InFlightElementKind::Other => {}
+        InFlightElementKind::InFlight => {
             if let Err(reason) = overtaking.keep(channel, element) {
                 context.decline(overtaking.checkpoint(), reason);
                 alignment.give_up();

@@ -36,21 +36,21 @@ pub enum UnkeyedPartitioning {
 
 pub(crate) struct HashPartitioner<T, S> {
     consumers: OutputChannels<T>,
-    routes: KeyRoutes,
+    routes: KeyGroupRoutingTable,
     stride: SamplingStride,
     selector: S,
     operator: OperatorName,
 }
 
 /// Finds the consumer that owns a hash's key group.
-struct KeyRoutes {
+struct KeyGroupRoutingTable {
     /// The number of equal ranges into which hashes are divided.
     ranges: u32,
     /// The consumer of each range. Empty if all consumers own equally many key groups: each then has one range.
     owners: Vec<u32>,
 }
 
-impl KeyRoutes {
+impl KeyGroupRoutingTable {
     fn new(consumers: usize, max_parallelism: u32) -> Self {
         let consumers = u32::try_from(consumers).expect("at most MAX_PARALLELISM_LIMIT subtasks");
         if max_parallelism.is_multiple_of(consumers) {
@@ -71,7 +71,7 @@ impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
     /// Creates the partitioner. A panic in the selector is attributed to `operator`.
     pub(crate) fn new(selector: S, operator: OperatorName, setup: &TaskSetup) -> Result<Self, Failure> {
         let (consumers, max_parallelism) = OutputChannels::of_only_edge(setup)?;
-        let routes = KeyRoutes::new(consumers.count(), max_parallelism);
+        let routes = KeyGroupRoutingTable::new(consumers.count(), max_parallelism);
         Ok(Self { routes, stride: SamplingStride::default(), consumers, selector, operator })
     }
 
@@ -173,7 +173,7 @@ impl Shuffle {
     }
 }
 
-enum Route {
+enum RoutingStrategy {
     /// Rebalance, rescale, and (with one consumer) forward.
     RoundRobin(RoundRobin),
     Shuffle(Shuffle),
@@ -185,18 +185,18 @@ enum Route {
 /// compiled once.
 pub(crate) struct UnkeyedPartitioner<T> {
     consumers: OutputChannels<T>,
-    route: Route,
+    route: RoutingStrategy,
 }
 
 impl<T: Data> UnkeyedPartitioner<T> {
     pub(crate) fn new(partitioning: UnkeyedPartitioning, setup: &TaskSetup) -> Result<Self, Failure> {
         let route = match partitioning {
             UnkeyedPartitioning::Forward | UnkeyedPartitioning::Rebalance | UnkeyedPartitioning::Rescale => {
-                Route::RoundRobin(RoundRobin::new(setup.context()))
+                RoutingStrategy::RoundRobin(RoundRobin::new(setup.context()))
             }
-            UnkeyedPartitioning::Shuffle => Route::Shuffle(Shuffle::new(setup.context())),
-            UnkeyedPartitioning::Global => Route::First,
-            UnkeyedPartitioning::Broadcast => Route::All,
+            UnkeyedPartitioning::Shuffle => RoutingStrategy::Shuffle(Shuffle::new(setup.context())),
+            UnkeyedPartitioning::Global => RoutingStrategy::First,
+            UnkeyedPartitioning::Broadcast => RoutingStrategy::All,
         };
         Ok(Self { consumers: OutputChannels::of_only_edge(setup)?.0, route })
     }
@@ -207,10 +207,10 @@ impl<T: Data> Push<T> for UnkeyedPartitioner<T> {
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let count = self.consumers.count();
         let chosen = match &mut self.route {
-            Route::RoundRobin(route) => route.consumer(count),
-            Route::Shuffle(route) => route.consumer(count),
-            Route::First => 0,
-            Route::All => return self.consumers.push_to_all(record, time),
+            RoutingStrategy::RoundRobin(route) => route.consumer(count),
+            RoutingStrategy::Shuffle(route) => route.consumer(count),
+            RoutingStrategy::First => 0,
+            RoutingStrategy::All => return self.consumers.push_to_all(record, time),
         };
         self.consumers.push(chosen, record, time)
     }
@@ -262,11 +262,11 @@ impl<T: Data, F: FnMut(&T, usize) -> usize> Push<T> for CustomPartitioner<T, F> 
 /// Sends each record of a main or side output to one consumer on every edge of the port.
 ///
 /// A port without edges discards records.
-pub(crate) struct PortPartitioner<T> {
+pub(crate) struct OutputPortPartitioner<T> {
     edges: Vec<(OutputChannels<T>, RoundRobin)>,
 }
 
-impl<T: Data> PortPartitioner<T> {
+impl<T: Data> OutputPortPartitioner<T> {
     pub(crate) fn new(port: OutputPort, setup: &TaskSetup) -> Result<Self, Failure> {
         let edges = setup.outputs(port)?.into_iter();
         Ok(Self {
@@ -277,7 +277,7 @@ impl<T: Data> PortPartitioner<T> {
     }
 }
 
-impl<T: Data> Push<T> for PortPartitioner<T> {
+impl<T: Data> Push<T> for OutputPortPartitioner<T> {
     #[inline]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let Some(((consumers, route), others)) = self.edges.split_last_mut() else { return Ok(()) };
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     fn the_first_and_last_hash_of_each_key_group_reach_its_owner() {
         for (consumers, groups) in (1..=12).flat_map(|consumers| [12, 128, 720].map(|groups| (consumers, groups))) {
-            let routes = KeyRoutes::new(consumers as usize, groups);
+            let routes = KeyGroupRoutingTable::new(consumers as usize, groups);
             let firsts = (0..groups).map(|group| KeyGroup(group).first_hash(groups));
             for hash in firsts.flat_map(|first| [first, KeyHash(first.0.wrapping_sub(1))]) {
                 assert_eq!(routes.consumer(hash), KeyGroup::of(hash, groups).subtask(consumers, groups).0);

@@ -11,7 +11,7 @@ use tidemill_model::protocol::ExecutorEvent;
 
 use super::{Executor, checkpoint_failure};
 use crate::checkpoint::{
-    PreviousSubtaskSnapshot, RestoreOrigin, SavepointSource, SnapshotWriter, TaskCheckpoints, WriterCommand,
+    PreviousSubtaskSnapshot, RestoreSourceKind, SavepointSource, SnapshotWriter, TaskCheckpointHandles, WriterCommand,
 };
 use crate::task::RestoreSource;
 
@@ -32,7 +32,7 @@ impl Executor {
             let earlier = vec![PreviousSubtaskSnapshot { subtask, parallelism, state }];
             let machine = deployment.schedule.task_managers.get(&self.task_manager).map(|here| here.name.0.clone());
             let storage = checkpointing.storage.clone().on_machine(machine);
-            return Ok(Some(RestoreSource { earlier, storage, origin: RestoreOrigin::Checkpoint }));
+            return Ok(Some(RestoreSource { earlier, storage, origin: RestoreSourceKind::Checkpoint }));
         }
         let Some(restore) = &self.savepoint else { return Ok(None) };
         let source = match &self.savepoint_source {
@@ -43,7 +43,7 @@ impl Executor {
             }
         };
         let earlier = source.of_subtask(vertex, attempt.vertex.subtask).map_err(|error| checkpoint_failure(&error))?;
-        Ok(Some(RestoreSource { earlier, storage: source.storage.clone(), origin: RestoreOrigin::Savepoint }))
+        Ok(Some(RestoreSource { earlier, storage: source.storage.clone(), origin: RestoreSourceKind::Savepoint }))
     }
 
     /// Returns a new subtask's checkpoint handles, starting the writer if needed. `None` if checkpointing is disabled.
@@ -51,7 +51,7 @@ impl Executor {
         &mut self,
         attempt: AttemptNumber,
         schedule: &Schedule,
-    ) -> Result<Option<TaskCheckpoints>, Failure> {
+    ) -> Result<Option<TaskCheckpointHandles>, Failure> {
         let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(None) };
         let writer = match self.writers.get(&attempt) {
             Some(writer) => writer.clone(),
@@ -73,7 +73,7 @@ impl Executor {
         };
         let checkpointing = checkpointing.clone();
         let events = self.events.clone();
-        Ok(Some(TaskCheckpoints { checkpointing, writer, events }))
+        Ok(Some(TaskCheckpointHandles { checkpointing, writer, events }))
     }
 
     /// Passes a trigger, completion, abort or drain command to its attempts.

@@ -11,7 +11,7 @@ use tidemill_model::status::{
 use super::process;
 use crate::support::clock::Stopwatch;
 use crate::support::counter::{Counters, LATE_RECORDS_DROPPED};
-use crate::support::progress::{ProgressCounters, ProgressWatch};
+use crate::support::progress::{ProgressCounters, ProgressMonitor};
 
 /// Number of intervals that recent figures cover.
 const INTERVALS: usize = 5;
@@ -47,7 +47,7 @@ impl MetricsSampler {
     }
 
     /// Samples each subtask; call it several times a second. Returns new figures once an interval has passed.
-    pub(crate) fn tick(&mut self, progress: &ProgressWatch) -> Option<ExecutorFigures> {
+    pub(crate) fn tick(&mut self, progress: &ProgressMonitor) -> Option<ExecutorFigures> {
         let tasks = progress.tasks();
         for (attempt, task) in &tasks {
             self.tasks.entry(*attempt).or_default().sample(task);

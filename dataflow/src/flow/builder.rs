@@ -13,7 +13,8 @@ use crate::files::sink::staged::StagedOutput;
 use crate::id::{OperatorIndex, OutputIndex, OutputPort};
 use crate::pipe::Pipe;
 use crate::sink::{
-    Committer, FileOutput, MarkSink, MarkedSink, RollingOutput, Sink, TransactionSink, TransactionalSink,
+    Committer, FileOutput, MarkedSink, MarkedSinkAdapter, RollingOutput, Sink, TransactionalSink,
+    TransactionalSinkAdapter,
 };
 use crate::source::Confirmer;
 use crate::support::counter::Counters;
@@ -31,7 +32,7 @@ pub struct VertexIndex {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct EventTimeUsage {
+pub(super) struct EventTimeFlags {
     /// Whether the operator assigns event times to records.
     pub(super) assigns: bool,
     /// Whether the operator's behavior depends on event times.
@@ -52,7 +53,7 @@ pub(super) struct OperatorPlan {
     pub(super) is_stateless: bool,
     /// Record types and the parameters that affect the operator's behavior.
     pub(super) details: Vec<String>,
-    pub(super) time: EventTimeUsage,
+    pub(super) time: EventTimeFlags,
     pub(super) has_side_outputs: bool,
 }
 
@@ -199,7 +200,7 @@ impl FlowBuilder {
     /// Appends an operator to a chain. `details` lists the record types and parameters that distinguish the operator.
     pub fn add_operator(&mut self, vertex: VertexIndex, name: &str, details: Vec<String>) -> OperatorIndex {
         let name = name.to_owned();
-        let time = EventTimeUsage::default();
+        let time = EventTimeFlags::default();
         self.operators.push(OperatorPlan {
             name,
             uid: None,
@@ -339,12 +340,12 @@ impl FlowBuilder {
     /// Registers a transactional sink. `function` commits the transactions that its subtasks had prepared when they
     /// finished.
     pub fn add_transactions<T, F: TransactionalSink<T>>(&mut self, operator: OperatorIndex, function: F) {
-        self.committers.push((TransactionSink::committer(function), operator));
+        self.committers.push((TransactionalSinkAdapter::committer(function), operator));
     }
 
     /// Registers a sink with marks. `function` writes the records that are still staged when the job ends.
     pub fn add_marks<T, F: MarkedSink<T>>(&mut self, operator: OperatorIndex, function: F) {
-        self.committers.push((MarkSink::committer(function), operator));
+        self.committers.push((MarkedSinkAdapter::committer(function), operator));
     }
 
     /// Allows an output to replace existing files. For a symbolic link, the target is replaced.

@@ -7,10 +7,10 @@ use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::Partitioning;
 
 use super::builder::{ChainEdge, ChainEdgeSource};
-use super::factory::{TaskFactory, TerminatedChain, exchanging};
+use super::factory::{ChainWithEnd, TaskFactory, exchanging};
 use super::{FlowBuilder, VertexIndex};
-use crate::ending::ChainEnd;
-use crate::exchange::partition::{CustomPartitioner, HashPartitioner, PortPartitioner, UnkeyedPartitioning};
+use crate::ending::EitherChainEnd;
+use crate::exchange::partition::{CustomPartitioner, HashPartitioner, OutputPortPartitioner, UnkeyedPartitioning};
 use crate::function::{OutputTag, open_side_port};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::key_selector::KeySelector;
@@ -75,7 +75,7 @@ impl FlowBuilder {
         (target, partitioning): (VertexIndex, Partitioning),
         end: impl Fn(&TaskSetup) -> Result<N, Failure> + Send + Sync + 'static,
     ) {
-        self.run_to(from, Arc::new(TerminatedChain { pipe, end }), (target, partitioning));
+        self.run_to(from, Arc::new(ChainWithEnd { pipe, end }), (target, partitioning));
     }
 
     /// Sets the task factory of `from` and links the vertex to `target`.
@@ -127,8 +127,8 @@ impl FlowBuilder {
 
     /// Ends a chain in a port that any number of vertices may be linked to.
     pub fn end_in_port<P: Pipe>(&mut self, from: VertexIndex, pipe: P) {
-        let end = |setup: &TaskSetup| PortPartitioner::<P::Out>::new(OutputPort::MAIN, setup);
-        self.vertex(from).factory = Some(Arc::new(TerminatedChain { pipe, end }));
+        let end = |setup: &TaskSetup| OutputPortPartitioner::<P::Out>::new(OutputPort::MAIN, setup);
+        self.vertex(from).factory = Some(Arc::new(ChainWithEnd { pipe, end }));
     }
 
     /// Ends a chain in a keyed exchange to `target`. Selector panics are attributed to the next operator added to the
@@ -171,9 +171,9 @@ impl FlowBuilder {
             let exchange = HashPartitioner::new(selector.clone(), name.clone(), setup)?;
             Ok(match setup.context().mode() {
                 RuntimeMode::Batch => {
-                    ChainEnd::Usual(Combiner::new(selector.clone(), function.clone(), name, exchange))
+                    EitherChainEnd::Usual(Combiner::new(selector.clone(), function.clone(), name, exchange))
                 }
-                RuntimeMode::Streaming | RuntimeMode::Automatic => ChainEnd::Other(exchange),
+                RuntimeMode::Streaming | RuntimeMode::Automatic => EitherChainEnd::Other(exchange),
             })
         };
         self.end_in_exchange(from, pipe, (target, Partitioning::Hash), end);

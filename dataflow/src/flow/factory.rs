@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidemill_model::execution::Failure;
 
 use super::UnkeyedPartitioning;
-use crate::ending::ChainEnd;
+use crate::ending::EitherChainEnd;
 use crate::exchange::partition::UnkeyedPartitioner;
 use crate::pipe::{Input, Pipe};
 use crate::push::Push;
@@ -29,12 +29,12 @@ pub(crate) trait SubtaskFactory: Send + Sync {
 pub(crate) type TaskFactory = Arc<dyn SubtaskFactory>;
 
 /// A chain and the function that opens its end.
-pub(super) struct TerminatedChain<P, E> {
+pub(super) struct ChainWithEnd<P, E> {
     pub(super) pipe: P,
     pub(super) end: E,
 }
 
-impl<P, E, N> SubtaskFactory for TerminatedChain<P, E>
+impl<P, E, N> SubtaskFactory for ChainWithEnd<P, E>
 where
     P: Pipe,
     N: Push<P::Out> + 'static,
@@ -56,7 +56,7 @@ where
 /// Returns the factory for a chain that ends in an unkeyed exchange.
 pub(crate) fn exchanging<P: Pipe>(pipe: P, partitioning: UnkeyedPartitioning) -> TaskFactory {
     let end = move |setup: &TaskSetup| UnkeyedPartitioner::<P::Out>::new(partitioning, setup);
-    Arc::new(TerminatedChain { pipe, end })
+    Arc::new(ChainWithEnd { pipe, end })
 }
 
 /// A chain that ends in a sink, or in an exchange if the sink has its own vertex.
@@ -71,7 +71,11 @@ impl<P: Pipe, K: Sink<P::Out>> SubtaskFactory for ChainWithSink<P, K> {
         let exchange = || UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup);
         // A debug build compiles the chain once, for both ends. A release build saves the branch per record instead.
         if cfg!(debug_assertions) {
-            let end = if self.is_parted { ChainEnd::Other(exchange()?) } else { ChainEnd::Usual(sink.open(setup)?) };
+            let end = if self.is_parted {
+                EitherChainEnd::Other(exchange()?)
+            } else {
+                EitherChainEnd::Usual(sink.open(setup)?)
+            };
             pipe.fuse(end, setup)
         } else if self.is_parted {
             pipe.fuse(exchange()?, setup)

@@ -19,7 +19,7 @@ use tidemill_model::id::{ExecutionVertexId, JobId, JobVertexId, SubtaskIndex};
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::{JobGraph, JobVertex};
 
-use crate::files::sink::OutputOwnership;
+use crate::files::sink::OutputLock;
 use crate::plan::Plan;
 use crate::record::Timestamp;
 use crate::sink::{Committer, FileOutput};
@@ -121,7 +121,7 @@ impl Flow {
 
     /// Claims a job's outputs for this process, the only one that can publish them.
     #[must_use]
-    pub fn claim_outputs(&self, job: JobId) -> Vec<OutputOwnership> {
+    pub fn claim_outputs(&self, job: JobId) -> Vec<OutputLock> {
         self.plan.outputs.iter().filter_map(|(output, _)| output.claim(job)).collect()
     }
 

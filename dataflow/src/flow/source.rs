@@ -11,7 +11,7 @@ use crate::pipe::{OperatorPlacement, Pipe};
 use crate::push::Push;
 use crate::record;
 use crate::source::{
-    Boundedness, EnumeratorTask, FromSource, FromSplits, PlainSource, Source, SplitEnumerator, SplitTimeAssigner,
+    Boundedness, EnumeratorTask, FromSource, FromSplits, Source, SplitEnumerator, SplitTimeAssigner, SplitlessSource,
     confirmer,
 };
 use crate::task::{Task, TaskSetup};
@@ -91,7 +91,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> Pipe for FromSplits<S, W> {
     }
 }
 
-impl<S: PlainSource> Pipe for FromSource<S> {
+impl<S: SplitlessSource> Pipe for FromSource<S> {
     type Out = S::Out;
     type Placed = Self;
 

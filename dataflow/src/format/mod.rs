@@ -11,7 +11,7 @@ mod quick_json;
 mod shape;
 
 pub use bad_record::{BadLine, BadRecord};
-pub use csv::{CsvDecoder, CsvLines, Quoting, RecordExtent, Values};
+pub use csv::{CsvDecoder, CsvLines, QuotingRules, RecordExtent, ValueFormat};
 pub use json_lines::JsonLines;
 pub use message::{Decode, DecodeError, Encode, Json, Raw, Text};
 pub use output::{Format, TextFormat};
@@ -22,7 +22,7 @@ pub trait LineFormat<T>: Clone + Send + Sync + 'static {
     type Decoder: LineDecoder<T> + 'static;
 
     /// Returns the quoting rules for multi-line records. `None`: one record per line.
-    fn quoting(&self) -> Option<Quoting> {
+    fn quoting(&self) -> Option<QuotingRules> {
         None
     }
 
@@ -37,7 +37,7 @@ pub trait LineFormat<T>: Clone + Send + Sync + 'static {
 
 /// Classification of a line at the start of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LeadingLine {
+pub enum LeadingLineKind {
     /// Skip the line and inspect the next.
     Nothing,
     /// The line is the header, which ends the inspection.
@@ -49,8 +49,8 @@ pub enum LeadingLine {
 /// Decodes the records of one file.
 pub trait LineDecoder<T> {
     /// Inspects a leading line, or the error from reading it, if the format needs this.
-    fn learn(&mut self, _line: Result<&[u8], BadLine>) -> Result<LeadingLine, BadLine> {
-        Ok(LeadingLine::Record)
+    fn learn(&mut self, _line: Result<&[u8], BadLine>) -> Result<LeadingLineKind, BadLine> {
+        Ok(LeadingLineKind::Record)
     }
 
     /// Decodes a line. Returns `None` if it holds no record, such as an empty line.

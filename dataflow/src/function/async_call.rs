@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::engine::pending::Order;
+use crate::engine::pending::OutputOrder;
 use crate::record::Data;
 use crate::user_error::{UserError, panic_message};
 
@@ -16,7 +16,7 @@ const CAPACITY_MAX: usize = 64 * 1024;
 /// Options for asynchronous calls.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AsyncOptions {
-    order: Order,
+    order: OutputOrder,
     capacity: usize,
     timeout: Option<Duration>,
     retries: u32,
@@ -29,17 +29,17 @@ impl AsyncOptions {
     /// earlier call.
     #[must_use]
     pub fn ordered(capacity: usize) -> Self {
-        Self::new(Order::Ordered, capacity)
+        Self::new(OutputOrder::Ordered, capacity)
     }
 
     /// Emits results as calls complete, but never reorders them across a watermark. At most `capacity` (1 to 65536)
     /// calls run per subtask.
     #[must_use]
     pub fn unordered(capacity: usize) -> Self {
-        Self::new(Order::Unordered, capacity)
+        Self::new(OutputOrder::Unordered, capacity)
     }
 
-    fn new(order: Order, capacity: usize) -> Self {
+    fn new(order: OutputOrder, capacity: usize) -> Self {
         let capacity = capacity.clamp(1, CAPACITY_MAX);
         Self { order, capacity, timeout: None, retries: 0, first_delay: Duration::ZERO, longest_delay: Duration::ZERO }
     }
@@ -57,7 +57,7 @@ impl AsyncOptions {
         Self { retries, first_delay, longest_delay: longest_delay.max(first_delay), ..self }
     }
 
-    pub(crate) fn order(&self) -> Order {
+    pub(crate) fn order(&self) -> OutputOrder {
         self.order
     }
 

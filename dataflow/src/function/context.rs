@@ -3,7 +3,7 @@
 use tidemill_model::execution::Failure;
 use tidemill_model::key::{Key, KeyHash};
 
-use super::{OutputTag, SideOutputs, SubtaskLists};
+use super::{OperatorListStates, OutputTag, SideOutputs};
 use crate::engine::output_watermark::OutputWatermark;
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::{StateKind, StateShape};
@@ -22,7 +22,7 @@ pub struct ProcessContext<'a> {
     pub(crate) time: Timestamp,
     pub(crate) watermark: Timestamp,
     pub(crate) sides: &'a mut SideOutputs,
-    pub(crate) lists: &'a mut SubtaskLists,
+    pub(crate) lists: &'a mut OperatorListStates,
     pub(crate) output: &'a mut OutputWatermark,
     pub(crate) task: &'a TaskContext,
 }
@@ -77,7 +77,7 @@ pub struct KeyedContext<'a, K> {
     pub(crate) hash: KeyHash,
     pub(crate) key: &'a K,
     pub(crate) time: Timestamp,
-    pub(crate) runtime: &'a mut KeyedRuntime<K>,
+    pub(crate) runtime: &'a mut KeyedOperatorServices<K>,
 }
 
 impl<K: Key> KeyedContext<'_, K> {
@@ -164,7 +164,7 @@ fn timer_types<K>() -> [&'static str; 1] {
 }
 
 /// The timers, state, side outputs and watermark that a keyed operator provides to its function.
-pub(crate) struct KeyedRuntime<K> {
+pub(crate) struct KeyedOperatorServices<K> {
     pub(crate) event_timers: TimerQueue<K>,
     pub(crate) processing_timers: TimerQueue<K>,
     pub(crate) states: StateStore<K>,
@@ -183,7 +183,7 @@ pub(crate) struct KeyedRuntime<K> {
     pub(crate) task: TaskContext,
 }
 
-impl<K: Key> KeyedRuntime<K> {
+impl<K: Key> KeyedOperatorServices<K> {
     pub(crate) fn new(operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
         let uid = setup.context().operator_uid(operator);
         Ok(Self {
@@ -206,7 +206,7 @@ impl<K: Key> KeyedRuntime<K> {
     ///
     /// At the end of time or of input, only existing timers fire. Otherwise a function that always sets another timer
     /// would never finish.
-    pub(crate) fn due(&mut self, control: ControlElement) -> DueTimers<K> {
+    pub(crate) fn due(&mut self, control: ControlElement) -> DueTimerCursor<K> {
         let (domain, now) = match control {
             ControlElement::Watermark(time) => (TimeDomain::Event, self.advance(time)),
             ControlElement::ProcessingTime(time) => (TimeDomain::Processing, time),
@@ -223,10 +223,10 @@ impl<K: Key> KeyedRuntime<K> {
             | ControlElement::Round(_)
             | ControlElement::Ending
             | ControlElement::Completed(_)
-            | ControlElement::FinishedBefore => return DueTimers::none(),
+            | ControlElement::FinishedBefore => return DueTimerCursor::none(),
         };
         let left = if now == END_OF_TIME { Some(self.queue(domain).len()) } else { None };
-        DueTimers { domain, now, left, key: std::marker::PhantomData }
+        DueTimerCursor { domain, now, left, key: std::marker::PhantomData }
     }
 
     /// Counts a timer that can never fire.
@@ -340,7 +340,7 @@ impl<K: Key> KeyedRuntime<K> {
 }
 
 /// A cursor over due timers.
-pub(crate) struct DueTimers<K> {
+pub(crate) struct DueTimerCursor<K> {
     domain: TimeDomain,
     now: Timestamp,
     /// Number of timers that may still fire; `None`: unlimited.
@@ -348,13 +348,13 @@ pub(crate) struct DueTimers<K> {
     key: std::marker::PhantomData<K>,
 }
 
-impl<K: Key> DueTimers<K> {
+impl<K: Key> DueTimerCursor<K> {
     fn none() -> Self {
         Self { domain: TimeDomain::Event, now: Timestamp::MIN, left: Some(0), key: std::marker::PhantomData }
     }
 
     /// Removes and returns the next due timer, including timers set during the iteration.
-    pub(crate) fn next(&mut self, runtime: &mut KeyedRuntime<K>) -> Option<(Timer, KeyHash, K)> {
+    pub(crate) fn next(&mut self, runtime: &mut KeyedOperatorServices<K>) -> Option<(Timer, KeyHash, K)> {
         if let Some(left) = &mut self.left {
             *left = left.checked_sub(1)?;
         }

@@ -33,13 +33,13 @@ pub use process::{KeyedProcessFunction, ProcessFunction};
 pub use side_output::{OutputTag, UNREAD_RECORDS_DROPPED};
 pub use state::{AggregatingState, Error as StateError, ListState, MapState, ReducingState, StateRegistry, ValueState};
 pub use subtask_state::{SubtaskList, SubtaskStates};
-pub use time_order::SortByTime;
+pub use time_order::EventTimeSorter;
 pub use watermarks::{BoundedOutOfOrderness, WatermarkGenerator};
 pub use window::{ProcessWindowFunction, WindowContext};
 
 pub(crate) use async_call::AsyncOutcome;
-pub(crate) use context::{KeyedRuntime, WATERMARK};
+pub(crate) use context::{KeyedOperatorServices, WATERMARK};
 pub(crate) use process::warn_of_copies;
 pub(crate) use side_output::{SideOutputs, open_side_port};
 pub(crate) use state::{PREPARED_TOGETHER, StateStore};
-pub(crate) use subtask_state::SubtaskLists;
+pub(crate) use subtask_state::OperatorListStates;

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::{Failure, FailureKind};
 
-use crate::exchange::partition::PortPartitioner;
+use crate::exchange::partition::OutputPortPartitioner;
 use crate::id::{OperatorIndex, OutputPort};
 use crate::push::{Push, TaskStopped};
 use crate::record::{ControlElement, Data, Timestamp};
@@ -42,7 +42,7 @@ impl<T> Clone for OutputTag<T> {
     }
 }
 
-impl<T: Data> SideOutputSender for PortPartitioner<T> {
+impl<T: Data> SideOutputSender for OutputPortPartitioner<T> {
     fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
         Push::control(self, control)
     }
@@ -60,7 +60,7 @@ pub(crate) fn open_side_port<T: Data>(
     port: OutputPort,
     setup: &TaskSetup,
 ) -> Result<Box<dyn SideOutputSender>, Failure> {
-    Ok(Box::new(PortPartitioner::<T>::new(port, setup)?))
+    Ok(Box::new(OutputPortPartitioner::<T>::new(port, setup)?))
 }
 
 pub(crate) struct SideOutputs {
@@ -96,7 +96,7 @@ impl SideOutputs {
                 .get_or_insert_with(|| self.context.plan().counters.counter(UNREAD_RECORDS_DROPPED))
                 .add(1);
         };
-        let sent = match port.as_any().downcast_mut::<PortPartitioner<T>>() {
+        let sent = match port.as_any().downcast_mut::<OutputPortPartitioner<T>>() {
             Some(port) => port.push(record, time),
             None => Err(self.mismatch(&tag.name, std::any::type_name::<T>())),
         };

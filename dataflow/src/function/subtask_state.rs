@@ -55,7 +55,7 @@ impl<T: Data> SubtaskList<T> {
     }
 }
 
-struct NamedList {
+struct ListStateEntry {
     id: StateId,
     elements: Box<dyn Any>,
     keep: fn(&Self, &TaskContext),
@@ -63,9 +63,9 @@ struct NamedList {
 
 /// An operator's lists in one subtask, in registration order.
 #[derive(Default)]
-pub(crate) struct SubtaskLists(Vec<NamedList>);
+pub(crate) struct OperatorListStates(Vec<ListStateEntry>);
 
-impl SubtaskLists {
+impl OperatorListStates {
     /// Restores the lists that `register` names.
     pub(crate) fn open(
         uid: &OperatorUid,
@@ -85,7 +85,7 @@ impl SubtaskLists {
 
 /// Registers the states of a function without a key.
 pub struct SubtaskStates<'a> {
-    lists: SubtaskLists,
+    lists: OperatorListStates,
     uid: &'a OperatorUid,
     setup: &'a TaskSetup,
     /// The first list that could not be restored. It fails the job, even if the function goes on.
@@ -107,13 +107,13 @@ impl SubtaskStates<'_> {
             self.failure.get_or_insert(failure);
             Vec::new()
         });
-        let keep = |list: &NamedList, task: &TaskContext| {
+        let keep = |list: &ListStateEntry, task: &TaskContext| {
             list.elements
                 .downcast_ref::<Vec<T>>()
                 .into_iter()
                 .for_each(|all| task.keep_value(list.id.clone(), all.clone()));
         };
-        self.lists.0.push(NamedList {
+        self.lists.0.push(ListStateEntry {
             id,
             elements: Box::new(restored.into_iter().flatten().collect::<Vec<T>>()),
             keep,

@@ -45,12 +45,12 @@ impl<T: Data> RecordsByTime<T> {
 
 /// Emits each key's records in the order of their event times.
 #[derive(Clone)]
-pub struct SortByTime<T> {
+pub struct EventTimeSorter<T> {
     awaiting: RecordsByTime<T>,
     late: Option<OutputTag<T>>,
 }
 
-impl<T> SortByTime<T> {
+impl<T> EventTimeSorter<T> {
     /// Creates the function. Without a tag, late records are discarded and counted.
     #[must_use]
     pub fn new(late: Option<OutputTag<T>>) -> Self {
@@ -58,7 +58,7 @@ impl<T> SortByTime<T> {
     }
 }
 
-impl<K: Key, T: Data> KeyedProcessFunction<K, T> for SortByTime<T> {
+impl<K: Key, T: Data> KeyedProcessFunction<K, T> for EventTimeSorter<T> {
     type Out = T;
 
     fn open(&mut self, states: &mut StateRegistry<'_, K>) -> Result<(), UserError> {

@@ -2,7 +2,7 @@
 
 use tidemill_model::key::Key;
 
-use super::{Collector, KeyedRuntime, OutputTag};
+use super::{Collector, KeyedOperatorServices, OutputTag};
 use crate::engine::window::TimeWindow;
 use crate::id::Subtask;
 use crate::record::{Data, Timestamp};
@@ -38,7 +38,7 @@ pub trait ProcessWindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
 pub struct WindowContext<'a, K> {
     pub(crate) key: &'a K,
     pub(crate) window: TimeWindow,
-    pub(crate) runtime: &'a mut KeyedRuntime<K>,
+    pub(crate) runtime: &'a mut KeyedOperatorServices<K>,
 }
 
 impl<K: Key> WindowContext<'_, K> {

@@ -26,7 +26,7 @@ use tidemill_model::slot::SlotId;
 use uuid::Uuid;
 
 use self::input::{AnyTestInputSender, TestInputElement};
-use self::output::{OutputProgress, OutputSubtask, Report};
+use self::output::{OutputProgress, OutputSubtaskId, Report};
 use crate::executor::Executor;
 use crate::flow::Flow;
 use crate::network::NoNetwork;
@@ -111,9 +111,9 @@ impl TestEndpoints {
 }
 
 /// Waits for task threads on drop. RocksDB crashes if the process exits while a task is closing its state.
-struct Threads(Option<WaitGroup>);
+struct TaskThreadGuard(Option<WaitGroup>);
 
-impl Drop for Threads {
+impl Drop for TaskThreadGuard {
     fn drop(&mut self) {
         if let Some(threads) = self.0.take() {
             threads.wait();
@@ -129,7 +129,7 @@ pub struct Harness {
     events: Receiver<ExecutorEvent>,
     inputs: Vec<Input>,
     progress: Receiver<Report>,
-    reached: BTreeMap<OutputSubtask, OutputProgress>,
+    reached: BTreeMap<OutputSubtaskId, OutputProgress>,
     mark: u64,
     clock: Arc<AtomicI64>,
     /// Number of attempts that have not ended.
@@ -142,7 +142,7 @@ pub struct Harness {
     /// Each subtask's state in the snapshot of the current mark.
     saved: BTreeMap<ExecutionVertexId, SubtaskState>,
     /// Must follow everything that tasks may block on, which has to be dropped first.
-    threads: Threads,
+    threads: TaskThreadGuard,
     folder: saving::TempFolder,
 }
 
@@ -160,7 +160,7 @@ impl Harness {
         flow.plan().skips_checkpoints.store(skips_checkpoints, Ordering::SeqCst);
         let (executor, deployment, events, threads) = executor(&flow, &settings, &clock);
         let places = (0u32..).zip(&bench.outputs).flat_map(|(output, &parallelism)| {
-            (0..parallelism).map(move |subtask| (OutputSubtask { output, subtask }, OutputProgress::Mark(0)))
+            (0..parallelism).map(move |subtask| (OutputSubtaskId { output, subtask }, OutputProgress::Mark(0)))
         });
         let mut harness = Self {
             flow,
@@ -317,7 +317,7 @@ fn executor(
     flow: &Arc<Flow>,
     settings: &JobSettings,
     clock: &Arc<AtomicI64>,
-) -> (Executor, JobDeployment, Receiver<ExecutorEvent>, Threads) {
+) -> (Executor, JobDeployment, Receiver<ExecutorEvent>, TaskThreadGuard) {
     let (deployment, threads) = (deployment(flow), WaitGroup::new());
     let (reports, events) = bounded(STATES_PER_ATTEMPT * deployment.start.len());
     let executor = Executor::new(deployment.job, Arc::clone(flow), task_manager(), Arc::new(NoNetwork), reports)
@@ -326,7 +326,7 @@ fn executor(
         .with_savepoint(settings.savepoint.as_ref())
         .with_state(settings.state_backend, &std::env::temp_dir(), 0)
         .with_threads(threads.clone());
-    (executor, deployment, events, Threads(Some(threads)))
+    (executor, deployment, events, TaskThreadGuard(Some(threads)))
 }
 
 fn task_manager() -> TaskManagerId {

@@ -26,7 +26,7 @@ pub enum TestEvent<T> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct OutputSubtask {
+pub(super) struct OutputSubtaskId {
     pub(super) output: u32,
     pub(super) subtask: u32,
 }
@@ -37,7 +37,7 @@ pub(super) enum OutputProgress {
     End,
 }
 
-pub(super) type Report = (OutputSubtask, OutputProgress);
+pub(super) type Report = (OutputSubtaskId, OutputProgress);
 
 /// A stream's recorded events, shared between clones.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl<T> Clone for TestOutputSink<T> {
 
 /// One subtask of a test sink.
 pub struct TestWriter<T> {
-    place: OutputSubtask,
+    place: OutputSubtaskId,
     observations: RecordedEvents<T>,
     progress: Sender<Report>,
 }
@@ -100,7 +100,7 @@ impl<T: Data> Sink<T> for TestOutputSink<T> {
     type Writer = TestWriter<T>;
 
     fn open(&self, setup: &TaskSetup) -> Result<TestWriter<T>, Failure> {
-        let place = OutputSubtask { output: self.output, subtask: setup.context().subtask().0 };
+        let place = OutputSubtaskId { output: self.output, subtask: setup.context().subtask().0 };
         Ok(TestWriter { place, observations: self.observations.clone(), progress: self.progress.clone() })
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, CheckpointKind, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, SubtaskIndex};
 use tidemill_model::job_graph::JobVertex;
-use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex, UnclaimedState};
+use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex, UnclaimedStatePolicy};
 use tidemill_model::time::Timestamp;
 use tidemill_storage::{CheckpointStorage, JobStorage};
 use uuid::Uuid;
@@ -80,7 +80,7 @@ impl Harness {
     pub fn checkpoint(&mut self) -> Result<(), Error> {
         let path = self.folder.path(&self.mark.to_string());
         self.save(&path)?;
-        self.settings.savepoint = Some(SavepointRestore { path, unclaimed: UnclaimedState::Leave });
+        self.settings.savepoint = Some(SavepointRestore { path, unclaimed: UnclaimedStatePolicy::Leave });
         Ok(())
     }
 

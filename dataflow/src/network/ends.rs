@@ -15,14 +15,14 @@ pub(super) struct OutboundChannel {
 #[derive(Debug)]
 pub(super) struct InboundChannel {
     pub(super) account: ReceiverCredits,
-    pub(super) consumer: Consumer,
+    pub(super) consumer: InboundConsumerState,
 }
 
 pub(super) type Received = Result<WireElement, ConnectionLost>;
 
 /// The task that reads an inbound channel.
 #[derive(Debug)]
-pub(super) enum Consumer {
+pub(super) enum InboundConsumerState {
     /// The task has not opened the channel yet. Invariant: holds at most one element per credit, plus one error.
     Awaited(Vec<Received>),
     /// The channel is open. Its queue has room for all credits and an error.
@@ -30,7 +30,7 @@ pub(super) enum Consumer {
     Present(Sender<Received>, Option<ChannelNotifier>),
 }
 
-impl Consumer {
+impl InboundConsumerState {
     /// Delivers an item, or discards it if the consumer was dropped.
     pub(super) fn take(&mut self, received: Received) -> Result<(), TrySendError<Received>> {
         match self {
@@ -58,6 +58,6 @@ impl OutboundChannel {
 
 impl InboundChannel {
     pub(super) fn new(channel: ChannelId) -> Self {
-        Self { account: ReceiverCredits::new(channel), consumer: Consumer::Awaited(Vec::new()) }
+        Self { account: ReceiverCredits::new(channel), consumer: InboundConsumerState::Awaited(Vec::new()) }
     }
 }

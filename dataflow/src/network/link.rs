@@ -10,7 +10,7 @@ use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::TaskManagerId;
 
 use super::doorbell::ChannelNotifier;
-use super::ends::{Consumer, InboundChannel, OutboundChannel, Received};
+use super::ends::{InboundChannel, InboundConsumerState, OutboundChannel, Received};
 use super::{ChannelId, ConnectionLost, WireElement};
 use crate::engine::credit::{self, CREDITS_PER_CHANNEL, ReceiverCredits, SenderCredits};
 use crate::engine::frame::{Frame, MAX_PAYLOAD_BYTES};
@@ -37,7 +37,7 @@ pub(super) struct ConnectionEpoch(u64);
 
 /// The link's decision on an incoming connection.
 #[derive(Debug)]
-pub(super) enum AcceptState {
+pub(super) enum AcceptDecision {
     /// Accepted. A newer connection may replace it until the dialler sends `Open`.
     Answer(ConnectionEpoch),
     Refused(String),
@@ -135,20 +135,20 @@ impl PeerLink {
             (None, Some(lost)) => return Err(lost),
             (None, None) => state.inbound.entry(channel).or_insert_with(|| InboundChannel::new(channel)),
         };
-        let Consumer::Awaited(waiting) = &mut inbound.consumer else {
+        let InboundConsumerState::Awaited(waiting) = &mut inbound.consumer else {
             return Err(self.failure(format!("channel {channel} is open already")));
         };
         let (queue, elements) = bounded(usize::try_from(CREDITS_PER_CHANNEL + 1).expect("a small number"));
         for received in waiting.drain(..) {
             queue.try_send(received).expect("has room for all credits and an error");
         }
-        inbound.consumer = Consumer::Present(queue, None);
+        inbound.consumer = InboundConsumerState::Present(queue, None);
         Ok(elements)
     }
 
     /// Gives an open channel from the peer its button.
     pub(super) fn attach(&self, channel: ChannelId, button: ChannelNotifier) {
-        if let Some(InboundChannel { consumer: Consumer::Present(_, place), .. }) =
+        if let Some(InboundChannel { consumer: InboundConsumerState::Present(_, place), .. }) =
             self.lock().inbound.get_mut(&channel)
         {
             *place = Some(button);
@@ -260,12 +260,14 @@ impl PeerLink {
     }
 
     /// Accepts or refuses a connection that the peer dialled.
-    pub(super) fn accept(&self, stream: TcpStream) -> AcceptState {
+    pub(super) fn accept(&self, stream: TcpStream) -> AcceptDecision {
         let mut state = self.lock();
         match &state.connection {
-            Connection::Dialling => return AcceptState::Refused("this side dials".into()),
-            Connection::Open { .. } => return AcceptState::Refused("these executors are connected already".into()),
-            Connection::Lost(lost) => return AcceptState::Refused(format!("the connection was lost: {}", lost.reason)),
+            Connection::Dialling => return AcceptDecision::Refused("this side dials".into()),
+            Connection::Open { .. } => return AcceptDecision::Refused("these executors are connected already".into()),
+            Connection::Lost(lost) => {
+                return AcceptDecision::Refused(format!("the connection was lost: {}", lost.reason));
+            }
             // A new dial means that the peer has abandoned the older connection.
             Connection::Answered { stream: older, .. } => drop(older.shutdown(Shutdown::Both)),
             Connection::Idle => {}
@@ -273,7 +275,7 @@ impl PeerLink {
         state.accepted += 1;
         let generation = ConnectionEpoch(state.accepted);
         state.connection = Connection::Answered { generation, stream };
-        AcceptState::Answer(generation)
+        AcceptDecision::Answer(generation)
     }
 
     /// Opens the link after the dialler confirmed the accepted connection.
@@ -338,7 +340,7 @@ impl PeerLink {
             // The queue is full only if the consumer violated the credit rules, and that consumer fails anyway.
             drop(inbound.consumer.take(Err(lost.clone())));
         }
-        state.inbound.retain(|_, inbound| matches!(inbound.consumer, Consumer::Awaited(_)));
+        state.inbound.retain(|_, inbound| matches!(inbound.consumer, InboundConsumerState::Awaited(_)));
         self.changed.notify_all();
     }
 

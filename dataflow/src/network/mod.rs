@@ -24,7 +24,7 @@ use tidemill_model::id::TaskManagerId;
 
 pub use self::channel::{RemoteReceiver, RemoteSender};
 pub use self::handshake::{Handshake, HandshakeError, PROTOCOL_VERSION};
-pub use self::tcp::{Identity, TcpNetwork};
+pub use self::tcp::{ExecutorIdentity, TcpNetwork};
 pub use crate::engine::frame::{ChannelId, WireElement};
 
 /// The error for a channel that ended without [`WireElement::EndOfInput`].

@@ -14,7 +14,7 @@ use tidemill_proto::data_socket::{self, PEER_TIMEOUT_DEFAULT};
 
 use super::connection::{self, read_frames, write_frames};
 use super::handshake::{self, Handshake, HandshakeReply};
-use super::link::{self, AcceptState, ConnectionEpoch, PeerLink};
+use super::link::{self, AcceptDecision, ConnectionEpoch, PeerLink};
 use super::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 use crate::engine::frame::Frame;
 use crate::engine::topology::Topology;
@@ -34,7 +34,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_
 
 /// An executor's identity in handshakes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Identity {
+pub struct ExecutorIdentity {
     /// The cluster.
     pub cluster: ClusterId,
     /// The job.
@@ -51,7 +51,7 @@ pub struct Identity {
 /// remote tasks that read their output. An executor retains it until the process exits.
 #[derive(Debug)]
 pub struct TcpNetwork {
-    identity: Identity,
+    identity: ExecutorIdentity,
     peer_timeout: Duration,
     links: BTreeMap<TaskManagerId, Arc<PeerLink>>,
 }
@@ -59,7 +59,7 @@ pub struct TcpNetwork {
 impl TcpNetwork {
     /// Creates the network. Each peer is connected when its first channel is opened.
     #[must_use]
-    pub fn new(identity: Identity, graph: &JobGraph, schedule: &Schedule) -> Self {
+    pub fn new(identity: ExecutorIdentity, graph: &JobGraph, schedule: &Schedule) -> Self {
         let topology = Arc::new(Topology::new(graph, schedule));
         let peers = schedule.task_managers.values().filter(|peer| peer.id != identity.task_manager);
         let link = |peer: &TaskManagerLocation| {
@@ -94,8 +94,8 @@ impl TcpNetwork {
             return Ok(());
         }
         match link.accept(stream.try_clone()?) {
-            AcceptState::Refused(reason) => Ok(handshake::answer(&stream, HandshakeReply::Refused(reason))?),
-            AcceptState::Answer(generation) => {
+            AcceptDecision::Refused(reason) => Ok(handshake::answer(&stream, HandshakeReply::Refused(reason))?),
+            AcceptDecision::Answer(generation) => {
                 let serving = Arc::clone(link);
                 let name = format!("exchange {}", link.peer().name);
                 let started = spawn(TaskKind::Connection, &name, move || serve_accepted(&serving, generation, &stream));
@@ -109,7 +109,7 @@ impl TcpNetwork {
 
     /// Returns the handshake's link, or the reason for refusing it.
     fn check(&self, handshake: Handshake) -> Result<&Arc<PeerLink>, String> {
-        let Identity { cluster, job, attempt, task_manager } = self.identity;
+        let ExecutorIdentity { cluster, job, attempt, task_manager } = self.identity;
         let expected = Handshake { cluster, job, attempt, from: handshake.from, to: task_manager };
         if handshake != expected {
             return Err(format!("this executor runs attempt {attempt} of job {job} on task manager {task_manager}"));
@@ -187,7 +187,7 @@ fn is_closed(stream: &TcpStream) -> io::Result<bool> {
 }
 
 /// Dials the peer, then reads the connection on this thread.
-fn serve_dialled(link: &Arc<PeerLink>, identity: Identity, peer_timeout: Duration) {
+fn serve_dialled(link: &Arc<PeerLink>, identity: ExecutorIdentity, peer_timeout: Duration) {
     let opened = dial(link, identity, peer_timeout).and_then(|stream| {
         link.dialled(stream.try_clone()?)?;
         Ok(stream)
@@ -247,7 +247,7 @@ fn start_writer(link: &Arc<PeerLink>, stream: &TcpStream) -> io::Result<()> {
 ///
 /// Waits indefinitely for a peer that answers `NotYet`, because its program may be slow to start the job. If the peer's
 /// process or task manager exits, the leader notices and cancels the waiting tasks.
-pub(super) fn dial(link: &PeerLink, identity: Identity, peer_timeout: Duration) -> Result<TcpStream, Error> {
+pub(super) fn dial(link: &PeerLink, identity: ExecutorIdentity, peer_timeout: Duration) -> Result<TcpStream, Error> {
     let (mut unanswered, mut unreached) = (Stopwatch::start(), Stopwatch::start());
     let mut backoff = BACKOFF;
     loop {
@@ -275,12 +275,12 @@ pub(super) fn dial(link: &PeerLink, identity: Identity, peer_timeout: Duration) 
     }
 }
 
-fn dial_once(link: &PeerLink, identity: Identity, peer_timeout: Duration) -> Result<TcpStream, Error> {
+fn dial_once(link: &PeerLink, identity: ExecutorIdentity, peer_timeout: Duration) -> Result<TcpStream, Error> {
     let stream = connect(&link.peer().data_address)?;
     data_socket::prepare(&stream, peer_timeout)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
-    let Identity { cluster, job, attempt, task_manager } = identity;
+    let ExecutorIdentity { cluster, job, attempt, task_manager } = identity;
     let handshake = Handshake { cluster, job, attempt, from: task_manager, to: link.peer().id };
     match handshake::ask(&stream, handshake)? {
         HandshakeReply::Accepted => {

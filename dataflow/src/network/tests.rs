@@ -19,8 +19,8 @@ use tidemill_proto::pb::data_handshake_answer::Answer;
 
 use super::handshake::MAX_HANDSHAKE_BYTES;
 use super::{
-    ChannelId, ConnectionLost, Handshake, Identity, Network, RemoteReceiver, RemoteSender, TcpNetwork, WireElement,
-    message,
+    ChannelId, ConnectionLost, ExecutorIdentity, Handshake, Network, RemoteReceiver, RemoteSender, TcpNetwork,
+    WireElement, message,
 };
 use crate::engine::credit::CREDITS_PER_CHANNEL;
 
@@ -84,7 +84,8 @@ fn schedule(parallelism: u32, addresses: &[String]) -> Schedule {
 }
 
 fn network(index: u32, parallelism: u32, addresses: &[String]) -> Arc<TcpNetwork> {
-    let identity = Identity { cluster: id(0xC), job: id(0x1), attempt: ATTEMPT, task_manager: task_manager(index) };
+    let identity =
+        ExecutorIdentity { cluster: id(0xC), job: id(0x1), attempt: ATTEMPT, task_manager: task_manager(index) };
     Arc::new(TcpNetwork::new(identity, &graph(parallelism), &schedule(parallelism, addresses)))
 }
 

@@ -13,7 +13,7 @@ use crate::engine::pending::{AsyncCallId, PendingCalls, ReadyElement};
 use crate::function::{AsyncCall, AsyncOutcome};
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::pipe::{ChainedOrExchangedInput, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame};
 use crate::record::{ControlElement, Data, Timestamp};
 use crate::support::counter::on_behalf_of;
@@ -43,7 +43,7 @@ where
     U: Data,
 {
     type Out = U;
-    type Placed = AsyncFlatMap<Upstream<P>, F, I>;
+    type Placed = AsyncFlatMap<ChainedOrExchangedInput<P>, F, I>;
 
     fn fuse<N: Push<U> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let options = self.call.options();

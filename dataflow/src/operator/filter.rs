@@ -4,7 +4,7 @@ use tidemill_model::execution::Failure;
 
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::pipe::{ChainedOrExchangedInput, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame_on};
 use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskSetup};
@@ -28,7 +28,7 @@ where
     F: FnMut(&P::Out) -> bool + Clone + Send + Sync + 'static,
 {
     type Out = P::Out;
-    type Placed = Filter<Upstream<P>, F>;
+    type Placed = Filter<ChainedOrExchangedInput<P>, F>;
 
     fn fuse<N: Push<P::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let operator = setup.context().operator_name(self.operator);

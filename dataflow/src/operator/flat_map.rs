@@ -6,7 +6,7 @@ use tidemill_model::execution::Failure;
 
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::pipe::{ChainedOrExchangedInput, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame, showing};
 use crate::record::{ControlElement, Data, Timestamp};
 use crate::task::{Task, TaskSetup};
@@ -32,7 +32,7 @@ where
     F: FnMut(P::Out) -> I + Clone + Send + Sync + 'static,
 {
     type Out = I::Item;
-    type Placed = FlatMap<Upstream<P>, F>;
+    type Placed = FlatMap<ChainedOrExchangedInput<P>, F>;
 
     fn fuse<N: Push<I::Item> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let operator = setup.context().operator_name(self.operator);
@@ -94,7 +94,7 @@ where
     F: FnMut(P::Out, &mut Vec<U>) + Clone + Send + Sync + 'static,
 {
     type Out = U;
-    type Placed = FlatMapInto<Upstream<P>, U, F>;
+    type Placed = FlatMapInto<ChainedOrExchangedInput<P>, U, F>;
 
     fn fuse<N: Push<U> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let operator = setup.context().operator_name(self.operator);

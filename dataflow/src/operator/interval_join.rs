@@ -9,11 +9,11 @@ use tidemill_model::job::RuntimeMode;
 use tidemill_model::key::{Key, KeyHash};
 
 use super::process::user_failure;
-use crate::engine::interval_join::{Bounds, Buffers, JoinTimeRange};
+use crate::engine::interval_join::{Buffers, JoinBounds, JoinTimeRange};
 use crate::engine::snapshot::StateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timer_wheel::TimerWheel;
-use crate::function::{Either, KeyedRuntime, OutputTag};
+use crate::function::{Either, KeyedOperatorServices, OutputTag};
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
@@ -37,7 +37,7 @@ const EXPIRED_TOGETHER: usize = 1024;
 #[derive(Clone)]
 pub struct IntervalJoin<L, R, S, F> {
     selector: S,
-    bounds: Bounds,
+    bounds: JoinBounds,
     function: F,
     late_left: Option<OutputTag<L>>,
     late_right: Option<OutputTag<R>>,
@@ -54,7 +54,7 @@ impl<L, R, S, F> IntervalJoin<L, R, S, F> {
         (late_left, late_right): (Option<OutputTag<L>>, Option<OutputTag<R>>),
         operator: OperatorIndex,
     ) -> Self {
-        Self { selector, bounds: Bounds { lower, upper }, function, late_left, late_right, operator }
+        Self { selector, bounds: JoinBounds { lower, upper }, function, late_left, late_right, operator }
     }
 }
 
@@ -87,13 +87,13 @@ struct JoinState<K, L, R> {
     table: KeyedTable<K, Buffers<L, R>>,
     timers: TimerWheel,
     slices: JoinSlices<K, L, R>,
-    runtime: KeyedRuntime<K>,
+    runtime: KeyedOperatorServices<K>,
     operator: OperatorName,
 }
 
 impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
-    fn open(bounds: Bounds, operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
-        let runtime = KeyedRuntime::new(operator, setup)?;
+    fn open(bounds: JoinBounds, operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
+        let runtime = KeyedOperatorServices::new(operator, setup)?;
         let operator = setup.context().operator_name(operator);
         let mut table = Self::typed(|of| setup.open_table::<K, Buffers<L, R>>(&runtime.state(BUFFERS), of))?;
         let mut timers = TimerWheel::default();
@@ -124,7 +124,7 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
     }
 
     /// Moves the live records of a slice into the table.
-    fn absorb(&mut self, bounds: Bounds, slice: Table<K, Buffers<L, R>>) {
+    fn absorb(&mut self, bounds: JoinBounds, slice: Table<K, Buffers<L, R>>) {
         for (hash, key, mut later) in slice.into_entries() {
             later.expire(bounds, self.runtime.watermark);
             let Some(expiry) = later.next_expiry(bounds) else { continue };
@@ -136,7 +136,7 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
         }
     }
 
-    fn snapshot(&mut self, bounds: Bounds) {
+    fn snapshot(&mut self, bounds: JoinBounds) {
         while let Some(slice) = self.slices.pop_oldest() {
             self.absorb(bounds, slice);
         }
@@ -146,7 +146,7 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
     }
 
     /// Discards expired records; `due` is scratch space.
-    fn advance(&mut self, bounds: Bounds, watermark: Timestamp, due: &mut Vec<KeyHash>) -> Result<(), TaskStopped> {
+    fn advance(&mut self, bounds: JoinBounds, watermark: Timestamp, due: &mut Vec<KeyHash>) -> Result<(), TaskStopped> {
         let watermark = self.runtime.advance(watermark);
         self.slices.expire(watermark);
         while let Some(time) = self.timers.pop_due(watermark, due) {

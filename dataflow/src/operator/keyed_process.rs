@@ -10,8 +10,8 @@ use super::process::user_failure;
 use crate::engine::timers::TimeDomain;
 use crate::flow::OperatorIndex;
 use crate::function::{
-    Collector, KeyedContext, KeyedProcessFunction, KeyedRuntime, PREPARED_TOGETHER, ProcessContext, StateRegistry,
-    SubtaskLists, Timer,
+    Collector, KeyedContext, KeyedOperatorServices, KeyedProcessFunction, OperatorListStates, PREPARED_TOGETHER,
+    ProcessContext, StateRegistry, Timer,
 };
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
@@ -80,7 +80,7 @@ pub(super) fn check_states<K: Key, F>(
     operator: OperatorIndex,
     setup: &TaskSetup,
 ) -> Result<(), Failure> {
-    let mut runtime = KeyedRuntime::new(operator, setup)?;
+    let mut runtime = KeyedOperatorServices::new(operator, setup)?;
     let operator = setup.context().operator_name(operator);
     match blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states))) {
         Ok(()) => runtime.restore(setup),
@@ -92,7 +92,7 @@ pub(super) fn check_states<K: Key, F>(
 pub(super) struct KeyedFunctionRunner<K, F, O, N> {
     function: F,
     pub(super) operator: OperatorName,
-    pub(super) runtime: KeyedRuntime<K>,
+    pub(super) runtime: KeyedOperatorServices<K>,
     out: Collector<O>,
     pub(super) next: N,
 }
@@ -104,7 +104,7 @@ impl<K: Key, F, O, N: Push<O>> KeyedFunctionRunner<K, F, O, N> {
         next: N,
         setup: &TaskSetup,
     ) -> Result<Self, Failure> {
-        let mut runtime = KeyedRuntime::new(operator, setup)?;
+        let mut runtime = KeyedOperatorServices::new(operator, setup)?;
         let operator = setup.context().operator_name(operator);
         blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states)))
             .map_err(|error| user_failure(setup.context(), &operator, &error))?;
@@ -138,7 +138,7 @@ impl<K: Key, F, O, N: Push<O>> KeyedFunctionRunner<K, F, O, N> {
         let out = &mut self.out;
         let runtime = &mut self.runtime;
         let watermark = runtime.watermark;
-        let (sides, mut lists) = (&mut runtime.sides, SubtaskLists::default());
+        let (sides, mut lists) = (&mut runtime.sides, OperatorListStates::default());
         let mut context = ProcessContext {
             time,
             watermark,

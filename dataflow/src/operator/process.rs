@@ -7,11 +7,11 @@ use tidemill_model::execution::Failure;
 
 use crate::engine::output_watermark::OutputWatermark;
 use crate::function::{
-    Collector, ProcessContext, ProcessFunction, SideOutputs, SubtaskLists, WATERMARK, warn_of_copies,
+    Collector, OperatorListStates, ProcessContext, ProcessFunction, SideOutputs, WATERMARK, warn_of_copies,
 };
 use crate::id::{OperatorIndex, Subtask};
 use crate::operator_name::OperatorName;
-use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::pipe::{ChainedOrExchangedInput, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame, showing};
 use crate::record::{ControlElement, Data, NO_TIME, Timestamp};
 use crate::task::{OperatorUid, Task, TaskContext, TaskSetup};
@@ -37,9 +37,9 @@ impl<P, F> Process<P, F> {
 }
 
 impl<P: Pipe, F: ProcessFunction<P::Out>> Process<P, F> {
-    fn open_lists(&self, function: &mut F, setup: &TaskSetup) -> Result<SubtaskLists, Failure> {
+    fn open_lists(&self, function: &mut F, setup: &TaskSetup) -> Result<OperatorListStates, Failure> {
         let (context, operator) = (setup.context(), setup.context().operator_name(self.operator));
-        SubtaskLists::open(&context.operator_uid(self.operator), setup, |states| {
+        OperatorListStates::open(&context.operator_uid(self.operator), setup, |states| {
             blame(&operator, || function.open_state(states)).map_err(|error| user_failure(context, &operator, &error))
         })
     }
@@ -47,7 +47,7 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Process<P, F> {
 
 impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
     type Out = F::Out;
-    type Placed = Process<Upstream<P>, F>;
+    type Placed = Process<ChainedOrExchangedInput<P>, F>;
 
     fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
@@ -108,7 +108,7 @@ struct ProcessOperator<T, F: ProcessFunction<T>, N> {
     function: F,
     operator: OperatorName,
     uid: OperatorUid,
-    lists: SubtaskLists,
+    lists: OperatorListStates,
     watermark: Timestamp,
     output: OutputWatermark,
     out: Collector<F::Out>,

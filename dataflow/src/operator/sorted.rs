@@ -4,7 +4,7 @@ use tidemill_model::execution::Failure;
 
 use super::KeyedProcess;
 use super::keyed_process::KeyedProcessOperator;
-use crate::function::{KeyedProcessFunction, SortByTime};
+use crate::function::{EventTimeSorter, KeyedProcessFunction};
 use crate::key_selector::KeySelector;
 use crate::pipe::{OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped};
@@ -13,13 +13,13 @@ use crate::task::{Task, TaskSetup};
 
 /// A keyed exchange followed by a sorter and a process function, in one chain.
 pub struct SortedProcess<T, S, F> {
-    sort: KeyedProcess<T, S, SortByTime<T>>,
+    sort: KeyedProcess<T, S, EventTimeSorter<T>>,
     process: KeyedProcess<T, S, F>,
 }
 
 impl<T, S, F> SortedProcess<T, S, F> {
     /// Passes the output of `sort` to `process`.
-    pub fn new(sort: KeyedProcess<T, S, SortByTime<T>>, process: KeyedProcess<T, S, F>) -> Self {
+    pub fn new(sort: KeyedProcess<T, S, EventTimeSorter<T>>, process: KeyedProcess<T, S, F>) -> Self {
         Self { sort, process }
     }
 }

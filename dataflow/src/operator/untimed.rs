@@ -2,17 +2,17 @@
 
 use tidemill_model::execution::Failure;
 
-use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::pipe::{ChainedOrExchangedInput, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped};
 use crate::record::{ControlElement, END_OF_TIME, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// A pipe whose watermark is the end of time from the start.
-pub struct WithoutEventTime<P>(pub P);
+pub struct UntimedPipe<P>(pub P);
 
-impl<P: Pipe> Pipe for WithoutEventTime<P> {
+impl<P: Pipe> Pipe for UntimedPipe<P> {
     type Out = P::Out;
-    type Placed = WithoutEventTime<Upstream<P>>;
+    type Placed = UntimedPipe<ChainedOrExchangedInput<P>>;
 
     fn fuse<N: Push<P::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         setup.context().wake_at(Timestamp::MIN);
@@ -24,7 +24,7 @@ impl<P: Pipe> Pipe for WithoutEventTime<P> {
     }
 
     fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
-        WithoutEventTime(placement.after(self.0))
+        UntimedPipe(placement.after(self.0))
     }
 }
 

@@ -4,11 +4,11 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::RuntimeMode;
 
 use crate::engine::snapshot::StateId;
-use crate::engine::watermark_clock::WatermarkClock;
+use crate::engine::watermark_clock::WatermarkTiming;
 use crate::function::WatermarkGenerator;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
-use crate::pipe::{OperatorPlacement, Pipe, Upstream};
+use crate::pipe::{ChainedOrExchangedInput, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame, blame_on};
 use crate::record::{ControlElement, Data, END_OF_TIME, NO_TIME, PendingSplits, Timestamp};
 use crate::task::{Task, TaskContext, TaskSetup};
@@ -18,7 +18,7 @@ pub struct AssignTimestamps<P, F, G> {
     upstream: P,
     assigner: F,
     generator: G,
-    clock: WatermarkClock,
+    clock: WatermarkTiming,
     /// Whether pending splits hold back the watermark.
     awaits_splits: bool,
     operator: OperatorIndex,
@@ -26,7 +26,7 @@ pub struct AssignTimestamps<P, F, G> {
 
 impl<P, F, G> AssignTimestamps<P, F, G> {
     /// Assigns event times with `assigner` and generates watermarks with `generator`.
-    pub fn new(upstream: P, (assigner, generator): (F, G), clock: WatermarkClock, operator: OperatorIndex) -> Self {
+    pub fn new(upstream: P, (assigner, generator): (F, G), clock: WatermarkTiming, operator: OperatorIndex) -> Self {
         Self { upstream, assigner, generator, clock, awaits_splits: true, operator }
     }
 
@@ -42,7 +42,7 @@ where
     F: FnMut(&P::Out, Timestamp) -> Timestamp + Clone + Send + Sync + 'static,
 {
     type Out = P::Out;
-    type Placed = AssignTimestamps<Upstream<P>, F, G>;
+    type Placed = AssignTimestamps<ChainedOrExchangedInput<P>, F, G>;
 
     fn fuse<N: Push<P::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
@@ -107,7 +107,7 @@ struct AssignTimestampsOperator<F, G, N> {
     /// The initial generator, cloned for each split.
     first_generator: G,
     generator: G,
-    clock: WatermarkClock,
+    clock: WatermarkTiming,
     awaits_splits: bool,
     /// Whether watermarks are withheld because pending splits may contain earlier records.
     splits_wait: bool,

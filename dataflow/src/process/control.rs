@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use rustix::net::RecvFlags;
 use tidemill_model::execution::{AttemptReport, ExecutionState, Failure, FailureKind, TerminalState};
-use tidemill_model::protocol::{ExecutorCommand, ExecutorEvent, ExecutorLaunch, ExecutorMessage};
+use tidemill_model::protocol::{ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage};
 use tidemill_proto::pb;
 
 use super::Error;
@@ -37,7 +37,7 @@ impl ControlSocket {
     }
 
     /// Reads the first message.
-    pub(super) fn read_start(&self) -> Result<ExecutorLaunch, Error> {
+    pub(super) fn read_start(&self) -> Result<ExecutorLaunchConfig, Error> {
         use pb::executor_command::Command as Pb;
         match self.read_command()?.and_then(|command| command.command) {
             Some(Pb::Start(start)) => Ok(start.try_into()?),

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::{JobSpec, Program};
-use tidemill_model::protocol::{ExecutorLaunch, ExecutorMessage};
+use tidemill_model::protocol::{ExecutorLaunchConfig, ExecutorMessage};
 use tidemill_model::security::SecretValue;
 
 use self::control::ControlSocket;
@@ -78,7 +78,7 @@ impl From<tidemill_proto::convert::Error> for Error {
 /// The role of a process that a task manager started.
 #[derive(Debug)]
 pub struct ExecutorRole {
-    start: ExecutorLaunch,
+    start: ExecutorLaunchConfig,
     control: ControlSocket,
     /// Socket on which the agent passes data connections.
     connections: OwnedFd,

@@ -12,16 +12,16 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
 use tidemill_model::execution::{Failure, Finalization, JobDeployment};
 use tidemill_model::id::AttemptNumber;
 use tidemill_model::protocol::{
-    ExecutorCommand, ExecutorEvent, ExecutorLaunch, ExecutorMessage, FinalizationKind, Progress,
+    ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, FinalizationKind, Progress,
 };
 use tidemill_model::status::ExecutorFigures;
 
 use super::control::ControlSocket;
 use super::{Error, ExecutorRole};
-use crate::executor::{Executor, ProgressWatch};
+use crate::executor::{Executor, ProgressMonitor};
 use crate::figures::MetricsSampler;
 use crate::flow::Flow;
-use crate::network::{Handshake, Identity, NoNetwork, TcpNetwork};
+use crate::network::{ExecutorIdentity, Handshake, NoNetwork, TcpNetwork};
 use crate::support::spawn::{TaskKind, spawn};
 
 /// Capacity of the event queue to the agent. Tasks block when it is full.
@@ -87,11 +87,11 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
 }
 
 pub(super) struct ExecutorService {
-    start: ExecutorLaunch,
+    start: ExecutorLaunchConfig,
     flow: Arc<Flow>,
     deployed: Mutex<Option<Deployment>>,
     /// Set by the first deployment. Kept outside `deployed`, because tasks may finish while `deploy` holds that lock.
-    progress: OnceLock<ProgressWatch>,
+    progress: OnceLock<ProgressMonitor>,
     door: Mutex<ConnectionTarget>,
 }
 
@@ -107,7 +107,7 @@ enum ConnectionTarget {
 }
 
 impl ExecutorService {
-    pub(super) fn new(start: ExecutorLaunch, flow: Arc<Flow>) -> Self {
+    pub(super) fn new(start: ExecutorLaunchConfig, flow: Arc<Flow>) -> Self {
         let deployed = Mutex::new(None);
         let progress = OnceLock::new();
         Self { start, flow, deployed, progress, door: Mutex::new(ConnectionTarget::Waiting(Vec::new())) }
@@ -141,8 +141,8 @@ impl ExecutorService {
         deployment: &JobDeployment,
         events: &Sender<ExecutorEvent>,
     ) -> Deployment {
-        let ExecutorLaunch { spec, cluster, task_manager, folder, memory_bytes, peer_timeout, .. } = &self.start;
-        let identity = Identity { cluster: *cluster, job: spec.id, attempt, task_manager: *task_manager };
+        let ExecutorLaunchConfig { spec, cluster, task_manager, folder, memory_bytes, peer_timeout, .. } = &self.start;
+        let identity = ExecutorIdentity { cluster: *cluster, job: spec.id, attempt, task_manager: *task_manager };
         let network = Arc::new(
             TcpNetwork::new(identity, self.flow.graph(), &deployment.schedule).with_peer_timeout(*peer_timeout),
         );
@@ -164,7 +164,7 @@ impl ExecutorService {
         if let Some(deployed) = &*self.deployed() {
             return deployed.executor.finalize(finalization);
         }
-        let ExecutorLaunch { spec, task_manager, .. } = &self.start;
+        let ExecutorLaunchConfig { spec, task_manager, .. } = &self.start;
         let network = Arc::new(NoNetwork);
         let executor = Executor::new(spec.id, Arc::clone(&self.flow), *task_manager, network, events.clone())
             .with_checkpoints(spec.settings.checkpointing.as_ref())
@@ -203,7 +203,7 @@ fn forward_events(
     let ticks = tick(PROGRESS_INTERVAL);
     let mut told = Progress::default();
     let mut sampler = MetricsSampler::new(service.flow.counters().clone());
-    let mut tell_progress = |figures: Option<ExecutorFigures>| match service.progress.get().map(ProgressWatch::get) {
+    let mut tell_progress = |figures: Option<ExecutorFigures>| match service.progress.get().map(ProgressMonitor::get) {
         Some(progress) if progress != told || figures.is_some() => {
             told = progress.clone();
             let figures = figures.into_iter().map(Arc::new).collect();

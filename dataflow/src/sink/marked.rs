@@ -39,12 +39,12 @@ const PIECE_BYTES: usize = 16 * 1024 * 1024;
 
 /// The sink that drives a user's [`MarkedSink`].
 #[derive(Clone)]
-pub struct MarkSink<F> {
+pub struct MarkedSinkAdapter<F> {
     function: F,
     operator: OperatorIndex,
 }
 
-impl<F> MarkSink<F> {
+impl<F> MarkedSinkAdapter<F> {
     /// Creates the sink for `operator`.
     pub fn new(function: F, operator: OperatorIndex) -> Self {
         Self { function, operator }
@@ -64,7 +64,7 @@ impl<F> MarkSink<F> {
     }
 }
 
-impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
+impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkedSinkAdapter<F> {
     type Writer = MarkedSinkWriter<F>;
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {

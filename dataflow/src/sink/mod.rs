@@ -21,11 +21,11 @@ pub use batched::{Answer, BatchOptions, BatchSink, BatchingSink, refused_batch, 
 pub use collect::{CollectSink, Error as CollectError, read_collected};
 pub use discard::DiscardSink;
 pub use function::{FunctionSink, SinkFunction};
-pub use marked::{Gathering, MarkSink, MarkedSink, SinkStart};
+pub use marked::{Gathering, MarkedSink, MarkedSinkAdapter, SinkStart};
 pub use pending::{PendingTransaction, pending_transactions, writes_later};
 pub use print::{OUTPUT_CLOSED, PrintSink};
 pub(crate) use transactional::{Committer, commit_failure_kind};
-pub use transactional::{SinkAttempt, TransactionSink, TransactionWriter, TransactionalSink};
+pub use transactional::{SinkAttempt, TransactionWriter, TransactionalSink, TransactionalSinkAdapter};
 
 /// Consumes records at the end of a chain.
 pub trait Sink<T>: Clone + Send + Sync + 'static {

@@ -56,13 +56,13 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::engine::snapshot::{ContentIndex, Location, StateId, ValueEncoding};
+    use crate::engine::snapshot::{Location, StateDataLocation, StateId, ValueEncoding};
 
     fn state<T>(name: &str, form: ValueEncoding) -> StateIndex {
         let location = Location { handle: 0, offset: 0, length: 0, checksum: 0 };
         let id = StateId { operator: "sink".to_owned(), name: name.to_owned() };
         let types = vec![stored_name(std::any::type_name::<T>())];
-        StateIndex { id, types, shape: None, form, content: ContentIndex::Value(location) }
+        StateIndex { id, types, shape: None, form, content: StateDataLocation::Value(location) }
     }
 
     #[test]

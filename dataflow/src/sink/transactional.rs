@@ -107,12 +107,12 @@ pub(crate) fn commit_failure_kind(error: &UserError) -> FailureKind {
 
 /// The sink that drives a user's `TransactionalSink`.
 #[derive(Clone)]
-pub struct TransactionSink<F> {
+pub struct TransactionalSinkAdapter<F> {
     function: F,
     operator: OperatorIndex,
 }
 
-impl<F> TransactionSink<F> {
+impl<F> TransactionalSinkAdapter<F> {
     /// Creates the sink for `operator`.
     pub fn new(function: F, operator: OperatorIndex) -> Self {
         Self { function, operator }
@@ -154,7 +154,7 @@ pub struct TransactionWriter<T, F: TransactionalSink<T>> {
     context: TaskContext,
 }
 
-impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionSink<F> {
+impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionalSinkAdapter<F> {
     type Writer = TransactionWriter<T, F>;
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidemill_model::execution::Failure;
 
 use super::sequence::share;
-use super::{PlainReader, PlainSource, Reading, StartPosition};
+use super::{Reading, SplitlessReader, SplitlessSource, StartPosition};
 use crate::engine::share::{Share, StridedRange};
 use crate::push::{Push, TaskStopped};
 use crate::record::{Data, NO_TIME, batch_capacity};
@@ -39,7 +39,7 @@ pub struct CollectionReader<T> {
     records: std::vec::IntoIter<T>,
 }
 
-impl<T: Data> PlainSource for CollectionSource<T> {
+impl<T: Data> SplitlessSource for CollectionSource<T> {
     type Out = T;
     type Reader = CollectionReader<T>;
 
@@ -54,7 +54,7 @@ impl<T: Data> PlainSource for CollectionSource<T> {
     }
 }
 
-impl<T: Data> PlainReader<T> for CollectionReader<T> {
+impl<T: Data> SplitlessReader<T> for CollectionReader<T> {
     type Position = Share;
 
     fn position(&self) -> Share {

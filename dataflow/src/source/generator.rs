@@ -2,7 +2,7 @@
 
 use tidemill_model::execution::Failure;
 
-use super::{PlainReader, PlainSource, Reading, SequenceSource, StartPosition};
+use super::{Reading, SequenceSource, SplitlessReader, SplitlessSource, StartPosition};
 use crate::engine::share::Share;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
@@ -32,9 +32,9 @@ pub struct Generator<R, F> {
     operator: OperatorName,
 }
 
-impl<T: Data, F: FnMut(u64) -> T + Clone + Send + Sync + 'static> PlainSource for GeneratorSource<F> {
+impl<T: Data, F: FnMut(u64) -> T + Clone + Send + Sync + 'static> SplitlessSource for GeneratorSource<F> {
     type Out = T;
-    type Reader = Generator<<SequenceSource as PlainSource>::Reader, F>;
+    type Reader = Generator<<SequenceSource as SplitlessSource>::Reader, F>;
 
     fn open(&self, context: &TaskContext, begin: StartPosition<Share>) -> Result<Self::Reader, Failure> {
         let function = self.function.clone();
@@ -43,7 +43,7 @@ impl<T: Data, F: FnMut(u64) -> T + Clone + Send + Sync + 'static> PlainSource fo
     }
 }
 
-impl<T, R: PlainReader<u64>, F: FnMut(u64) -> T> PlainReader<T> for Generator<R, F> {
+impl<T, R: SplitlessReader<u64>, F: FnMut(u64) -> T> SplitlessReader<T> for Generator<R, F> {
     type Position = R::Position;
 
     fn position(&self) -> R::Position {

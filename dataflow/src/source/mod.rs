@@ -36,21 +36,21 @@ use crate::record::Data;
 use crate::task::TaskContext;
 
 /// A source without a split enumerator: each subtask computes its own share of the input.
-pub trait PlainSource: Clone + Send + Sync + 'static {
+pub trait SplitlessSource: Clone + Send + Sync + 'static {
     /// The record type.
     type Out: Data;
     /// The reader for one subtask.
-    type Reader: PlainReader<Self::Out> + 'static;
+    type Reader: SplitlessReader<Self::Out> + 'static;
 
     /// Opens one subtask's share of the unread input.
     fn open(
         &self,
         context: &TaskContext,
-        begin: StartPosition<<Self::Reader as PlainReader<Self::Out>>::Position>,
+        begin: StartPosition<<Self::Reader as SplitlessReader<Self::Out>>::Position>,
     ) -> Result<Self::Reader, Failure>;
 }
 
-/// The start position of a plain source's subtask.
+/// The start position of a splitless source's subtask.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StartPosition<P> {
     /// The first record.
@@ -72,8 +72,8 @@ pub enum Reading {
     Ended,
 }
 
-/// Reads one subtask's share of a plain source.
-pub trait PlainReader<T> {
+/// Reads one subtask's share of a splitless source.
+pub trait SplitlessReader<T> {
     /// The read position that checkpoints store.
     type Position: Data;
 

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::Failure;
 
-use super::{PlainReader, PlainSource, Reading, StartPosition};
+use super::{Reading, SplitlessReader, SplitlessSource, StartPosition};
 use crate::push::{Push, TaskStopped};
 use crate::record::{ControlElement, END_OF_TIME};
 use crate::task::{ChainHead, Task, TaskContext, TaskSetup};
@@ -21,7 +21,7 @@ impl<S> FromSource<S> {
     }
 }
 
-impl<S: PlainSource> FromSource<S> {
+impl<S: SplitlessSource> FromSource<S> {
     pub(crate) fn open<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
         let state = context.first_uid().state(POSITION);
@@ -35,7 +35,7 @@ impl<S: PlainSource> FromSource<S> {
     }
 
     pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        type Position<S> = <<S as PlainSource>::Reader as PlainReader<<S as PlainSource>::Out>>::Position;
+        type Position<S> = <<S as SplitlessSource>::Reader as SplitlessReader<<S as SplitlessSource>::Out>>::Position;
         setup.restored_values::<Position<S>>(&setup.context().first_uid().state(POSITION)).map(|_| ())
     }
 }
@@ -50,7 +50,7 @@ struct SourceTask<T, R, N> {
     records: PhantomData<fn(T)>,
 }
 
-impl<T, R: PlainReader<T>, N: Push<T>> SourceTask<T, R, N> {
+impl<T, R: SplitlessReader<T>, N: Push<T>> SourceTask<T, R, N> {
     /// Adds the read position to the current snapshot. Final snapshots include it too, because rescaling needs every
     /// subtask's position.
     fn keep_position(&self) {
@@ -58,7 +58,7 @@ impl<T, R: PlainReader<T>, N: Push<T>> SourceTask<T, R, N> {
     }
 }
 
-impl<T, R: PlainReader<T>, N: Push<T>> ChainHead for SourceTask<T, R, N> {
+impl<T, R: SplitlessReader<T>, N: Push<T>> ChainHead for SourceTask<T, R, N> {
     fn context(&self) -> &TaskContext {
         &self.context
     }
@@ -75,7 +75,7 @@ impl<T, R: PlainReader<T>, N: Push<T>> ChainHead for SourceTask<T, R, N> {
     }
 }
 
-impl<T, R: PlainReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
+impl<T, R: SplitlessReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
     fn run(&mut self) -> Result<(), TaskStopped> {
         if self.context.had_finished() && self.reader.has_ended() {
             self.keep_position();

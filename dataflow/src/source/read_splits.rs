@@ -19,10 +19,10 @@ use self::open_split::OpenSplit;
 use self::waiting::WaitingSplits;
 use super::enumerate::count_unread;
 use super::split_output::{CloseReason, DownstreamOutputs, Output};
-use super::upgrade::UpgradeSubtaskScope;
+use super::upgrade::UpgradeStateScope;
 use super::{Error, Reading, Source, SplitReader, SplitStatus, SplitTimeAssigner, StateUpgrade};
 use crate::engine::split_watermarks::SplitWatermarks;
-use crate::exchange::gate::{ChainConsumer, InputGate, InputTask};
+use crate::exchange::gate::{ChainElementConsumer, InputGate, InputTask};
 use crate::function::SideOutputs;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
@@ -60,14 +60,14 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
         let context = setup.context();
         let waiting = Rc::new(RefCell::new(self.restored_splits(setup)?));
         let gate = InputGate::open(std::any::type_name::<S::Split>(), setup)?;
-        let input = InputTask::new(gate, Box::new(ChainConsumer::new(Rc::clone(&waiting))));
+        let input = InputTask::new(gate, Box::new(ChainElementConsumer::new(Rc::clone(&waiting))));
         let mut source = self.source.clone();
         source.set_job(&context.attempt().job.to_string());
         let ended = StateUpgrade::splits(
             source.upgrade(),
             setup,
             &context.first_uid().state(ENDED),
-            UpgradeSubtaskScope::Inherited,
+            UpgradeStateScope::Inherited,
         )?;
         let latest = setup.restored_latest(&context.first_uid().state(LATEST_TIME))?;
         Ok(Box::new(SplitTask {
@@ -103,16 +103,16 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
         let state = |name| context.first_uid().state(name);
         let is_rescaled = setup.other_parallelism(&state(SPLITS)).is_some();
         let scope = if is_rescaled && self.source.deals_splits_evenly() {
-            UpgradeSubtaskScope::All
+            UpgradeStateScope::All
         } else {
-            UpgradeSubtaskScope::Inherited
+            UpgradeStateScope::Inherited
         };
         let mut splits = StateUpgrade::splits(self.source.upgrade(), setup, &state(SPLITS), scope)?;
         let mut watermarks = scope.read::<Vec<Timestamp>>(setup, &state(SPLIT_WATERMARKS))?.concat();
         if setup.ignores_watermarks() {
             watermarks.clear();
         }
-        if matches!(scope, UpgradeSubtaskScope::All) {
+        if matches!(scope, UpgradeStateScope::All) {
             // Every subtask sees all splits in the same order.
             let (first, step) = (context.subtask().0 as usize, context.parallelism() as usize);
             splits = splits.into_iter().skip(first).step_by(step).collect();
@@ -124,7 +124,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
 
     pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
         let state = setup.context().first_uid().state(SPLITS);
-        StateUpgrade::splits(self.source.upgrade(), setup, &state, UpgradeSubtaskScope::Inherited).map(drop)
+        StateUpgrade::splits(self.source.upgrade(), setup, &state, UpgradeStateScope::Inherited).map(drop)
     }
 }
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use tidemill_model::execution::{Failure, FailureKind};
 
-use super::{PlainReader, PlainSource, Reading, StartPosition};
+use super::{Reading, SplitlessReader, SplitlessSource, StartPosition};
 use crate::engine::pace::SourceRateLimit;
 use crate::engine::share::Share;
 use crate::push::{Push, TaskStopped};
@@ -68,7 +68,7 @@ pub struct SequenceReader {
     watch: Stopwatch,
 }
 
-impl PlainSource for SequenceSource {
+impl SplitlessSource for SequenceSource {
     type Out = u64;
     type Reader = SequenceReader;
 
@@ -83,7 +83,7 @@ impl PlainSource for SequenceSource {
     }
 }
 
-impl PlainReader<u64> for SequenceReader {
+impl SplitlessReader<u64> for SequenceReader {
     type Position = Share;
 
     fn position(&self) -> Share {

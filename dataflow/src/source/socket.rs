@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidemill_model::execution::{Failure, FailureKind};
 
-use super::{PlainReader, PlainSource, Reading, StartPosition};
+use super::{Reading, SplitlessReader, SplitlessSource, StartPosition};
 use crate::files::source::LINE_BYTES_MAX;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
@@ -76,7 +76,7 @@ pub struct SocketReader {
     buffer: Vec<u8>,
 }
 
-impl PlainSource for SocketTextSource {
+impl SplitlessSource for SocketTextSource {
     type Out = String;
     type Reader = SocketReader;
 
@@ -144,7 +144,7 @@ fn to_text(line: &[u8]) -> String {
     String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line)).into_owned()
 }
 
-impl PlainReader<String> for SocketReader {
+impl SplitlessReader<String> for SocketReader {
     type Position = ();
 
     /// A socket cannot be replayed, so data in flight at a failure is lost.

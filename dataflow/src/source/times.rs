@@ -1,6 +1,6 @@
 //! Per-split timestamp assignment and watermark generation for sources.
 
-use crate::engine::watermark_clock::WatermarkClock;
+use crate::engine::watermark_clock::WatermarkTiming;
 use crate::function::WatermarkGenerator;
 use crate::record::Timestamp;
 
@@ -16,7 +16,7 @@ pub trait SplitTimeAssigner<T>: Clone + Send + Sync + 'static {
     fn begin(&self, parallelism: u32) -> Self::Split;
 
     /// Returns the watermark interval and idle timeout.
-    fn clock(&self) -> WatermarkClock;
+    fn clock(&self) -> WatermarkTiming;
 
     /// Returns whether the program has declared that the splits are in event-time order.
     fn has_splits_in_order(&self) -> bool {
@@ -49,8 +49,8 @@ impl<T> SplitTimeAssigner<T> for NoTimes {
         Self
     }
 
-    fn clock(&self) -> WatermarkClock {
-        WatermarkClock::default()
+    fn clock(&self) -> WatermarkTiming {
+        WatermarkTiming::default()
     }
 }
 
@@ -99,13 +99,13 @@ impl<T> AssignTime<T> for SourceTime {
 pub struct WithTimes<F, G> {
     assigner: F,
     generator: G,
-    clock: WatermarkClock,
+    clock: WatermarkTiming,
     splits_in_order: bool,
 }
 
 impl<F, G> WithTimes<F, G> {
     /// Creates the strategy. A split that exceeds `clock`'s idle timeout does not hold back the watermark.
-    pub fn new(assigner: F, generator: G, clock: WatermarkClock) -> Self {
+    pub fn new(assigner: F, generator: G, clock: WatermarkTiming) -> Self {
         Self { assigner, generator, clock, splits_in_order: false }
     }
 
@@ -133,7 +133,7 @@ where
         split
     }
 
-    fn clock(&self) -> WatermarkClock {
+    fn clock(&self) -> WatermarkTiming {
         self.clock
     }
 
@@ -169,7 +169,7 @@ mod tests {
         let times = WithTimes::new(
             |time: &Timestamp| *time,
             generator,
-            WatermarkClock { allows_early: true, ..WatermarkClock::default() },
+            WatermarkTiming { allows_early: true, ..WatermarkTiming::default() },
         );
         for (parallelism, expected) in [(1, 8), (2, 8), (4, 2), (u32::MAX, 0)] {
             let mut split = times.begin(parallelism);

@@ -10,15 +10,15 @@ use crate::task::TaskSetup;
 pub(super) type EnumeratorPosition<State, Split> = (State, Vec<Split>, bool);
 
 /// Reads a state's values. Returns `None` if they do not have the earlier type.
-type Read<T> = Box<dyn Fn(&TaskSetup, &StateId, UpgradeSubtaskScope) -> Result<Option<Vec<T>>, Failure>>;
+type Read<T> = Box<dyn Fn(&TaskSetup, &StateId, UpgradeStateScope) -> Result<Option<Vec<T>>, Failure>>;
 
 #[derive(Clone, Copy)]
-pub(super) enum UpgradeSubtaskScope {
+pub(super) enum UpgradeStateScope {
     Inherited,
     All,
 }
 
-impl UpgradeSubtaskScope {
+impl UpgradeStateScope {
     pub(super) fn read<T: Data>(self, setup: &TaskSetup, id: &StateId) -> Result<Vec<T>, Failure> {
         match self {
             Self::Inherited => setup.restored_values(id),
@@ -47,7 +47,7 @@ impl<Split: Data, State: Data> StateUpgrade<Split, State> {
         upgrade: Option<Self>,
         setup: &TaskSetup,
         id: &StateId,
-        scope: UpgradeSubtaskScope,
+        scope: UpgradeStateScope,
     ) -> Result<Vec<Split>, Failure> {
         Ok(restore(upgrade.map(|upgrade| upgrade.splits), setup, id, scope)?.into_iter().flatten().collect())
     }
@@ -58,7 +58,7 @@ impl<Split: Data, State: Data> StateUpgrade<Split, State> {
         setup: &TaskSetup,
         id: &StateId,
     ) -> Result<Option<EnumeratorPosition<State, Split>>, Failure> {
-        Ok(restore(upgrade.map(|upgrade| upgrade.position), setup, id, UpgradeSubtaskScope::Inherited)?.pop())
+        Ok(restore(upgrade.map(|upgrade| upgrade.position), setup, id, UpgradeStateScope::Inherited)?.pop())
     }
 }
 
@@ -73,7 +73,7 @@ fn restore<T: Data>(
     old: Option<Read<T>>,
     setup: &TaskSetup,
     id: &StateId,
-    scope: UpgradeSubtaskScope,
+    scope: UpgradeStateScope,
 ) -> Result<Vec<T>, Failure> {
     let converted = old.map(|read| read(setup, id, scope)).transpose()?.flatten();
     converted.map_or_else(|| scope.read(setup, id), Ok)

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use tidemill_model::key::{Key, KeyHash};
 
-use self::memory::MemoryShare;
+use self::memory::CacheMemoryShare;
 use self::residency::CacheEntryMetadata;
 use super::KeyedStateSnapshot;
 use super::dirty_entries::{DirtyEntries, EncodedSizes};
@@ -56,7 +56,7 @@ pub(crate) struct Cache<K, V> {
     /// The part of `bytes` that is exempt from the limit because it belongs to large, active hashes. Includes 50%
     /// headroom, so that growing hashes are measured only occasionally.
     spared_bytes: usize,
-    memory: MemoryShare,
+    memory: CacheMemoryShare,
     /// The eviction cursor; `None` until the first eviction.
     hand: Option<usize>,
     /// The cursor of [`retain_some`](Self::retain_some).
@@ -82,7 +82,7 @@ impl<K: Key, V: Data> Cache<K, V> {
             sizes: EncodedSizes::default(),
             bytes: 0,
             spared_bytes: 0,
-            memory: MemoryShare::of(memory),
+            memory: CacheMemoryShare::of(memory),
             hand: None,
             scanned_to: KeyHash(0),
             missing: Vec::new(),

@@ -12,7 +12,7 @@ use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
 use super::kept::EncodedKeyGroup;
-use super::stored::StoredState;
+use super::stored::RocksStateFiles;
 use super::table::Table;
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data};
@@ -37,7 +37,7 @@ pub trait KeyedStateSnapshot: Send {
 
     /// Returns the state's location in the subtask's store, whose files a checkpoint can copy instead of encoding
     /// entries. `None`: the state is not in a store.
-    fn stored(&self) -> Option<&StoredState> {
+    fn stored(&self) -> Option<&RocksStateFiles> {
         None
     }
 }

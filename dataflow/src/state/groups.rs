@@ -32,24 +32,24 @@ const BROUGHT_BACK_TOGETHER: usize = 16;
 struct KeyGroupTable<K, V> {
     /// Incremented by the first change after a snapshot.
     version: u64,
-    table: TableOwnership<K, V>,
+    table: CopyOnWriteTable<K, V>,
 }
 
 /// An explicit tag is cheaper to test than a niche.
 #[derive(Debug)]
 #[repr(u8)]
-enum TableOwnership<K, V> {
+enum CopyOnWriteTable<K, V> {
     /// Owned exclusively by the task.
     Own(Table<K, V>),
     /// Shared with a snapshot, and immutable.
     Shared(Arc<Table<K, V>>),
     /// Shared with a snapshot, with later changes in an overlay.
-    Changed(Box<OverlaidTable<K, V>>),
+    Changed(Box<TableWithOverlay<K, V>>),
 }
 
 /// A snapshot's table with an overlay of later changes.
 #[derive(Debug)]
-struct OverlaidTable<K, V> {
+struct TableWithOverlay<K, V> {
     before: Arc<Table<K, V>>,
     /// The hashes for which `now` supersedes `before`.
     hashes: Table<KeyHash, ()>,
@@ -58,7 +58,7 @@ struct OverlaidTable<K, V> {
     now: Table<K, V>,
 }
 
-impl<K, V> OverlaidTable<K, V> {
+impl<K, V> TableWithOverlay<K, V> {
     fn new(before: Arc<Table<K, V>>) -> Self {
         let hashes = Table::new();
         let now = Table::new();
@@ -90,7 +90,7 @@ fn bring_back<K, V>(
     }
 }
 
-impl<K: Clone, V: Clone> OverlaidTable<K, V> {
+impl<K: Clone, V: Clone> TableWithOverlay<K, V> {
     /// Returns the table in which to modify a hash's entries.
     fn open(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         if let Some(before) = Arc::get_mut(&mut self.before) {
@@ -131,14 +131,14 @@ impl<K, V> KeyGroupTable<K, V> {
     #[inline(always)]
     fn table(&self, hash: KeyHash) -> &Table<K, V> {
         match &self.table {
-            TableOwnership::Own(table) => table,
-            TableOwnership::Shared(table) => table,
-            TableOwnership::Changed(changed) => changed.table(hash),
+            CopyOnWriteTable::Own(table) => table,
+            CopyOnWriteTable::Shared(table) => table,
+            CopyOnWriteTable::Changed(changed) => changed.table(hash),
         }
     }
 
-    fn take(&mut self) -> TableOwnership<K, V> {
-        std::mem::replace(&mut self.table, TableOwnership::Own(Table::new()))
+    fn take(&mut self) -> CopyOnWriteTable<K, V> {
+        std::mem::replace(&mut self.table, CopyOnWriteTable::Own(Table::new()))
     }
 }
 
@@ -146,9 +146,9 @@ impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
     /// Returns the table's slot count, or `None` if no snapshot shares the table.
     fn shared_slots(&self) -> Option<usize> {
         let shared = match &self.table {
-            TableOwnership::Own(_) => return None,
-            TableOwnership::Shared(shared) => shared,
-            TableOwnership::Changed(changed) => &changed.before,
+            CopyOnWriteTable::Own(_) => return None,
+            CopyOnWriteTable::Shared(shared) => shared,
+            CopyOnWriteTable::Changed(changed) => &changed.before,
         };
         (Arc::strong_count(shared) > 1).then(|| shared.slot_count())
     }
@@ -156,39 +156,39 @@ impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
     /// Returns the table in which to modify a hash's entries. This is the slow path for shared tables.
     fn open(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         self.table = match self.take() {
-            TableOwnership::Own(table) => TableOwnership::Own(table),
-            TableOwnership::Shared(shared) => {
+            CopyOnWriteTable::Own(table) => CopyOnWriteTable::Own(table),
+            CopyOnWriteTable::Shared(shared) => {
                 self.version += 1;
                 match Arc::try_unwrap(shared) {
                     // The snapshot has completed and released the table.
-                    Ok(table) => TableOwnership::Own(table),
-                    Err(shared) if shared.slot_count() <= COPIED_SLOTS => TableOwnership::Own((*shared).clone()),
-                    Err(shared) => TableOwnership::Changed(Box::new(OverlaidTable::new(shared))),
+                    Ok(table) => CopyOnWriteTable::Own(table),
+                    Err(shared) if shared.slot_count() <= COPIED_SLOTS => CopyOnWriteTable::Own((*shared).clone()),
+                    Err(shared) => CopyOnWriteTable::Changed(Box::new(TableWithOverlay::new(shared))),
                 }
             }
-            TableOwnership::Changed(changed) if changed.is_over() => TableOwnership::Own(changed.whole()),
-            TableOwnership::Changed(changed) => TableOwnership::Changed(changed),
+            CopyOnWriteTable::Changed(changed) if changed.is_over() => CopyOnWriteTable::Own(changed.whole()),
+            CopyOnWriteTable::Changed(changed) => CopyOnWriteTable::Changed(changed),
         };
         match &mut self.table {
-            TableOwnership::Own(table) => table,
-            TableOwnership::Changed(changed) => changed.open(hash),
-            TableOwnership::Shared(_) => unreachable!("it was made the group's own, or has changes beside it"),
+            CopyOnWriteTable::Own(table) => table,
+            CopyOnWriteTable::Changed(changed) => changed.open(hash),
+            CopyOnWriteTable::Shared(_) => unreachable!("it was made the group's own, or has changes beside it"),
         }
     }
 
     /// Returns an exclusively owned table that includes all changes.
     fn whole(&mut self) -> &mut Table<K, V> {
-        self.table = TableOwnership::Own(match self.take() {
-            TableOwnership::Own(table) => table,
-            TableOwnership::Shared(shared) => {
+        self.table = CopyOnWriteTable::Own(match self.take() {
+            CopyOnWriteTable::Own(table) => table,
+            CopyOnWriteTable::Shared(shared) => {
                 self.version += 1;
                 Arc::try_unwrap(shared).unwrap_or_else(|shared| (*shared).clone())
             }
-            TableOwnership::Changed(changed) => changed.whole(),
+            CopyOnWriteTable::Changed(changed) => changed.whole(),
         });
         match &mut self.table {
-            TableOwnership::Own(table) => table,
-            TableOwnership::Shared(_) | TableOwnership::Changed(_) => unreachable!("it was made the group's own"),
+            CopyOnWriteTable::Own(table) => table,
+            CopyOnWriteTable::Shared(_) | CopyOnWriteTable::Changed(_) => unreachable!("it was made the group's own"),
         }
     }
 
@@ -200,11 +200,11 @@ impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
     /// Shares the current table with a snapshot, and returns the version and table.
     fn share(&mut self) -> (u64, Arc<Table<K, V>>) {
         let shared = match self.take() {
-            TableOwnership::Own(table) => Arc::new(table),
-            TableOwnership::Shared(shared) => shared,
-            TableOwnership::Changed(changed) => Arc::new(changed.whole()),
+            CopyOnWriteTable::Own(table) => Arc::new(table),
+            CopyOnWriteTable::Shared(shared) => shared,
+            CopyOnWriteTable::Changed(changed) => Arc::new(changed.whole()),
         };
-        self.table = TableOwnership::Shared(Arc::clone(&shared));
+        self.table = CopyOnWriteTable::Shared(Arc::clone(&shared));
         (self.version, shared)
     }
 }
@@ -242,7 +242,7 @@ impl<K, V> KeyGroupTables<K, V> {
     ) -> Self {
         let table = |index| Table::with_room(keys(index));
         let version = first_version();
-        let group = |(index, _)| KeyGroupTable { version, table: TableOwnership::Own(table(index)) };
+        let group = |(index, _)| KeyGroupTable { version, table: CopyOnWriteTable::Own(table(index)) };
         let groups = range.clone().enumerate().map(group).collect();
         Self { groups, first: range.start, max_parallelism, copyable: 0 }
     }
@@ -277,9 +277,9 @@ impl<K, V> KeyGroupTables<K, V> {
     #[cfg(all(test, feature = "rocksdb"))]
     pub(super) fn tables(&self) -> impl Iterator<Item = &Table<K, V>> {
         self.groups.iter().flat_map(|group| match &group.table {
-            TableOwnership::Own(table) => vec![table],
-            TableOwnership::Shared(table) => vec![&**table],
-            TableOwnership::Changed(changed) => vec![&*changed.before, &changed.now],
+            CopyOnWriteTable::Own(table) => vec![table],
+            CopyOnWriteTable::Shared(table) => vec![&**table],
+            CopyOnWriteTable::Changed(changed) => vec![&*changed.before, &changed.now],
         })
     }
 }
@@ -289,12 +289,12 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     #[inline(always)]
     pub(super) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         let index = self.index(hash);
-        if !matches!(self.groups[index].table, TableOwnership::Own(_)) {
+        if !matches!(self.groups[index].table, CopyOnWriteTable::Own(_)) {
             return self.open(index, hash);
         }
         match &mut self.groups[index].table {
-            TableOwnership::Own(table) => table,
-            TableOwnership::Shared(_) | TableOwnership::Changed(_) => unreachable!("it was looked at"),
+            CopyOnWriteTable::Own(table) => table,
+            CopyOnWriteTable::Shared(_) | CopyOnWriteTable::Changed(_) => unreachable!("it was looked at"),
         }
     }
 

@@ -4,7 +4,7 @@
 //! Slices are part of no snapshot: the join moves their records to its keyed table first.
 
 use super::table::Table;
-use crate::engine::interval_join::{Bounds, Buffers};
+use crate::engine::interval_join::{Buffers, JoinBounds};
 use crate::record::{END_OF_TIME, Timestamp};
 
 const SLICE_MS_MIN: i64 = 64;
@@ -48,7 +48,7 @@ pub(crate) struct CandidateJoinSlices<'a, K, L, R> {
 ///
 /// A slice may contain expired records. Only late records could be their partners.
 pub(crate) struct JoinSlices<K, L, R> {
-    bounds: Bounds,
+    bounds: JoinBounds,
     /// The greatest distance between partners.
     widest: i64,
     /// The binary logarithm of a slice's length. The partners of a record lie in at most two slices.
@@ -65,7 +65,7 @@ pub(crate) struct JoinSlices<K, L, R> {
 
 impl<K, L, R> JoinSlices<K, L, R> {
     /// Creates slices for later records than `latest`. They take no records unless the bounds are narrow.
-    pub(crate) fn new(bounds: Bounds, latest: Timestamp, limits: SliceLimits) -> Self {
+    pub(crate) fn new(bounds: JoinBounds, latest: Timestamp, limits: SliceLimits) -> Self {
         let widest = bounds.lower.saturating_abs().max(bounds.upper.saturating_abs());
         let latest = if widest <= limits.narrow_ms { latest } else { END_OF_TIME };
         let widest = widest.min(limits.narrow_ms);
@@ -179,7 +179,7 @@ mod tests {
     const LIMITS: SliceLimits = SliceLimits::WITH_SNAPSHOTS;
 
     fn filled(times: impl IntoIterator<Item = Timestamp>) -> JoinSlices<(), (), ()> {
-        let mut slices = JoinSlices::new(Bounds { lower: -3, upper: 10 }, Timestamp::MIN, LIMITS);
+        let mut slices = JoinSlices::new(JoinBounds { lower: -3, upper: 10 }, Timestamp::MIN, LIMITS);
         for time in times {
             assert!(covers(&mut slices, time));
         }
@@ -225,6 +225,6 @@ mod tests {
         let mut slices = filled((0..).step_by(1_000).take(SLICES_MAX + 1));
         assert_eq!(std::iter::from_fn(|| slices.pop_excess()).count(), SLICES_MAX + 1);
         assert!(!covers(&mut slices, END_OF_TIME));
-        assert!(!covers(&mut JoinSlices::new(Bounds { lower: i64::MIN, upper: 0 }, 0, LIMITS), END_OF_TIME));
+        assert!(!covers(&mut JoinSlices::new(JoinBounds { lower: i64::MIN, upper: 0 }, 0, LIMITS), END_OF_TIME));
     }
 }

@@ -24,7 +24,7 @@ use tidemill_model::key_group::KeyGroup;
 
 use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier};
 use crate::engine::snapshot::ValueEncoding;
-use crate::erased::{self, ErasedSeed, IdentifierRequest, PendingValue, SeedAdapter};
+use crate::erased::{self, ErasedSeed, IdentifierMode, SeedAdapter, SeedAndValueSlot};
 use crate::record::{Data, Error, not_decoded, not_encoded};
 
 impl ValueEncoding {
@@ -105,19 +105,19 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, erased::Error> {
         _ => {}
     }
     let read = |names| {
-        let mut value = PendingValue::new(PhantomData::<T>);
+        let mut value = SeedAndValueSlot::new(PhantomData::<T>);
         read_described(bytes, &mut value, names)?;
         value.take()
     };
     // Existing savepoints may also use this form for types that call `deserialize_any`.
-    read(IdentifierRequest::Own).or_else(|error| read(IdentifierRequest::Text).map_err(|_| error))
+    read(IdentifierMode::Own).or_else(|error| read(IdentifierMode::Text).map_err(|_| error))
 }
 
 /// Type-erased, because the generated code is large and restores are rare.
 fn read_described<'de>(
     bytes: &'de [u8],
     value: &mut dyn ErasedSeed<'de>,
-    names: IdentifierRequest,
+    names: IdentifierMode,
 ) -> Result<(), erased::Error> {
     let read = SelfDescribed(SeedAdapter(value, names)).deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes));
     read.map(|_| ()).map_err(erased::Error::custom)
@@ -320,7 +320,7 @@ pub(crate) mod tests {
         }
 
         #[derive(Debug, Serialize, Deserialize)]
-        struct WithRequiredField {
+        struct OrderWithRequiredField {
             amount: u32,
             customer: String,
         }
@@ -328,7 +328,7 @@ pub(crate) mod tests {
         let bytes = ValueEncoding::Described.encode(&orders()[0]).unwrap().1;
         let error = ValueEncoding::Described.decode::<StringAmountOrder>(&bytes).unwrap_err().to_string();
         assert!(error.contains("invalid type: integer `0`, expected a string"), "{error}");
-        let error = ValueEncoding::Described.decode::<WithRequiredField>(&bytes).unwrap_err().to_string();
+        let error = ValueEncoding::Described.decode::<OrderWithRequiredField>(&bytes).unwrap_err().to_string();
         assert!(error.contains("missing field `customer`"), "{error}");
     }
 

@@ -8,7 +8,7 @@ use tidemill_model::key::{Key, KeyHash};
 use super::any_state::{AnyState, StateTableFactory};
 use super::frozen::entries_of;
 use super::pages::PagedEntries;
-use super::time_to_live::Expiry;
+use super::time_to_live::ExpiryChecker;
 use super::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};
@@ -29,7 +29,7 @@ impl<T> List<T> {
         Self { elements: Vec::new(), times: Vec::new() }
     }
 
-    fn drop_ended(&mut self, expiry: &Expiry, now: Timestamp) {
+    fn drop_ended(&mut self, expiry: &ExpiryChecker, now: Timestamp) {
         let ended = self.times.iter().take_while(|time| expiry.is_over(**time, now)).count();
         if ended > 0 {
             self.times.drain(..ended);
@@ -77,11 +77,11 @@ pub(crate) struct ListTable<K, T> {
     /// Appends required before a list moves into pages again: one per element that `get` has fetched from pages. This
     /// keeps the amortized cost per append constant, however often lists are read.
     appends_owed: usize,
-    expiry: Option<Expiry>,
+    expiry: Option<ExpiryChecker>,
 }
 
 impl<K: Key, T: Data> ListTable<K, T> {
-    pub(crate) fn new(tables: &StateTableFactory<'_>, expiry: Option<Expiry>) -> Self {
+    pub(crate) fn new(tables: &StateTableFactory<'_>, expiry: Option<ExpiryChecker>) -> Self {
         let lists = tables.open();
         Self { pages: lists.is_on_disk().then(|| tables.open_pages()), lists, appends_owed: 0, expiry }
     }
@@ -194,7 +194,7 @@ impl<K: Key, T: Data> AnyState<K> for ListTable<K, T> {
     }
 
     fn restore(&mut self, section: &EncodedKeyGroup, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
-        let now = self.expiry.as_ref().map(Expiry::now);
+        let now = self.expiry.as_ref().map(ExpiryChecker::now);
         let mut lists: Vec<(KeyHash, K, List<T>)> = entries_of(section)?;
         if self.expiry.is_some() != was.is_some() {
             lists.retain_mut(|(_, _, list)| {

@@ -8,7 +8,7 @@ use super::any_state::{AnyState, StateTableFactory};
 use super::frozen::entries_of;
 use super::paged_map::PagedMaps;
 use super::state_table::MapTable;
-use super::time_to_live::{Expiry, Timed};
+use super::time_to_live::{ExpiryChecker, TimestampedValue};
 use super::{EncodedKeyGroup, KeyedStateSnapshot};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
@@ -17,7 +17,7 @@ use crate::user_error::UserError;
 pub(crate) struct MapStateEntries<K, U, V>(pub(crate) Box<dyn MapTable<K, U, V>>);
 
 impl<K: Key, U: Ord + Data, V: Data> MapStateEntries<K, U, V> {
-    pub(crate) fn new(tables: &StateTableFactory<'_>, expiry: Option<Expiry>) -> Self {
+    pub(crate) fn new(tables: &StateTableFactory<'_>, expiry: Option<ExpiryChecker>) -> Self {
         match expiry {
             None => Self(open(tables)),
             Some(expiry) => Self(Box::new(TtlMap { entries: open(tables), expiry })),
@@ -57,11 +57,12 @@ impl<K: Key, U: Ord + Data, V: Data> AnyState<K> for MapStateEntries<K, U, V> {
             (false, None) | (true, Some(_)) => return self.0.restore(section),
             (true, None) => self.0.take_in(entries_of(section)?),
             (false, Some(was)) => {
-                let entries =
-                    entries_of(section)?.into_iter().map(|(hash, key, entries): (_, K, BTreeMap<U, Timed<V>>)| {
+                let entries = entries_of(section)?.into_iter().map(
+                    |(hash, key, entries): (_, K, BTreeMap<U, TimestampedValue<V>>)| {
                         let left = entries.into_iter().filter_map(|(entry, timed)| Some((entry, timed.for_ever(was)?)));
                         (hash, key, left.collect::<BTreeMap<U, V>>())
-                    });
+                    },
+                );
                 self.0.take_in(entries.filter(|(_, _, entries)| !entries.is_empty()).collect());
             }
         }
@@ -71,8 +72,8 @@ impl<K: Key, U: Ord + Data, V: Data> AnyState<K> for MapStateEntries<K, U, V> {
 
 /// A map state with expiring entries, each stored with its time.
 struct TtlMap<K, U, V> {
-    entries: Box<dyn MapTable<K, U, Timed<V>>>,
-    expiry: Expiry,
+    entries: Box<dyn MapTable<K, U, TimestampedValue<V>>>,
+    expiry: ExpiryChecker,
 }
 
 impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for TtlMap<K, U, V> {
@@ -103,7 +104,7 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for TtlMap<K, U, V> {
 
     fn put(&mut self, hash: KeyHash, key: &K, entry: U, value: V) {
         let time = self.expiry.now();
-        self.entries.put(hash, key, entry, Timed { value, time });
+        self.entries.put(hash, key, entry, TimestampedValue { value, time });
     }
 
     fn remove(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<V> {
@@ -164,7 +165,7 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for TtlMap<K, U, V> {
 
     fn take_in(&mut self, entries: Vec<(KeyHash, K, BTreeMap<U, V>)>) {
         let time = self.expiry.now();
-        let timed = |(entry, value)| (entry, Timed { value, time });
+        let timed = |(entry, value)| (entry, TimestampedValue { value, time });
         let entries = entries.into_iter().map(|(hash, key, map)| (hash, key, map.into_iter().map(timed).collect()));
         self.entries.take_in(entries.collect());
     }

@@ -139,7 +139,7 @@ pub type LaterFiles = Arc<DeferredStoreSnapshot>;
 
 /// One state in the files of its subtask's store.
 #[derive(Debug, Clone)]
-pub struct StoredState {
+pub struct RocksStateFiles {
     /// The state's number in the store.
     pub(crate) number: u32,
     /// The number of the state's page table; `None` except for map and list states.

@@ -41,7 +41,7 @@ impl TimeToLive {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Expiry {
+pub(crate) struct ExpiryChecker {
     time_to_live: TimeToLive,
     clock: ProcessingClock,
     /// Values last used at or before this time had expired in the restored snapshot, possibly under a shorter time to
@@ -49,7 +49,7 @@ pub(crate) struct Expiry {
     ended: Rc<Cell<Timestamp>>,
 }
 
-impl Expiry {
+impl ExpiryChecker {
     pub(crate) fn new(time_to_live: TimeToLive, clock: ProcessingClock) -> Self {
         Self { time_to_live, clock, ended: Rc::new(Cell::new(Timestamp::MIN)) }
     }
@@ -82,12 +82,12 @@ impl Expiry {
 
 /// A value with the time at which it was last used.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Timed<V> {
+pub(crate) struct TimestampedValue<V> {
     pub(crate) value: V,
     pub(crate) time: Timestamp,
 }
 
-impl<V> Timed<V> {
+impl<V> TimestampedValue<V> {
     /// Unwraps the value for a state that no longer has a time to live. Returns `None` if the value had expired.
     pub(crate) fn for_ever(self, was: StoredTimeToLive) -> Option<V> {
         (self.time > was.ended).then_some(self.value)
@@ -97,18 +97,18 @@ impl<V> Timed<V> {
 /// A table with expiring values. `B` stores the values with their times.
 pub(crate) struct TtlTable<B> {
     table: B,
-    expiry: Expiry,
+    expiry: ExpiryChecker,
 }
 
 impl<B> TtlTable<B> {
-    pub(crate) fn new(table: B, expiry: Expiry) -> Self {
+    pub(crate) fn new(table: B, expiry: ExpiryChecker) -> Self {
         Self { table, expiry }
     }
 
     /// Removes the key if it has expired. Returns the current time if the key is still present.
     fn check<K, V>(&mut self, hash: KeyHash, key: &K) -> Option<Timestamp>
     where
-        B: StateTable<K, Timed<V>>,
+        B: StateTable<K, TimestampedValue<V>>,
     {
         let now = self.expiry.now();
         if self.expiry.is_over(self.table.get(hash, key)?.time, now) {
@@ -119,7 +119,7 @@ impl<B> TtlTable<B> {
     }
 }
 
-impl<K: 'static, V: Data, B: StateTable<K, Timed<V>>> StateTable<K, V> for TtlTable<B> {
+impl<K: 'static, V: Data, B: StateTable<K, TimestampedValue<V>>> StateTable<K, V> for TtlTable<B> {
     fn prepare(&mut self, keys: &[(KeyHash, K)]) {
         self.table.prepare(keys);
     }
@@ -143,14 +143,14 @@ impl<K: 'static, V: Data, B: StateTable<K, Timed<V>>> StateTable<K, V> for TtlTa
 
     fn get_or_insert_with(&mut self, hash: KeyHash, key: &K, make: &mut dyn FnMut() -> V) -> &mut V {
         let now = self.check(hash, key).unwrap_or_else(|| self.expiry.now());
-        let timed = self.table.get_or_insert_with(hash, key, &mut || Timed { value: make(), time: now });
+        let timed = self.table.get_or_insert_with(hash, key, &mut || TimestampedValue { value: make(), time: now });
         timed.time = now;
         &mut timed.value
     }
 
     fn put(&mut self, hash: KeyHash, key: &K, value: V) {
         let time = self.expiry.now();
-        self.table.put(hash, key, Timed { value, time });
+        self.table.put(hash, key, TimestampedValue { value, time });
     }
 
     fn remove(&mut self, hash: KeyHash, key: &K) -> Option<V> {
@@ -183,7 +183,7 @@ impl<K: 'static, V: Data, B: StateTable<K, Timed<V>>> StateTable<K, V> for TtlTa
 
     fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>) {
         let time = self.expiry.now();
-        let timed = |(hash, key, value)| (hash, key, Timed { value, time });
+        let timed = |(hash, key, value)| (hash, key, TimestampedValue { value, time });
         self.table.take_in(entries.into_iter().map(timed).collect());
     }
 }

@@ -5,7 +5,7 @@ use tidemill_model::key::{Key, KeyHash};
 use super::any_state::AnyState;
 use super::frozen::entries_of;
 use super::state_table::StateTable;
-use super::time_to_live::{Expiry, Timed, TtlTable};
+use super::time_to_live::{ExpiryChecker, TimestampedValue, TtlTable};
 use super::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
@@ -19,7 +19,7 @@ pub(crate) enum ValueTable<K, V> {
 
 impl<K: Key, V: Data> ValueTable<K, V> {
     /// Opens a table from `tables`, with a time to live if `expiry` is set.
-    pub(crate) fn new(tables: &super::any_state::StateTableFactory<'_>, expiry: Option<Expiry>) -> Self {
+    pub(crate) fn new(tables: &super::any_state::StateTableFactory<'_>, expiry: Option<ExpiryChecker>) -> Self {
         match expiry {
             None => Self::Plain(tables.open()),
             Some(expiry) => Self::Other(Box::new(TtlTable::new(tables.open::<K, _>(), expiry))),
@@ -110,7 +110,7 @@ impl<K: Key, V: Data> AnyState<K> for ValueTable<K, V> {
             (Self::Plain(table), None) => table.restore_section(section),
             (Self::Plain(table), Some(was)) => {
                 let entries = entries_of(section)?.into_iter();
-                let left = |(hash, key, timed): (_, K, Timed<V>)| Some((hash, key, timed.for_ever(was)?));
+                let left = |(hash, key, timed): (_, K, TimestampedValue<V>)| Some((hash, key, timed.for_ever(was)?));
                 table.take_in(entries.filter_map(left).collect());
                 Ok(())
             }

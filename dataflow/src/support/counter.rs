@@ -34,19 +34,19 @@ pub(super) fn current_attempt() -> Option<ExecutionAttemptId> {
 /// One handle's sum, aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-struct PaddedSum(AtomicI64);
+struct CounterShard(AtomicI64);
 
 /// One counter's partial sums. Each handle has its own cell, so subtasks do not contend.
 #[derive(Debug, Default)]
-struct PartialSums {
-    cells: Vec<(ExecutionAttemptId, Arc<PaddedSum>)>,
+struct CounterShards {
+    cells: Vec<(ExecutionAttemptId, Arc<CounterShard>)>,
     /// Sums from dropped handles, shared handles and restored checkpoints.
     settled: BTreeMap<ExecutionAttemptId, i64>,
     /// What ended attempts have reported. Their figures still show it.
     taken: BTreeMap<ExecutionAttemptId, i64>,
 }
 
-impl PartialSums {
+impl CounterShards {
     fn settle(&mut self, attempt: ExecutionAttemptId, amount: i64) {
         let settled = self.settled.entry(attempt).or_default();
         *settled = settled.wrapping_add(amount);
@@ -75,12 +75,12 @@ impl PartialSums {
 /// restored attempt resumes from the checkpoint's counts, as with other state.
 #[derive(Debug, Clone, Default)]
 pub struct Counters {
-    by_name: Arc<Mutex<BTreeMap<String, PartialSums>>>,
+    by_name: Arc<Mutex<BTreeMap<String, CounterShards>>>,
     instruments: Instruments,
 }
 
 impl Counters {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, PartialSums>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, CounterShards>> {
         // No code that can panic runs under the lock.
         self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -134,7 +134,7 @@ impl Counters {
         let mut counters = self.lock();
         let parts = counters.entry(name.to_owned()).or_default();
         let own = owner.map(|attempt| {
-            let cell = Arc::<PaddedSum>::default();
+            let cell = Arc::<CounterShard>::default();
             parts.cells.push((attempt, Arc::clone(&cell)));
             (attempt, cell)
         });
@@ -169,7 +169,7 @@ pub struct Counter {
     counters: Counters,
     name: String,
     /// The owning attempt and its sum. `None` for a handle created outside tasks, which subtasks may share.
-    own: Option<(ExecutionAttemptId, Arc<PaddedSum>)>,
+    own: Option<(ExecutionAttemptId, Arc<CounterShard>)>,
 }
 
 impl Counter {

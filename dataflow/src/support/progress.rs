@@ -15,9 +15,9 @@ type CountedTask = (ExecutionAttemptId, Arc<ProgressCounters>);
 
 /// A view of an executor's progress that never blocks on a task.
 #[derive(Debug, Clone, Default)]
-pub struct ProgressWatch(Arc<Mutex<Vec<CountedTask>>>);
+pub struct ProgressMonitor(Arc<Mutex<Vec<CountedTask>>>);
 
-impl ProgressWatch {
+impl ProgressMonitor {
     /// Sums up all tasks, including those that have ended.
     #[must_use]
     pub fn get(&self) -> Progress {

@@ -62,12 +62,12 @@ mod tests {
     use super::*;
 
     /// A resource that reports who holds a wait group when it is closed. Only `Debug` shows the count.
-    struct CloseObserver {
+    struct WaitGroupDropProbe {
         threads: WaitGroup,
         seen: Sender<String>,
     }
 
-    impl Drop for CloseObserver {
+    impl Drop for WaitGroupDropProbe {
         fn drop(&mut self) {
             let _ = self.seen.send(format!("{:?}", self.threads));
         }
@@ -77,7 +77,7 @@ mod tests {
     fn thread_holds_its_wait_group_until_its_resources_close() {
         for panics in [false, true] {
             let (seen, closed) = bounded(1);
-            let witness = CloseObserver { threads: WaitGroup::new(), seen };
+            let witness = WaitGroupDropProbe { threads: WaitGroup::new(), seen };
             let alone = format!("{:?}", witness.threads);
             let threads = witness.threads.clone();
             let both = format!("{threads:?}");

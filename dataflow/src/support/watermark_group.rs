@@ -16,11 +16,11 @@ pub(crate) struct SharedAlignmentGroup(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     group: WatermarkGroup,
-    members: BTreeMap<MemberId, ResumeHandles>,
+    members: BTreeMap<MemberId, PauseFlagAndWaker>,
 }
 
 #[derive(Debug, Clone)]
-struct ResumeHandles {
+struct PauseFlagAndWaker {
     paused: Arc<AtomicBool>,
     waker: TaskWaker,
 }
@@ -30,7 +30,7 @@ impl SharedAlignmentGroup {
         let paused = Arc::default();
         let mut state = self.lock();
         let id = state.group.join();
-        state.members.insert(id, ResumeHandles { paused: Arc::clone(&paused), waker });
+        state.members.insert(id, PauseFlagAndWaker { paused: Arc::clone(&paused), waker });
         GroupMember { group: self.clone(), id, drift_max, paused }
     }
 

@@ -13,7 +13,7 @@ use tidemill_model::job_graph::{JobEdge, JobVertex};
 use tidemill_model::key_group::KeyGroupRange;
 use tidemill_model::protocol::CollectedRecords;
 
-use crate::checkpoint::{CheckpointNotifications, TaskCheckpoints};
+use crate::checkpoint::{CheckpointNotifications, TaskCheckpointHandles};
 use crate::figures::{SubtaskMeter, ThreadActivity};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::network::{ChannelId, ConnectionLost};
@@ -55,7 +55,7 @@ pub(crate) struct TaskEnvironment {
     /// Checkpoint and drain notifications.
     pub(crate) notices: Arc<CheckpointNotifications>,
     /// `None` if checkpointing is disabled.
-    pub(crate) checkpoints: Option<TaskCheckpoints>,
+    pub(crate) checkpoints: Option<TaskCheckpointHandles>,
 }
 
 /// A subtask's view of its job. The handle is cheap to clone and stays on the subtask's thread.

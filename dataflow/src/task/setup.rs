@@ -16,7 +16,7 @@ use tidemill_storage::JobStorage;
 
 pub(crate) use self::store::KeyedStateLocation;
 use super::context::{COUNTERS, TaskContext};
-use crate::checkpoint::{PreviousSubtaskSnapshot, RestoreOrigin, RestoredSnapshots};
+use crate::checkpoint::{PreviousSubtaskSnapshot, RestoreSourceKind, RestoredSnapshots};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::width::{BatchByteLimits, ChannelCount};
 use crate::id::{OperatorIndex, OutputPort};
@@ -55,7 +55,7 @@ pub(crate) struct TaskResources {
 pub(crate) struct RestoreSource {
     pub(crate) earlier: Vec<PreviousSubtaskSnapshot>,
     pub(crate) storage: JobStorage,
-    pub(crate) origin: RestoreOrigin,
+    pub(crate) origin: RestoreSourceKind,
 }
 
 pub(crate) struct OutputEdge {
@@ -117,7 +117,7 @@ impl TaskSetup {
             .map_err(|error| context.restore_failure(&error))?;
         self.check_in_flight(&restored).map_err(|error| context.restore_failure(&error))?;
         self.restored = Some(restored);
-        if origin == RestoreOrigin::Checkpoint {
+        if origin == RestoreSourceKind::Checkpoint {
             for counted in self.restored_values::<Accumulators>(&context.first_uid().state(COUNTERS))? {
                 context.plan().counters.go_on(context.attempt(), counted);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidemill_model::event::{Event, EventAttempt, EventRecord};
+use tidemill_model::event::{Event, EventRecord, LoggedAttempt};
 
 use super::verdict::Verdict;
 
@@ -46,7 +46,7 @@ pub fn no_older_epoch(events: &[EventRecord]) -> Verdict {
 
 /// L4: each attempt starts at most once.
 pub fn one_execution(events: &[EventRecord]) -> Verdict {
-    let mut started: BTreeMap<EventAttempt, u64> = BTreeMap::new();
+    let mut started: BTreeMap<LoggedAttempt, u64> = BTreeMap::new();
     let mut starts = 0;
     for record in in_order(events) {
         match &record.event {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidemill_model::event::{Event, EventFile, EventRecord};
+use tidemill_model::event::{Event, EventRecord, LoggedFile};
 use tidemill_model::id::JobId;
 
 use super::lead;
@@ -68,9 +68,9 @@ pub fn loud(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     Verdict::valid(format!("the job failed by its damaged checkpoint {damaged}: {}", job.words))
 }
 
-fn needed(events: &[EventRecord], of: JobId) -> BTreeMap<u64, &[EventFile]> {
+fn needed(events: &[EventRecord], of: JobId) -> BTreeMap<u64, &[LoggedFile]> {
     let complete = |record: &'_ EventRecord| matches!(&record.event, Event::CkptComplete { job, .. } if *job == of);
-    let mut needed: BTreeMap<u64, &[EventFile]> = BTreeMap::new();
+    let mut needed: BTreeMap<u64, &[LoggedFile]> = BTreeMap::new();
     for record in events.iter().filter(|record| complete(record)) {
         if let Event::CkptComplete { id, files, .. } = &record.event {
             needed.insert(*id, files);
@@ -121,8 +121,8 @@ fn garbage(record: &SequenceRecord, events: &[EventRecord], job: JobId) -> Optio
 
 fn unneeded<'a>(
     look: &CheckpointSample,
-    files: &'a [EventFile],
-    needed: &BTreeMap<u64, &[EventFile]>,
+    files: &'a [LoggedFile],
+    needed: &BTreeMap<u64, &[LoggedFile]>,
 ) -> impl Iterator<Item = &'a str> {
     let oldest = look.retained.iter().map(|id| id.0).min().unwrap_or(0);
     // If a retained checkpoint's file list was not logged, no file can be classified as garbage.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidemill_model::event::{Event, EventAttempt, EventRecord};
+use tidemill_model::event::{Event, EventRecord, LoggedAttempt};
 use tidemill_model::id::JobId;
 
 /// Response of a command that was applied successfully.
@@ -21,9 +21,9 @@ pub struct Timeline<'a> {
     /// Logged manifest hashes, by id of the completed checkpoint.
     pub manifests: BTreeMap<u64, Vec<&'a str>>,
     /// Acknowledgements: attempt, checkpoint id and state hash.
-    pub acknowledged: Vec<(EventAttempt, u64, &'a str)>,
+    pub acknowledged: Vec<(LoggedAttempt, u64, &'a str)>,
     pub restored: Vec<RestoredAttempt<'a>>,
-    pub started: Vec<EventAttempt>,
+    pub started: Vec<LoggedAttempt>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct CheckpointCompletion<'a> {
 
 #[derive(Debug, Clone, Copy)]
 pub struct RestoredAttempt<'a> {
-    pub attempt: EventAttempt,
+    pub attempt: LoggedAttempt,
     pub checkpoint: u64,
     /// Hash of the restored state; `None`: not logged.
     pub sha: Option<&'a str>,

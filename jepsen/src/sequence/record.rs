@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
-use tidemill_model::event::EventFile;
+use tidemill_model::event::LoggedFile;
 use tidemill_model::id::{CheckpointId, JobId};
 
 use super::note::{self, ReaderLogLine};
@@ -84,7 +84,7 @@ pub struct CheckpointSample {
     pub latest: Option<CheckpointId>,
     pub retained: Vec<CheckpointId>,
     /// Files in the job's folder; `None`: the listing failed, or the two responses differ.
-    pub files: Option<Vec<EventFile>>,
+    pub files: Option<Vec<LoggedFile>>,
 }
 
 impl SequenceRecord {

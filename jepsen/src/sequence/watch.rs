@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tidemill::job_client::{JobClient, JobDetails};
-use tidemill_model::event::EventFile;
+use tidemill_model::event::LoggedFile;
 use tidemill_model::id::{CheckpointId, JobId};
 use tokio::task::JoinHandle;
 
@@ -146,7 +146,7 @@ fn retained(details: &JobDetails) -> Vec<CheckpointId> {
 }
 
 /// Lists files recursively with their lengths; `None` if listing fails, for example before the first checkpoint.
-fn list(folder: &Path) -> Option<Vec<EventFile>> {
+fn list(folder: &Path) -> Option<Vec<LoggedFile>> {
     let mut found = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(below) = folders.pop() {
@@ -156,7 +156,7 @@ fn list(folder: &Path) -> Option<Vec<EventFile>> {
             match entry.metadata() {
                 Ok(metadata) if metadata.is_dir() => folders.push(path),
                 Ok(metadata) => {
-                    found.push(EventFile { path: path.to_string_lossy().into_owned(), bytes: metadata.len() });
+                    found.push(LoggedFile { path: path.to_string_lossy().into_owned(), bytes: metadata.len() });
                 }
                 Err(_) => {}
             }

@@ -8,7 +8,7 @@ use tidemill_jepsen::schedule::{ExpectedEnd, Fault};
 use tidemill_jepsen::sequence::note::ReaderEventKind;
 use tidemill_jepsen::sequence::record::{FileSample, OutputSample};
 use tidemill_jepsen::sequence::{ChecksummedNumber, KeyCount, key_of};
-use tidemill_model::event::{EventFile, EventRecord};
+use tidemill_model::event::{EventRecord, LoggedFile};
 use tidemill_model::id::CheckpointId;
 
 use crate::sequence_run::{JOB, PHASE, RECORDS, applied, good, look, note, of_attempt};
@@ -182,7 +182,7 @@ const LEFTOVERS: [Case; 7] = [
         let late = look(15 * SECOND, &[65, 66]);
         run.sequences[0].checkpoint_looks.insert(2, late);
         for look in &mut run.sequences[0].checkpoint_looks[2..] {
-            look.files.as_mut().expect("looked at").push(EventFile { path: "3/a".to_owned(), bytes: 1 });
+            look.files.as_mut().expect("looked at").push(LoggedFile { path: "3/a".to_owned(), bytes: 1 });
         }
     }),
     ("too little was restored", "V1", "unknown", |run| run.phases[0].minimum.restores = 3),

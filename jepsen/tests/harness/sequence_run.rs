@@ -9,7 +9,7 @@ use tidemill_jepsen::schedule::{ExpectedEnd, Fault, MinimumCounts, PhaseJob};
 use tidemill_jepsen::sequence::note::{ReaderEventKind, ReaderLogLine};
 use tidemill_jepsen::sequence::record::{CheckpointSample, FileSample, JobRecord, OutputSample, SequenceRecord};
 use tidemill_jepsen::sequence::{ChecksummedNumber, KeyCount, key_of};
-use tidemill_model::event::{EventFile, EventRecord};
+use tidemill_model::event::{EventRecord, LoggedFile};
 use tidemill_model::id::{CheckpointId, JobId};
 
 use crate::support::{SECOND, event};
@@ -79,10 +79,10 @@ pub(crate) fn note(at: u64, split: u64, offset: u64, did: ReaderEventKind) -> Re
 }
 
 pub(crate) fn look(at: u64, retained: &[u64]) -> CheckpointSample {
-    let mut files: Vec<EventFile> =
-        retained.iter().map(|id| EventFile { path: format!("{id}/a"), bytes: 100 }).collect();
+    let mut files: Vec<LoggedFile> =
+        retained.iter().map(|id| LoggedFile { path: format!("{id}/a"), bytes: 100 }).collect();
     // A pending checkpoint has a file too.
-    files.push(EventFile { path: format!("{}/a", retained.last().map_or(1, |id| id + 1)), bytes: 7 });
+    files.push(LoggedFile { path: format!("{}/a", retained.last().map_or(1, |id| id + 1)), bytes: 7 });
     CheckpointSample {
         job: job(),
         from: at,

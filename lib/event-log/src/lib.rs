@@ -19,7 +19,7 @@ use std::thread;
 use std::time::Duration;
 
 pub use manifest::{manifest_files, manifest_sha, state_sha};
-use tidemill_model::event::{Event, EventProcess, EventRecord, EventRole};
+use tidemill_model::event::{Event, EventRecord, LoggedProcess, ProcessRole};
 
 /// Queue capacity in records, sized for a burst of applied commands and deployments.
 const QUEUE: usize = 16_384;
@@ -41,7 +41,7 @@ pub struct EventLog {
 
 #[derive(Debug)]
 struct Writer {
-    process: EventProcess,
+    process: LoggedProcess,
     /// `None` only during drop.
     queue: Option<SyncSender<EventRecord>>,
     /// Disconnects when the writer thread exits.
@@ -55,9 +55,9 @@ impl EventLog {
     }
 
     /// Opens this process's log file in `dir`, creating the folder if needed. `None` disables the log.
-    pub fn open(dir: Option<&Path>, role: EventRole, name: &str) -> Result<Self, Error> {
+    pub fn open(dir: Option<&Path>, role: ProcessRole, name: &str) -> Result<Self, Error> {
         let Some(dir) = dir else { return Ok(Self::off()) };
-        let process = EventProcess {
+        let process = LoggedProcess {
             host: nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned(),
             pid: std::process::id(),
             boot_id: std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned(),
@@ -69,7 +69,7 @@ impl EventLog {
         Ok(log)
     }
 
-    fn start(dir: &Path, process: EventProcess) -> io::Result<Self> {
+    fn start(dir: &Path, process: LoggedProcess) -> io::Result<Self> {
         std::fs::create_dir_all(dir)?;
         let path = dir.join(file_name(&process));
         let file = OpenOptions::new().create(true).append(true).open(&path)?;
@@ -133,7 +133,7 @@ impl Drop for Writer {
 }
 
 /// Returns a file name that is unique among the machine's running processes.
-fn file_name(process: &EventProcess) -> String {
+fn file_name(process: &LoggedProcess) -> String {
     let fits = |character: char| character.is_ascii_alphanumeric() || character == '-' || character == '_';
     let name: String = process.name.chars().map(|character| if fits(character) { character } else { '_' }).collect();
     format!("{}-{name}-{}.jsonl", process.role.name(), process.pid)
@@ -165,7 +165,7 @@ mod tests {
     fn events_are_written_in_order_and_before_the_log_ends() {
         let dir = tempfile::tempdir().expect("a folder");
         let log =
-            EventLog::open(Some(&dir.path().join("events")), EventRole::Coordinator, "127.0.0.1:1").expect("open");
+            EventLog::open(Some(&dir.path().join("events")), ProcessRole::Coordinator, "127.0.0.1:1").expect("open");
         for index in 0..100 {
             log.write(|| Event::GcDelete { path: index.to_string() });
         }
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn disabled_log_does_not_construct_events() {
-        let log = EventLog::open(None, EventRole::Coordinator, "c1").expect("off");
+        let log = EventLog::open(None, ProcessRole::Coordinator, "c1").expect("off");
         assert!(!log.is_on());
         log.write(|| unreachable!("the log is disabled"));
     }
@@ -190,7 +190,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let file = dir.path().join("file");
         std::fs::write(&file, "").expect("write");
-        let error = EventLog::open(Some(&file), EventRole::Coordinator, "c1").expect_err("a file is no folder");
+        let error = EventLog::open(Some(&file), ProcessRole::Coordinator, "c1").expect_err("a file is no folder");
         assert!(error.to_string().contains(&*file.to_string_lossy()), "{error}");
     }
 
@@ -198,11 +198,11 @@ mod tests {
     fn full_queue_counts_its_dropped_records() {
         let (queue, records) = sync_channel(2);
         let (_end, ended) = sync_channel(0);
-        let process = EventProcess {
+        let process = LoggedProcess {
             host: String::new(),
             pid: 1,
             boot_id: String::new(),
-            role: EventRole::TaskManager,
+            role: ProcessRole::TaskManager,
             name: String::new(),
         };
         let ended = Mutex::new(ended);

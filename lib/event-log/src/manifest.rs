@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use sha2::{Digest, Sha256};
 use tidemill_model::checkpoint::{StateHandle, SubtaskState};
-use tidemill_model::event::EventFile;
+use tidemill_model::event::LoggedFile;
 use tidemill_model::id::ExecutionVertexId;
 
 /// Hashes one subtask's part of a checkpoint.
@@ -35,7 +35,7 @@ pub fn manifest_sha(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> Strin
 }
 
 /// Lists the files that a checkpoint references, each with its minimum length.
-pub fn manifest_files(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> Vec<EventFile> {
+pub fn manifest_files(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> Vec<LoggedFile> {
     let mut files: BTreeMap<&str, u64> = BTreeMap::new();
     for handle in states.values().flat_map(|state| &state.0) {
         if let StateHandle::File { path, offset, length, .. } = handle {
@@ -43,7 +43,7 @@ pub fn manifest_files(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> Vec
             *bytes = (*bytes).max(offset.saturating_add(*length));
         }
     }
-    files.into_iter().map(|(path, bytes)| EventFile { path: path.to_owned(), bytes }).collect()
+    files.into_iter().map(|(path, bytes)| LoggedFile { path: path.to_owned(), bytes }).collect()
 }
 
 fn hex(hash: Sha256) -> String {
@@ -87,7 +87,7 @@ mod tests {
         let second = SubtaskState(vec![range("7/a", 0, 10)]);
         let vertex = |subtask| ExecutionVertexId { vertex: JobVertexId(1), subtask: SubtaskIndex(subtask) };
         let files = manifest_files(&[(vertex(0), first), (vertex(1), second)].into());
-        let file = |path: &str, bytes| EventFile { path: path.to_owned(), bytes };
+        let file = |path: &str, bytes| LoggedFile { path: path.to_owned(), bytes };
         assert_eq!(files, [file("6/b", 3), file("7/a", 15)]);
     }
 }

@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
-use tidemill_model::security::{Digest, Sealed};
+use tidemill_model::security::{Digest, EncryptedBytes};
 
 use crate::{Error, files};
 
@@ -47,16 +47,16 @@ impl ClusterKey {
     }
 
     /// Encrypts `plain`. The result opens only for the same `purpose`, so it cannot be moved to another name.
-    pub fn seal(&self, purpose: &str, plain: &[u8]) -> Sealed {
+    pub fn seal(&self, purpose: &str, plain: &[u8]) -> EncryptedBytes {
         let nonce: [u8; NONCE_LEN] = random();
         let mut body = plain.to_vec();
         self.cipher()
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(purpose), &mut body)
             .expect("secrets are far below the cipher's limit");
-        Sealed([&nonce[..], &body].concat())
+        EncryptedBytes([&nonce[..], &body].concat())
     }
 
-    pub fn open(&self, purpose: &str, sealed: &Sealed) -> Result<Vec<u8>, Error> {
+    pub fn open(&self, purpose: &str, sealed: &EncryptedBytes) -> Result<Vec<u8>, Error> {
         let (nonce, body) = sealed.0.split_first_chunk().ok_or(Error::WrongKey)?;
         let mut body = body.to_vec();
         let plain = self.cipher().open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(purpose), &mut body);
@@ -89,7 +89,7 @@ mod tests {
             let mut changed = sealed.clone();
             changed.0[index] ^= 1;
             assert!(key.open("ann/database", &changed).is_err());
-            assert!(key.open("ann/database", &Sealed(sealed.0[..index].to_vec())).is_err());
+            assert!(key.open("ann/database", &EncryptedBytes(sealed.0[..index].to_vec())).is_err());
         }
     }
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use crate::checkpoint::{CheckpointSettings, CheckpointingMode};
 use crate::job::{JobSettings, StateBackend};
 use crate::restart::RestartStrategy;
-use crate::savepoint::{SavepointRestore, UnclaimedState};
+use crate::savepoint::{SavepointRestore, UnclaimedStatePolicy};
 
 pub use document::markdown;
 pub use error::Error;
@@ -196,9 +196,9 @@ impl Configuration {
             savepoint: self.get(&EXECUTION_STATE_RECOVERY_PATH).map(|path| SavepointRestore {
                 path,
                 unclaimed: if self.get(&EXECUTION_STATE_RECOVERY_IGNORE_UNCLAIMED) {
-                    UnclaimedState::Leave
+                    UnclaimedStatePolicy::Leave
                 } else {
-                    UnclaimedState::Refuse
+                    UnclaimedStatePolicy::Refuse
                 },
             }),
             executor_memory_bytes: self.get(&EXECUTOR_MEMORY_LIMIT),

@@ -6,11 +6,11 @@ use uuid::Uuid;
 use super::*;
 
 fn record(event: Event) -> EventRecord {
-    let process = EventProcess {
+    let process = LoggedProcess {
         host: "c1".to_owned(),
         pid: 42,
         boot_id: "b".to_owned(),
-        role: EventRole::Coordinator,
+        role: ProcessRole::Coordinator,
         name: "coordinator-1".to_owned(),
     };
     EventRecord { mono_ns: 1, wall_ns: u64::MAX, process, event }
@@ -18,7 +18,7 @@ fn record(event: Event) -> EventRecord {
 
 #[test]
 fn event_line_is_a_flat_object() {
-    let call = EventCall {
+    let call = LoggedLeaderCommand {
         kind: "deploy".to_owned(),
         term: LeaderEpoch(7),
         max_term: LeaderEpoch(9),
@@ -36,7 +36,7 @@ fn event_line_is_a_flat_object() {
 fn records_are_read_back_as_they_were_written() {
     let job = JobId(Uuid::now_v7());
     let task_manager = TaskManagerId(Uuid::now_v7());
-    let attempt = EventAttempt { job, vertex: JobVertexId(3), subtask: SubtaskIndex(1), attempt: AttemptNumber(4) };
+    let attempt = LoggedAttempt { job, vertex: JobVertexId(3), subtask: SubtaskIndex(1), attempt: AttemptNumber(4) };
     let events = [
         Event::LeaderStart { term: LeaderEpoch(5), raft_term: 2, node: NodeId(1) },
         Event::ProposalApplied {
@@ -45,7 +45,7 @@ fn records_are_read_back_as_they_were_written() {
             index: 6,
             kind: "SubmitJob".to_owned(),
             job: Some(job),
-            decided: EventDecision { ckpt: Some(3), manifest_sha: Some("a".to_owned()), attempt: None },
+            decided: LoggedCommandEffect { ckpt: Some(3), manifest_sha: Some("a".to_owned()), attempt: None },
             response: "done".to_owned(),
             effective: true,
         },
@@ -55,7 +55,7 @@ fn records_are_read_back_as_they_were_written() {
             index: 7,
             kind: "RegisterBlob".to_owned(),
             job: None,
-            decided: EventDecision::default(),
+            decided: LoggedCommandEffect::default(),
             response: "done".to_owned(),
             effective: true,
         },

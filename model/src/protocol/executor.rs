@@ -19,7 +19,7 @@ use crate::status::ExecutorFigures;
 
 /// The first message to an executor. The agent writes it before starting the process.
 #[derive(Debug)]
-pub struct ExecutorLaunch {
+pub struct ExecutorLaunchConfig {
     pub spec: JobSpec,
     pub cluster: ClusterId,
     pub task_manager: TaskManagerId,

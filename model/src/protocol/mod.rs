@@ -5,9 +5,9 @@ mod task_manager;
 mod text;
 
 pub use executor::{
-    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunch, ExecutorMessage, InputWatermark, Progress,
+    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark, Progress,
 };
 pub use task_manager::{
-    AddressedCommand, ExecutorProcess, FinalizationKind, FinalizationReport, Report, TaskManagerCommand,
-    TaskManagerHello, TaskManagerMessage,
+    ExecutorProcess, FencedCommand, FinalizationKind, FinalizationReport, Report, TaskManagerCommand, TaskManagerHello,
+    TaskManagerMessage,
 };

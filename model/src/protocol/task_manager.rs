@@ -131,7 +131,7 @@ pub enum TaskManagerCommand {
 
 /// A command with the leader's fencing token and the only incarnation that may execute it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AddressedCommand {
+pub struct FencedCommand {
     pub epoch: LeaderEpoch,
     pub task_manager: TaskManagerId,
     pub command: TaskManagerCommand,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidemill_model::id::SubtaskIndex;
 use tidemill_model::protocol::{
-    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunch, ExecutorMessage, InputWatermark, Progress,
+    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark, Progress,
 };
 
 use super::task_manager::{kind_from_pb, kind_to_pb};
@@ -18,8 +18,8 @@ use crate::pb;
 use crate::pb::executor_command::{CancelTasks, Command, FinalizeExecutor};
 use crate::pb::executor_event::{self, AttemptChanged, Event, Finalized, Ready};
 
-impl From<ExecutorLaunch> for pb::ExecutorCommand {
-    fn from(launch: ExecutorLaunch) -> Self {
+impl From<ExecutorLaunchConfig> for pb::ExecutorCommand {
+    fn from(launch: ExecutorLaunchConfig) -> Self {
         let start = pb::ExecutorStart {
             spec: Some(launch.spec.into()),
             cluster_id: uuid_bytes(launch.cluster.0),
@@ -36,7 +36,7 @@ impl From<ExecutorLaunch> for pb::ExecutorCommand {
     }
 }
 
-impl TryFrom<pb::ExecutorStart> for ExecutorLaunch {
+impl TryFrom<pb::ExecutorStart> for ExecutorLaunchConfig {
     type Error = Error;
 
     fn try_from(start: pb::ExecutorStart) -> Result<Self, Error> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidemill_model::checkpoint::{CheckpointSettings, CheckpointingMode, ExternalizedRetention};
 use tidemill_model::job::{JobSettings, RuntimeMode, StateBackend};
 use tidemill_model::restart::RestartStrategy;
-use tidemill_model::savepoint::{SavepointRestore, UnclaimedState};
+use tidemill_model::savepoint::{SavepointRestore, UnclaimedStatePolicy};
 
 use super::{Error, millis, required};
 use crate::pb;
@@ -186,7 +186,7 @@ impl From<JobSettings> for pb::JobSettings {
             executor_memory_bytes: settings.executor_memory_bytes,
             savepoint: settings.savepoint.map(|savepoint| pb::SavepointRestore {
                 path: savepoint.path,
-                leave_unclaimed: savepoint.unclaimed == UnclaimedState::Leave,
+                leave_unclaimed: savepoint.unclaimed == UnclaimedStatePolicy::Leave,
             }),
             state_backend: state_backend.into(),
             state_slot_memory_bytes,
@@ -205,7 +205,11 @@ impl TryFrom<pb::JobSettings> for JobSettings {
             executor_memory_bytes: settings.executor_memory_bytes,
             savepoint: settings.savepoint.map(|savepoint| SavepointRestore {
                 path: savepoint.path,
-                unclaimed: if savepoint.leave_unclaimed { UnclaimedState::Leave } else { UnclaimedState::Refuse },
+                unclaimed: if savepoint.leave_unclaimed {
+                    UnclaimedStatePolicy::Leave
+                } else {
+                    UnclaimedStatePolicy::Refuse
+                },
             }),
             state_backend: state_backend(settings.state_backend, settings.state_slot_memory_bytes)?,
         })

@@ -6,7 +6,7 @@ use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{AttemptNumber, ClusterId, LeaderEpoch, TaskManagerName};
 use tidemill_model::job::JobSpec;
 use tidemill_model::protocol::{
-    AddressedCommand, ExecutorProcess, FinalizationKind, FinalizationReport, Progress, Report, TaskManagerCommand,
+    ExecutorProcess, FencedCommand, FinalizationKind, FinalizationReport, Progress, Report, TaskManagerCommand,
     TaskManagerHello, TaskManagerMessage,
 };
 use tidemill_model::slot::SlotOffer;
@@ -68,7 +68,7 @@ pub fn welcome_to_pb(cluster: ClusterId, heartbeat_interval: Duration, heartbeat
 }
 
 /// Encodes a command. The leader's engine knows no cluster id, so the session supplies `welcome`.
-pub fn command_to_pb(command: AddressedCommand, welcome: &pb::Welcome) -> pb::CoordinatorMessage {
+pub fn command_to_pb(command: FencedCommand, welcome: &pb::Welcome) -> pb::CoordinatorMessage {
     let message = match command.command {
         TaskManagerCommand::Welcome => ToTaskManager::Welcome(welcome.clone()),
         TaskManagerCommand::HeartbeatAnswer { sequence, avoided } => {
@@ -104,7 +104,7 @@ pub fn command_to_pb(command: AddressedCommand, welcome: &pb::Welcome) -> pb::Co
     }
 }
 
-impl TryFrom<pb::CoordinatorMessage> for AddressedCommand {
+impl TryFrom<pb::CoordinatorMessage> for FencedCommand {
     type Error = Error;
 
     fn try_from(message: pb::CoordinatorMessage) -> Result<Self, Error> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidemill_model::id::{BlobId, ClusterId, ExecutionAttemptId, JobId, LeaderEpoch, TaskManagerId};
 use tidemill_model::job::JobSpec;
 use tidemill_model::mutant::{self, Mutant};
-use tidemill_model::protocol::{AddressedCommand, ExecutorProcess, Progress, Report, TaskManagerMessage};
+use tidemill_model::protocol::{ExecutorProcess, FencedCommand, Progress, Report, TaskManagerMessage};
 use tidemill_model::slot::SlotOffer;
 use tidemill_model::time::Instant;
 
@@ -153,7 +153,7 @@ impl Agent {
             Event::Welcomed { epoch, task_manager, cluster } => {
                 self.welcomed(epoch, task_manager, cluster, &mut outbox);
             }
-            Event::Commanded(AddressedCommand { epoch, task_manager, command }) => {
+            Event::Commanded(FencedCommand { epoch, task_manager, command }) => {
                 if self.lawful(epoch, task_manager, &mut outbox) {
                     self.directed(now, command, &mut outbox);
                 }

@@ -25,7 +25,7 @@ use tidemill_model::id::{
 use tidemill_model::job::{ArtifactProgram, JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{Fingerprint, JobGraph, JobVertex, OperatorDescriptor, SlotSharingGroup};
 use tidemill_model::protocol::{
-    AddressedCommand, CollectedRecords, ExecutorEvent, ExecutorMessage, FinalizationKind, Report, TaskManagerCommand,
+    CollectedRecords, ExecutorEvent, ExecutorMessage, FencedCommand, FinalizationKind, Report, TaskManagerCommand,
 };
 use tidemill_model::slot::{SlotId, SlotOffer};
 use tidemill_model::time::{Instant, Timestamp};
@@ -143,7 +143,7 @@ impl AgentFixture {
     }
 
     fn directed(&mut self, command: TaskManagerCommand) -> String {
-        self.step(Event::Commanded(AddressedCommand { epoch: LeaderEpoch(5), task_manager: HERE, command }))
+        self.step(Event::Commanded(FencedCommand { epoch: LeaderEpoch(5), task_manager: HERE, command }))
     }
 
     fn deploy(&mut self, attempt: u32, subtasks: &[u32]) -> String {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use tidemill_model::execution::{CollectedPart, Failure};
 use tidemill_model::id::{BlobId, ClusterId, ExecutionAttemptId, LeaderEpoch, TaskManagerId};
-use tidemill_model::protocol::{AddressedCommand, ExecutorMessage};
+use tidemill_model::protocol::{ExecutorMessage, FencedCommand};
 
 use super::executor_lifecycle::ExecutorId;
 
@@ -64,7 +64,7 @@ pub enum Event {
         task_manager: TaskManagerId,
         cluster: ClusterId,
     },
-    Commanded(AddressedCommand),
+    Commanded(FencedCommand),
     SessionLost,
     ArtifactReady {
         artifact: BlobId,

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use tidemill_event_log::{EventLog, state_sha};
 use tidemill_model::checkpoint::{CheckpointAction, CheckpointOutcome, CheckpointReport};
-use tidemill_model::event::{Event as Written, EventCall};
+use tidemill_model::event::{Event as Written, LoggedLeaderCommand};
 use tidemill_model::execution::{ExecutionState, Finalization, TerminalState};
 use tidemill_model::id::{
     AttemptNumber, CheckpointId, ExecutionAttemptId, JobId, JobVertexId, LeaderEpoch, TaskManagerId,
 };
 use tidemill_model::job_graph::JobVertex;
 use tidemill_model::protocol::{
-    AddressedCommand, ExecutorEvent, ExecutorMessage, FinalizationKind, FinalizationReport, TaskManagerCommand,
+    ExecutorEvent, ExecutorMessage, FencedCommand, FinalizationKind, FinalizationReport, TaskManagerCommand,
 };
 
 use crate::engine::{Action, Agent, Event};
@@ -30,8 +30,8 @@ pub(crate) struct EventObserver {
 
 /// Data captured from an event before the agent consumes it.
 pub(crate) enum EventCapture {
-    Welcome(EventCall),
-    Command(EventCall, Vec<Written>),
+    Welcome(LoggedLeaderCommand),
+    Command(LoggedLeaderCommand, Vec<Written>),
     Checkpoint(CheckpointReport),
     /// Any other event that may start or stop attempts.
     Other,
@@ -51,7 +51,7 @@ impl EventObserver {
             Event::Welcomed { epoch, task_manager, .. } => {
                 Some(EventCapture::Welcome(self.call("welcome", *epoch, *task_manager, None, None)))
             }
-            Event::Commanded(AddressedCommand { epoch, task_manager, command }) => {
+            Event::Commanded(FencedCommand { epoch, task_manager, command }) => {
                 let (kind, job, attempt) = describe(command);
                 let mut call = self.call(kind, *epoch, *task_manager, job, attempt);
                 if let TaskManagerCommand::Checkpoint(command) = command {
@@ -109,8 +109,8 @@ impl EventObserver {
         task_manager: TaskManagerId,
         job: Option<JobId>,
         attempt: Option<AttemptNumber>,
-    ) -> EventCall {
-        EventCall { kind: kind.to_owned(), term, max_term: term, task_manager, job, attempt, ckpt: None }
+    ) -> LoggedLeaderCommand {
+        LoggedLeaderCommand { kind: kind.to_owned(), term, max_term: term, task_manager, job, attempt, ckpt: None }
     }
 
     /// Updates `sinks` on deployment and release.
@@ -152,7 +152,7 @@ impl EventObserver {
     }
 
     /// Logs and returns whether the agent accepted the call.
-    fn judge(&self, mut call: EventCall, actions: &[Action], fence: LeaderEpoch) -> bool {
+    fn judge(&self, mut call: LoggedLeaderCommand, actions: &[Action], fence: LeaderEpoch) -> bool {
         call.max_term = fence;
         let refusal = actions.iter().find_map(|action| match action {
             Action::Refuse { reason } | Action::DropSession { reason } => Some(reason),

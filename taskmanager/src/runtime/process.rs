@@ -20,7 +20,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::{ArtifactProgram, Program};
 use tidemill_model::log::LogStream;
-use tidemill_model::protocol::ExecutorLaunch;
+use tidemill_model::protocol::ExecutorLaunchConfig;
 use tidemill_proto::pb;
 use tidemill_security::local_user;
 use tokio::io::Interest;
@@ -236,7 +236,7 @@ fn write_first_frames(
     fetched: LeaderProvidedConfig,
 ) -> io::Result<Bytes> {
     let (folder, local_state) = folders;
-    let launch = ExecutorLaunch {
+    let launch = ExecutorLaunchConfig {
         spec: start.spec.as_ref().clone(),
         cluster: start.cluster,
         task_manager,

@@ -10,7 +10,7 @@ use tidemill_model::config::{
     Configuration, TASKMANAGER_REGISTRATION_INITIAL_BACKOFF, TASKMANAGER_REGISTRATION_MAX_BACKOFF,
 };
 use tidemill_model::id::LeaderEpoch;
-use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerHello};
+use tidemill_model::protocol::{FencedCommand, TaskManagerCommand, TaskManagerHello};
 use tidemill_proto::pb::coordinator_message::Message as FromLeader;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
 use tidemill_proto::version::CAN_ENROLL_METADATA;
@@ -319,11 +319,11 @@ impl Session {
 
 /// Passes a command to the agent. Skips an undecodable message, because a retransmission would fail too.
 async fn receive(message: pb::CoordinatorMessage, sessions: &LeaderConnector) {
-    match AddressedCommand::try_from(message) {
-        Ok(AddressedCommand { command: TaskManagerCommand::HeartbeatAnswer { avoided, .. }, .. }) => {
+    match FencedCommand::try_from(message) {
+        Ok(FencedCommand { command: TaskManagerCommand::HeartbeatAnswer { avoided, .. }, .. }) => {
             sessions.avoided.send_replace(avoided);
         }
-        Ok(AddressedCommand { command: TaskManagerCommand::Welcome, .. }) => {}
+        Ok(FencedCommand { command: TaskManagerCommand::Welcome, .. }) => {}
         Ok(command) => {
             let _agent_ended = sessions.inbox.send(AgentMessage::Event(Event::Commanded(command))).await;
         }

@@ -17,7 +17,7 @@ use tidemill_model::config::{
     TASKMANAGER_MEMORY_PROCESS_SIZE, TASKMANAGER_NUMBER_OF_TASK_SLOTS, TASKMANAGER_ORPHAN_TIMEOUT,
     TASKMANAGER_RESOURCE_ID, bare_host, with_port,
 };
-use tidemill_model::event::EventRole;
+use tidemill_model::event::ProcessRole;
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{LeaderEpoch, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::TaskManagerHello;
@@ -176,7 +176,7 @@ impl TaskManager {
             enrolment,
             executors: ExecutorSettings { user: executor_user, threads_max, delegated: DelegatedCgroup::enter().await },
             settings,
-            events: EventLog::open(events_dir.as_deref(), EventRole::TaskManager, &name)?,
+            events: EventLog::open(events_dir.as_deref(), ProcessRole::TaskManager, &name)?,
             name: TaskManagerName(name),
             data_address,
             http_address: http_listener.local_addr()?,

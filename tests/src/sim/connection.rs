@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
+use tidemill_model::protocol::{FencedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::event::{Actor, ActorMessage, ConnectionId, Event, ToCoordinator, ToTaskManager};
@@ -32,7 +32,7 @@ pub(crate) struct Connection {
     accepted: bool,
     broken: bool,
     /// The latest commands sent to the task manager.
-    recent: VecDeque<AddressedCommand>,
+    recent: VecDeque<FencedCommand>,
 }
 
 impl Connection {

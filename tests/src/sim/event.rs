@@ -6,7 +6,7 @@ use std::rc::Rc;
 use tidemill_coordinator::engine::leader::{JobMasterEvent, ResourceManagerEvent};
 use tidemill_coordinator::engine::replicated::{Command, Garbage};
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch, TaskManagerId};
-use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
+use tidemill_model::protocol::{FencedCommand, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_taskmanager::engine::{self as agent, ExecutorId};
 
 use super::client::{Reply, Request};
@@ -27,7 +27,7 @@ pub(crate) enum ToCoordinator {
 
 #[derive(Debug, Clone)]
 pub(crate) enum ToTaskManager {
-    Command(AddressedCommand),
+    Command(FencedCommand),
     /// The coordinator is not the leader; contains the leader, if known.
     Refused(Option<Node>),
     End,
@@ -199,7 +199,7 @@ pub(crate) enum Event {
     /// A delayed command from a closed stream.
     Late {
         place: usize,
-        command: Box<AddressedCommand>,
+        command: Box<FencedCommand>,
     },
     Request {
         to: Node,

@@ -5,7 +5,7 @@ use tidemill_coordinator::engine::leader::{
 };
 use tidemill_coordinator::engine::replicated::{CommandBody, Garbage, JobState};
 use tidemill_model::id::{JobId, LeaderEpoch, TaskManagerId};
-use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
+use tidemill_model::protocol::{FencedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::Proposer;
@@ -124,6 +124,6 @@ impl World {
         let Some(&connection) = leadership.sessions.get(&session) else { return };
         let state = &self.coordinators[node].state;
         self.watch.observe(&ObservedEvent::Sent { epoch, task_manager, command: &command, state });
-        self.send_down(connection, ToTaskManager::Command(AddressedCommand { epoch, task_manager, command }));
+        self.send_down(connection, ToTaskManager::Command(FencedCommand { epoch, task_manager, command }));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Models `taskmanager/src/runtime/session.rs`.
 
-use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerMessage};
+use tidemill_model::protocol::{FencedCommand, TaskManagerCommand, TaskManagerMessage};
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::connection::Connection;
@@ -186,7 +186,7 @@ impl World {
             }
             (
                 Session::Serving { connection, .. },
-                ToTaskManager::Command(AddressedCommand { epoch, task_manager, command }),
+                ToTaskManager::Command(FencedCommand { epoch, task_manager, command }),
             ) if connection == id => {
                 self.places[place].search.session = Session::Serving { connection, heard: self.now };
                 self.directed(place, epoch, task_manager, command);
@@ -215,7 +215,7 @@ impl World {
     }
 
     /// Handles `Welcome`. The agent raises its fence, then sends its report before any other message.
-    fn welcomed(&mut self, place: usize, id: ConnectionId, command: AddressedCommand) {
+    fn welcomed(&mut self, place: usize, id: ConnectionId, command: FencedCommand) {
         if command.command != TaskManagerCommand::Welcome {
             self.leave(place, id);
             return self.miss(place);

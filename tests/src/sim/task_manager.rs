@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{ClusterId, LeaderEpoch, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::{
-    AddressedCommand, FinalizationKind, FinalizationReport, TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
+    FencedCommand, FinalizationKind, FinalizationReport, TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
 };
 use tidemill_model::slot::SlotOffer;
 use tidemill_taskmanager::engine::{Action, Agent, Event as AgentEvent, ExecutorId, Settings};
@@ -168,7 +168,7 @@ impl World {
         let id = self.places[place].id;
         let before = self.places[place].agent.fence();
         let now = self.places[place].life.clock.instant(self.now);
-        let event = AgentEvent::Commanded(AddressedCommand { epoch, task_manager: to, command: command.clone() });
+        let event = AgentEvent::Commanded(FencedCommand { epoch, task_manager: to, command: command.clone() });
         let actions = self.places[place].agent.step(now, event);
         let refused = actions.iter().any(|action| matches!(action, Action::Refuse { .. }));
         let after = self.places[place].agent.fence();
@@ -181,7 +181,7 @@ impl World {
 
     /// Delivers a closed stream's command, but only if its epoch or addressee is stale. The current leadership's
     /// commands are never reordered.
-    pub(crate) fn late(&mut self, place: usize, command: AddressedCommand) {
+    pub(crate) fn late(&mut self, place: usize, command: FencedCommand) {
         let here = &self.places[place];
         if here.life.up && (command.epoch < here.agent.fence() || command.task_manager != here.id) {
             self.directed(place, command.epoch, command.task_manager, command.command);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use tidemill_model::event::{Event, EventRecord, EventRole};
+use tidemill_model::event::{Event, EventRecord, ProcessRole};
 use tidemill_model::id::{LeaderEpoch, NodeId, TaskManagerId};
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::{GatedJobInput, TestCluster};
@@ -94,7 +94,7 @@ async fn task_managers_register_with_the_next_leader_epoch() -> Result<()> {
     let ends: Vec<u64> = ends.collect();
     assert!(!ends.is_empty() && ends.iter().all(|index| *index == ends[0]), "{ends:?}");
     let roles = |role| records.iter().filter(|record| record.process.role == role).count();
-    assert!(roles(EventRole::Coordinator) > 0 && roles(EventRole::TaskManager) > 0);
+    assert!(roles(ProcessRole::Coordinator) > 0 && roles(ProcessRole::TaskManager) > 0);
     Ok(())
 }
 

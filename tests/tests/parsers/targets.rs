@@ -4,7 +4,9 @@ use prost::Message;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tidemill_dataflow::engine::frame::{ChannelId, Frame, FrameDecoder, WireElement};
-use tidemill_dataflow::format::{CsvLines, LeadingLine, LineDecoder, LineFormat, Quoting, RecordExtent, Values};
+use tidemill_dataflow::format::{
+    CsvLines, LeadingLineKind, LineDecoder, LineFormat, QuotingRules, RecordExtent, ValueFormat,
+};
 use tidemill_dataflow::network::Handshake;
 use tidemill_model::config::{ALL, Configuration, Scope};
 use tidemill_model::id::SubtaskIndex;
@@ -114,9 +116,9 @@ fn read_csv<T: DeserializeOwned + 'static>(format: &CsvLines, lines: &[&[u8]]) -
     let mut learning = true;
     let mut records: Vec<T> = Vec::new();
     for line in lines {
-        let learned = if learning { decoder.learn(Ok(line)).ok()? } else { LeadingLine::Record };
-        learning = learned == LeadingLine::Nothing;
-        if learned == LeadingLine::Record {
+        let learned = if learning { decoder.learn(Ok(line)).ok()? } else { LeadingLineKind::Record };
+        learning = learned == LeadingLineKind::Nothing;
+        if learned == LeadingLineKind::Record {
             records.extend(decoder.decode(line).ok()?);
         }
     }
@@ -127,7 +129,7 @@ fn read_csv<T: DeserializeOwned + 'static>(format: &CsvLines, lines: &[&[u8]]) -
 fn csv(input: &[u8]) -> bool {
     let Some((options, text)) = input.split_first() else { return false };
     let delimiter = [',', ';', '\t', '§'][usize::from(options & 3)];
-    let quoting = Quoting { delimiter };
+    let quoting = QuotingRules { delimiter };
     if let RecordExtent::Record(end) = quoting.extent(&text[..text.len() / 2], false) {
         assert_eq!(quoting.extent(text, true), RecordExtent::Record(end));
     }
@@ -137,7 +139,7 @@ fn csv(input: &[u8]) -> bool {
     let quoted = format!("\"{}\"{delimiter}7", field.replace('"', "\"\""));
     assert_eq!(read_csv::<(String, u8)>(&plain, &[quoted.as_bytes()]), Some(vec![(field, 7)]));
 
-    let values = Values { decimal_comma: options & 8 != 0, date_format: None, missing: vec!["NA".to_owned()] };
+    let values = ValueFormat { decimal_comma: options & 8 != 0, date_format: None, missing: vec!["NA".to_owned()] };
     let format = CsvLines { header: options & 4 != 0, comment: Some('#'), values, ..plain };
     read_csv::<Sale>(&format, &text.split(|byte| *byte == b'\n').collect::<Vec<_>>()).is_some()
 }

@@ -6,7 +6,7 @@ use tidemill_dataflow::engine::window::TimeWindow;
 use tidemill_dataflow::function::{Aggregate, ProcessWindowFunction};
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::window::{
-    AggregateWindow, Eviction, FoldAggregator, NoMerge, ProcessWindow, UserAggregator,
+    AggregateWindow, Eviction, FoldAggregator, NoMergeFunction, ProcessWindow, UserAggregator,
 };
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::record::Data;
@@ -193,7 +193,7 @@ where
         F: FnMut(&mut V, P::Out) + Clone + Send + Sync + 'static,
     {
         let pair = R::keyed::<S::Key, _>;
-        self.operate("Window Fold", AggregateWindow::new(FoldAggregator::new(initial, add, NoMerge), pair))
+        self.operate("Window Fold", AggregateWindow::new(FoldAggregator::new(initial, add, NoMergeFunction), pair))
     }
 
     /// Works like [`fold`](Self::fold) for mergeable values. `merge` merges the later value into the earlier value.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chrono::{Datelike, Days, Months, NaiveDate, NaiveTime, TimeDelta, TimeZone};
 use tidemill_dataflow::engine::window::{Assigner, CustomWindows, Error, TimeWindow};
-use tidemill_dataflow::operator::window::NoGap;
+use tidemill_dataflow::operator::window::NoSessionGap;
 
 use super::windows::{WindowKind, Windows, millis};
 
@@ -14,14 +14,14 @@ use super::windows::{WindowKind, Windows, millis};
 pub struct ComputedWindows(Result<CustomWindows, Error>);
 
 impl<T> WindowKind<T> for ComputedWindows {
-    type Gap = NoGap;
+    type Gap = NoSessionGap;
 
     fn assigner(&self) -> Result<Assigner, Error> {
         self.0.clone().map(|_| Assigner::custom())
     }
 
-    fn into_gap(self) -> NoGap {
-        NoGap
+    fn into_gap(self) -> NoSessionGap {
+        NoSessionGap
     }
 
     fn custom(&self) -> Option<CustomWindows> {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use tidemill_dataflow::engine::window::{AnyEvictor, Error, Evictor as CustomEvictor, Order};
+use tidemill_dataflow::engine::window::{AnyEvictor, Error, EvictionPhase, Evictor as CustomEvictor};
 
 use super::windows::millis;
 
@@ -26,8 +26,8 @@ use super::windows::millis;
 /// ```
 #[must_use = "an evictor does nothing until a window has it"]
 pub struct Evictor<T> {
-    order: Order,
-    make: Box<dyn FnOnce(Order) -> Result<AnyEvictor<T>, Error>>,
+    order: EvictionPhase,
+    make: Box<dyn FnOnce(EvictionPhase) -> Result<AnyEvictor<T>, Error>>,
 }
 
 impl<T: 'static> Evictor<T> {
@@ -96,11 +96,11 @@ impl<T: 'static> Evictor<T> {
     /// tidemill::Evictor::count(10).after();
     /// ```
     pub fn after(self) -> Self {
-        Self { order: Order::After, ..self }
+        Self { order: EvictionPhase::After, ..self }
     }
 
-    fn of(make: impl FnOnce(Order) -> Result<AnyEvictor<T>, Error> + 'static) -> Self {
-        Self { order: Order::Before, make: Box::new(make) }
+    fn of(make: impl FnOnce(EvictionPhase) -> Result<AnyEvictor<T>, Error> + 'static) -> Self {
+        Self { order: EvictionPhase::Before, make: Box::new(make) }
     }
 
     pub(super) fn build(self) -> Result<AnyEvictor<T>, Error> {

@@ -13,7 +13,7 @@ mod windows;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use tidemill_dataflow::engine::window::{AnyEvictor, AnyTrigger, Order};
+use tidemill_dataflow::engine::window::{AnyEvictor, AnyTrigger, EvictionPhase};
 use tidemill_dataflow::function::OutputTag;
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::window::{Eviction, NoEvictor, WindowFunction};
@@ -220,7 +220,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         let WindowSettings { windows, trigger, lateness, late, parallelism, error, .. } = self.settings;
         let (evictor, error) = match evictor.build() {
             Ok(evictor) => (evictor, error),
-            Err(refused) => (AnyEvictor::count(1, Order::Before).expect("one is not zero"), Some(refused)),
+            Err(refused) => (AnyEvictor::count(1, EvictionPhase::Before).expect("one is not zero"), Some(refused)),
         };
         let settings = WindowSettings { windows, trigger, evictor, lateness, late, parallelism, error };
         WindowedStream { stream: self.stream, selector: self.selector, settings, output: PhantomData }

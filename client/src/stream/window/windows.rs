@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidemill_dataflow::engine::window::{AnyTrigger, Assigner, CustomWindows, Error};
-use tidemill_dataflow::operator::window::{NoGap, SessionGap};
+use tidemill_dataflow::operator::window::{NoSessionGap, SessionGap};
 
 /// A window assigner, which decides the windows that a record belongs to.
 ///
@@ -222,14 +222,14 @@ impl Windows<WholeInput> {
 }
 
 impl<T> WindowKind<T> for WholeInput {
-    type Gap = NoGap;
+    type Gap = NoSessionGap;
 
     fn assigner(&self) -> Result<Assigner, Error> {
         Ok(Assigner::global())
     }
 
-    fn into_gap(self) -> NoGap {
-        NoGap
+    fn into_gap(self) -> NoSessionGap {
+        NoSessionGap
     }
 
     fn trigger(&self) -> Option<AnyTrigger<T>> {
@@ -266,39 +266,39 @@ impl<W> Windows<W> {
 }
 
 impl<T> WindowKind<T> for RegularWindows {
-    type Gap = NoGap;
+    type Gap = NoSessionGap;
 
     fn assigner(&self) -> Result<Assigner, Error> {
         let Self { size, slide, sliding, offset } = *self;
         if sliding { Assigner::sliding(size, slide, offset) } else { Assigner::tumbling(size, offset) }
     }
 
-    fn into_gap(self) -> NoGap {
-        NoGap
+    fn into_gap(self) -> NoSessionGap {
+        NoSessionGap
     }
 }
 
 impl<T> WindowKind<T> for SessionWindows {
-    type Gap = NoGap;
+    type Gap = NoSessionGap;
 
     fn assigner(&self) -> Result<Assigner, Error> {
         Assigner::session(self.gap)
     }
 
-    fn into_gap(self) -> NoGap {
-        NoGap
+    fn into_gap(self) -> NoSessionGap {
+        NoSessionGap
     }
 }
 
 impl<T> WindowKind<T> for GlobalWindow {
-    type Gap = NoGap;
+    type Gap = NoSessionGap;
 
     fn assigner(&self) -> Result<Assigner, Error> {
         Ok(Assigner::global())
     }
 
-    fn into_gap(self) -> NoGap {
-        NoGap
+    fn into_gap(self) -> NoSessionGap {
+        NoSessionGap
     }
 }
 

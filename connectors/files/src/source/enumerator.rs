@@ -11,7 +11,7 @@ use tidemill::{Data, Discovery, SplitEnumerator, UserError, permanent};
 
 use super::{FolderSource, PartPosition, unreadable};
 use crate::format::ReadFormat;
-use crate::listing::{FoundFile, Listing, refuse_table};
+use crate::listing::{FoundFile, ScannedFolder, refuse_table};
 
 /// Snapshots store this type.
 #[derive(Clone, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl<T: Data, F: ReadFormat<T>> FilePartEnumerator<T, F> {
             }
             None if is_watched => FolderListing { left: Vec::new(), seen: Some(BTreeMap::new()), folder: None },
             None => {
-                let listing = Listing::of(source.store()?, url, false)?;
+                let listing = ScannedFolder::of(source.store()?, url, false)?;
                 UploadNotices::default().tell(listing.uploads.clone(), false);
                 listing.require_files(url)?;
                 FolderListing::once(listing.files.into_iter().rev().collect())
@@ -72,7 +72,7 @@ impl<T: Data, F: ReadFormat<T>> FilePartEnumerator<T, F> {
     fn look(&mut self) -> Result<(), UserError> {
         let (store, now) = (self.source.store()?, SystemTime::now());
         let (url, seen) = (&self.source.location.url, self.state.seen.get_or_insert_default());
-        let Listing { mut files, uploads, .. } = Listing::of(store, url, true)?;
+        let ScannedFolder { mut files, uploads, .. } = ScannedFolder::of(store, url, true)?;
         self.uploads.tell(uploads, true);
         if files.is_empty() && url.contains(['*', '?']) {
             return Err(permanent(format!("{url} is a pattern, but the source does not expand globs; name a folder")));

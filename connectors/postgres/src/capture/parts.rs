@@ -5,7 +5,7 @@ use postgres::{Row, SimpleQueryMessage};
 use postgres_protocol::escape::escape_identifier;
 use tidemill::UserError;
 
-use super::position::{AwaitedRow, TableFacts};
+use super::position::{ExpectedInsert, TableCatalogEntry};
 use super::premises::altered;
 use super::worker::CaptureWorker;
 use crate::table::Table;
@@ -17,7 +17,7 @@ const FORMER_PARTS_MAX: usize = 1000;
 pub(super) fn compare<E>(
     worker: &CaptureWorker<E>,
     table: &Table,
-    old: &TableFacts,
+    old: &TableCatalogEntry,
     parts: &[Row],
 ) -> Result<Vec<u32>, UserError> {
     let mut former = old.former_parts.clone();
@@ -59,10 +59,10 @@ pub(super) fn lost_partition<E>(
 pub(super) fn awaited_rows<E>(
     worker: &mut CaptureWorker<E>,
     table: &Table,
-    old: &TableFacts,
+    old: &TableCatalogEntry,
     parts: &[Row],
     is_listed: bool,
-) -> Result<Vec<AwaitedRow>, UserError> {
+) -> Result<Vec<ExpectedInsert>, UserError> {
     let (missed, mut awaited): (Vec<_>, _) =
         old.awaited.iter().cloned().partition(|row| worker.position.lsn >= Some(row.lsn));
     for row in &missed {
@@ -114,7 +114,7 @@ pub(super) fn awaited_rows<E>(
             let key = (1..row.len()).map(|index| row.get(index).unwrap_or_default().to_owned()).collect();
             let end = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END";
             let lsn: PgLsn = worker.client.query_one(end, &[])?.get(0);
-            awaited.push(AwaitedRow {
+            awaited.push(ExpectedInsert {
                 part: oid,
                 key,
                 writer: row.get(0).map(str::parse).transpose()?,

@@ -39,7 +39,7 @@ pub(super) struct Piece {
 
 /// What the catalogue said about a table when its changes were last known to be complete.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct TableFacts {
+pub(super) struct TableCatalogEntry {
     pub(super) oid: u32,
     /// The catalogue's rows that publish the table.
     pub(super) published_by: String,
@@ -57,7 +57,7 @@ pub(super) struct TableFacts {
     #[serde(default)]
     pub(super) type_parts: Vec<(u32, String)>,
     #[serde(default)]
-    pub(super) awaited: Vec<AwaitedRow>,
+    pub(super) awaited: Vec<ExpectedInsert>,
     /// The partitions that joined later, and into which the stream has not inserted yet.
     #[serde(default)]
     pub(super) unused_parts: Vec<u32>,
@@ -65,7 +65,7 @@ pub(super) struct TableFacts {
 
 /// A row of a new partition or a new file. Unless the stream inserts it, rows were loaded past the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct AwaitedRow {
+pub(super) struct ExpectedInsert {
     pub(super) part: u32,
     pub(super) key: Key,
     /// The transaction that wrote the row into a new file. `None` in a new partition.
@@ -85,12 +85,12 @@ pub(super) struct TablePosition {
     /// The log position at the end of the copy. `None` until then.
     pub(super) copied_at: Option<u64>,
     /// `None` before the first look at the catalogue.
-    pub(super) facts: Option<TableFacts>,
+    pub(super) facts: Option<TableCatalogEntry>,
 }
 
 /// The history to which log positions belong.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct History {
+pub(super) struct WalTimeline {
     pub(super) system: String,
     pub(super) timeline: u32,
 }
@@ -112,7 +112,7 @@ pub struct CapturePosition {
     pub(super) lsn: Option<u64>,
     /// The newest transaction that the stream has begun.
     pub(super) newest: Option<Commit>,
-    pub(super) history: Option<History>,
+    pub(super) history: Option<WalTimeline>,
     pub(super) tables: Vec<TablePosition>,
 }
 
@@ -144,8 +144,8 @@ pub(super) enum PositionUpdate {
     /// The snapshot has no further row. The last number is the log's end.
     Copied(usize, Snapshot, u64),
     Change(usize, (u64, u64)),
-    Facts(usize, Box<TableFacts>),
-    History(History),
+    Facts(usize, Box<TableCatalogEntry>),
+    History(WalTimeline),
     Began(Commit),
     Reached(u64),
 }

@@ -3,7 +3,7 @@
 use postgres::Row;
 use tidemill::{UserError, permanent};
 
-use super::position::{PositionUpdate, TableFacts};
+use super::position::{PositionUpdate, TableCatalogEntry};
 use super::value::RowLayout;
 use super::worker::{CaptureWorker, CapturedTable};
 use super::{parts, publication};
@@ -114,7 +114,7 @@ pub(super) fn check<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     Ok(())
 }
 
-fn describe<E>(worker: &mut CaptureWorker<E>, index: usize) -> Result<(CapturedTable, TableFacts), UserError> {
+fn describe<E>(worker: &mut CaptureWorker<E>, index: usize) -> Result<(CapturedTable, TableCatalogEntry), UserError> {
     let table = Table::find(&mut worker.client, &worker.options.tables[index].0)?;
     let old = worker.position.tables[index].facts.clone();
     if old.as_ref().is_some_and(|old| old.oid != table.oid) {
@@ -126,7 +126,7 @@ fn describe<E>(worker: &mut CaptureWorker<E>, index: usize) -> Result<(CapturedT
     let read = table.columns.iter().filter(|column| worker.options.tables[index].1.reads(&column.name));
     let read: Vec<i16> = read.map(|column| column.number).collect();
     let type_parts = worker.client.query(TYPE_PARTS, &[&table.oid, &read])?;
-    let mut facts = TableFacts {
+    let mut facts = TableCatalogEntry {
         oid: table.oid,
         published_by: published.by,
         key: table.key.iter().map(|column| column.name.clone()).collect(),
@@ -156,8 +156,8 @@ fn compare_columns<E>(
     worker: &CaptureWorker<E>,
     index: usize,
     table: &Table,
-    old: &TableFacts,
-    new: &TableFacts,
+    old: &TableCatalogEntry,
+    new: &TableCatalogEntry,
 ) -> Result<(), UserError> {
     let name = &table.name;
     if old.published_by != new.published_by {

@@ -37,7 +37,7 @@ pub(super) struct PublicationMode {
     pub(super) columns: Vec<Column>,
 }
 
-pub(super) enum Membership {
+pub(super) enum PublicationMembership {
     NoPublication,
     NoMember,
     Member(PublicationMode),
@@ -47,9 +47,9 @@ fn refusal<E>(worker: &CaptureWorker<E>, table: &Table, problem: &str) -> UserEr
     permanent(format!("cannot capture table {} with publication {}: {problem}", table.name, worker.options.publication))
 }
 
-pub(super) fn find<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<Membership, UserError> {
+pub(super) fn find<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<PublicationMembership, UserError> {
     let Some(publication) = worker.client.query_opt(PUBLICATION, &[&worker.options.publication, &table.oid])? else {
-        return Ok(Membership::NoPublication);
+        return Ok(PublicationMembership::NoPublication);
     };
     let oid: u32 = publication.get(0);
     let listed = worker.client.query(TABLES, &[&oid, &table.oid])?;
@@ -62,7 +62,7 @@ pub(super) fn find<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<Me
     let Some(age) =
         entries().map(|row| row.get(1)).chain(publication.get::<_, bool>(2).then(|| publication.get(6))).max()
     else {
-        return Ok(Membership::NoMember);
+        return Ok(PublicationMembership::NoMember);
     };
     if !publication.get::<_, bool>(3) || listed.iter().any(|row| row.get(2)) {
         return Err(refusal(worker, table, "the publication omits some changes; use a publication without filters"));
@@ -84,7 +84,7 @@ pub(super) fn find<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<Me
         None => column.generated.is_none_or(|kind| kind == 's' && publication.get(5)),
     };
     let by = entries().fold(publication.get(1), |by: String, row| by + " " + row.get(0));
-    Ok(Membership::Member(PublicationMode {
+    Ok(PublicationMembership::Member(PublicationMode {
         by,
         age,
         is_listed: !listed.is_empty() && table.kind != "p",
@@ -125,7 +125,7 @@ pub(super) fn prepare<E>(worker: &mut CaptureWorker<E>, tables: &[Table], has_sl
         let is_new = worker.position.tables[index].facts.is_none();
         let statement = match find(worker, table)? {
             // The publication must be older than every position that is read with it.
-            Membership::NoPublication if has_slot || worker.position.lsn.is_some() => {
+            PublicationMembership::NoPublication if has_slot || worker.position.lsn.is_some() => {
                 let advice = "name the slot's publication with PostgresSource::publication, or use a new slot";
                 return Err(refusal(
                     worker,
@@ -133,23 +133,23 @@ pub(super) fn prepare<E>(worker: &mut CaptureWorker<E>, tables: &[Table], has_sl
                     &format!("the publication is missing, although the slot exists; {advice}"),
                 ));
             }
-            Membership::NoPublication => {
+            PublicationMembership::NoPublication => {
                 tables.iter().try_for_each(|table| check_harmless(worker, table, None))?;
                 let with = if worker.version < GENERATED_VERSION { String::new() } else { format!("WITH {generated}") };
                 let all: Vec<_> = tables.iter().map(only).collect();
                 format!("CREATE PUBLICATION {publication} FOR TABLE {} {with}", all.join(", "))
             }
-            Membership::NoMember if is_own && is_new && worker.position.history.is_some() => {
+            PublicationMembership::NoMember if is_own && is_new && worker.position.history.is_some() => {
                 check_harmless(worker, table, None)?;
                 format!("ALTER PUBLICATION {publication} ADD TABLE {}", only(table))
             }
             // A publication of 4fdad5b.
-            Membership::Member(published)
+            PublicationMembership::Member(published)
                 if is_own && is_new && check_harmless(worker, table, Some(&published)).is_err() =>
             {
                 format!("ALTER PUBLICATION {publication} SET {generated}")
             }
-            Membership::NoMember | Membership::Member(_) => continue,
+            PublicationMembership::NoMember | PublicationMembership::Member(_) => continue,
         };
         worker.client.batch_execute(&statement)?;
     }
@@ -158,7 +158,7 @@ pub(super) fn prepare<E>(worker: &mut CaptureWorker<E>, tables: &[Table], has_sl
 
 /// Returns how the table is published, which it must be.
 pub(super) fn require<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<PublicationMode, UserError> {
-    let Membership::Member(published) = find(worker, table)? else {
+    let PublicationMembership::Member(published) = find(worker, table)? else {
         return Err(refusal(
             worker,
             table,

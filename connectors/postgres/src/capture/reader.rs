@@ -9,7 +9,7 @@ use postgres::types::PgLsn;
 use tidemill::{Data, Reading, SourceOutput, SplitReader, SplitStatus, UserError, permanent};
 
 use super::position::CapturePosition;
-use super::worker::{CaptureEvent, CaptureOptions, CaptureWorker, TICK, WorkerSignals};
+use super::worker::{CaptureEvent, CaptureOptions, CaptureWorker, SharedWorkerState, TICK};
 use super::{copy, slot, stream};
 use crate::error::explain;
 
@@ -22,7 +22,7 @@ const CONFIRM_TIME: Duration = Duration::from_secs(60);
 pub struct ChangeReader<E> {
     events: Receiver<Result<CaptureEvent<E>, UserError>>,
     position: CapturePosition,
-    link: Arc<WorkerSignals>,
+    link: Arc<SharedWorkerState>,
 }
 
 impl<E: Data> ChangeReader<E> {
@@ -36,7 +36,7 @@ impl<E: Data> ChangeReader<E> {
             return Err(permanent("the source has no table; name one with PostgresTables::table"));
         }
         position.align(options.tables.iter().map(|(name, _)| name.as_str()).collect(), options.copies);
-        let ((sender, events), link) = (bounded(EVENTS_MAX), Arc::<WorkerSignals>::default());
+        let ((sender, events), link) = (bounded(EVENTS_MAX), Arc::<SharedWorkerState>::default());
         let (start, weak) = (position.clone(), Arc::downgrade(&link));
         std::thread::Builder::new().name("change capture".to_owned()).spawn(move || {
             let action = format!("capture with slot {}", options.slot);

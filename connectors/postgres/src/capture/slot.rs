@@ -7,7 +7,7 @@ use postgres_protocol::escape::escape_literal;
 use tidemill::{UserError, permanent};
 
 use super::connection::Connection;
-use super::position::{Commit, History, PositionUpdate};
+use super::position::{Commit, PositionUpdate, WalTimeline};
 use super::worker::{CaptureWorker, TICK};
 use super::{premises, publication};
 use crate::table::Table;
@@ -104,12 +104,12 @@ pub(super) fn set_back(slot: &str, evidence: &str) -> UserError {
 }
 
 /// Checks that the server's log contains the job's position, and returns the log's identity.
-fn check_history<E>(worker: &mut CaptureWorker<E>) -> Result<History, UserError> {
+fn check_history<E>(worker: &mut CaptureWorker<E>) -> Result<WalTimeline, UserError> {
     let mut connection = Connection::open(worker)?;
     let [system, timeline, end, ..] = &connection.query("IDENTIFY_SYSTEM")?[..] else {
         return Err("the server's reply to IDENTIFY_SYSTEM is incomplete".into());
     };
-    let history = History { system: system.clone(), timeline: timeline.parse()? };
+    let history = WalTimeline { system: system.clone(), timeline: timeline.parse()? };
     let newest = worker.position.newest.map(|newest| newest.lsn);
     let Some(position) = worker.position.lsn.max(newest).map(PgLsn::from) else { return Ok(history) };
     let mut end: Option<PgLsn> = end.parse().ok();

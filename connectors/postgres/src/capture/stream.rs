@@ -10,7 +10,7 @@ use tidemill::{UserError, permanent};
 
 use super::connection::Connection;
 use super::pgoutput::{self, Begin, Message, Values};
-use super::position::{AwaitedRow, Commit, Key, PositionUpdate, Snapshot, TableFacts};
+use super::position::{Commit, ExpectedInsert, Key, PositionUpdate, Snapshot, TableCatalogEntry};
 use super::value::RowLayout;
 use super::worker::{CaptureEvent, CaptureWorker, CapturedTable, TICK};
 use super::{parts, premises, slot};
@@ -265,12 +265,12 @@ impl<E> ReplicationStream<'_, E> {
     fn note_row(&mut self, index: usize, part: u32, key: &Key, is_insert: bool) -> Result<(), UserError> {
         let Begin { commit_lsn, id, .. } = self.transaction.ok_or(MALFORMED)?;
         // A sub-transaction has another id than the stream's transaction.
-        let is_meant = |row: &AwaitedRow| {
+        let is_meant = |row: &ExpectedInsert| {
             row.part == part
                 && row.key == *key
                 && row.writer.map_or(is_insert, |writer| writer == id || self.has_truncated)
         };
-        let is_news = |facts: &&TableFacts| {
+        let is_news = |facts: &&TableCatalogEntry| {
             commit_lsn >= self.resumed_at && (facts.unused_parts.contains(&part) || facts.awaited.iter().any(is_meant))
         };
         let Some(facts) = self.worker.position.tables[index].facts.as_ref().filter(is_news) else { return Ok(()) };

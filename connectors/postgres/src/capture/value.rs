@@ -9,7 +9,7 @@ use serde::de::value::MapDeserializer;
 use tidemill::{Data, UserError, permanent};
 use tidemill_types::{Shape, Value, to_value};
 
-use self::text::ColumnText;
+use self::text::ColumnTextDeserializer;
 use crate::Change;
 use crate::table::ColumnKind;
 
@@ -30,7 +30,7 @@ impl RowLayout {
     }
 }
 
-pub(super) struct RowOrigin<'a> {
+pub(super) struct RowDecodingContext<'a> {
     pub(super) table: &'a str,
     pub(super) layout: &'a RowLayout,
     pub(super) key: &'a [String],
@@ -38,7 +38,7 @@ pub(super) struct RowOrigin<'a> {
     pub(super) optional: &'a [String],
 }
 
-type Decode<E> = dyn Fn(&RowOrigin<'_>, Change<&[Option<&str>]>) -> Result<E, UserError> + Send + Sync;
+type Decode<E> = dyn Fn(&RowDecodingContext<'_>, Change<&[Option<&str>]>) -> Result<E, UserError> + Send + Sync;
 
 #[derive(Clone)]
 pub(super) struct RowType<E> {
@@ -48,7 +48,7 @@ pub(super) struct RowType<E> {
 
 impl<E> RowType<E> {
     pub(super) fn new<T: Data>(wrap: impl Fn(Change<T>) -> E + Send + Sync + 'static) -> Self {
-        let decode = move |source: &RowOrigin<'_>, change: Change<&[Option<&str>]>| {
+        let decode = move |source: &RowDecodingContext<'_>, change: Change<&[Option<&str>]>| {
             Ok(wrap(match change {
                 Change::Insert(row) => Change::Insert(source.decode(row)?),
                 Change::Update { before, after } => {
@@ -72,7 +72,11 @@ impl<E> RowType<E> {
         missing.map_or(Ok(()), |field| Err(no_column(table, field.names[0])))
     }
 
-    pub(super) fn decode(&self, source: &RowOrigin<'_>, change: Change<&[Option<&str>]>) -> Result<E, UserError> {
+    pub(super) fn decode(
+        &self,
+        source: &RowDecodingContext<'_>,
+        change: Change<&[Option<&str>]>,
+    ) -> Result<E, UserError> {
         let is_checked = source.layout.is_checked.get() || matches!(change, Change::Truncate);
         if !is_checked && self.shape.fields().is_some() {
             self.check_fields(source.table, source.layout, source.optional)?;
@@ -89,13 +93,13 @@ fn no_column(table: &str, field: &str) -> UserError {
     ))
 }
 
-impl RowOrigin<'_> {
+impl RowDecodingContext<'_> {
     fn decode<T: Data>(&self, values: &[Option<&str>]) -> Result<T, UserError> {
         let Self { table, layout, key, optional } = self;
         let (mut rest, mut current) = (layout.columns.iter().zip(values), None);
         let fields = std::iter::from_fn(|| {
             current = rest.next();
-            current.map(|((name, kind), text)| (name.as_str(), ColumnText::new(text.map(Into::into), kind)))
+            current.map(|((name, kind), text)| (name.as_str(), ColumnTextDeserializer::new(text.map(Into::into), kind)))
         });
         let record = T::deserialize(MapDeserializer::new(fields)).map_err(|error: serde_json::Error| {
             let column = current.map(|((name, _), _)| format!(", column {name}")).unwrap_or_default();

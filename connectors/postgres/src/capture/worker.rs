@@ -11,7 +11,7 @@ use tidemill::{SplitStatus, UserError, permanent};
 
 use super::position::{CapturePosition, Key, PositionUpdate};
 use super::premises;
-use super::value::{RowLayout, RowOrigin, RowType};
+use super::value::{RowDecodingContext, RowLayout, RowType};
 use crate::Change;
 use crate::database::{ConnectedHost, Database};
 use crate::table::Table;
@@ -76,7 +76,7 @@ pub(super) struct CaptureEvent<E> {
 
 /// What the task and the thread tell each other beside the events.
 #[derive(Default)]
-pub(super) struct WorkerSignals {
+pub(super) struct SharedWorkerState {
     /// The log position of the newest completed checkpoint, or 0.
     pub(super) completed: AtomicU64,
     pub(super) queued_bytes: AtomicUsize,
@@ -86,7 +86,7 @@ pub(super) struct WorkerSignals {
     wait: Mutex<Option<String>>,
 }
 
-impl WorkerSignals {
+impl SharedWorkerState {
     pub(super) fn status(&self) -> SplitStatus {
         let caught_up_at = *self.caught_up_at.lock().unwrap_or_else(PoisonError::into_inner);
         match self.wait.lock().unwrap_or_else(PoisonError::into_inner).clone() {
@@ -124,7 +124,7 @@ pub(super) struct CaptureWorker<E> {
     log_end: Option<(u64, Instant)>,
     /// `None`: records are neither decoded nor sent.
     events: Option<Sender<Result<CaptureEvent<E>, UserError>>>,
-    link: Weak<WorkerSignals>,
+    link: Weak<SharedWorkerState>,
 }
 
 impl<E> CaptureWorker<E> {
@@ -132,7 +132,7 @@ impl<E> CaptureWorker<E> {
         options: CaptureOptions<E>,
         position: CapturePosition,
         events: Option<Sender<Result<CaptureEvent<E>, UserError>>>,
-        link: Weak<WorkerSignals>,
+        link: Weak<SharedWorkerState>,
     ) -> Result<Self, UserError> {
         let (mut client, server) = options.database.find_server()?;
         let owner = options.job.clone().unwrap_or_else(|| format!("{:016x}", position.token));
@@ -163,7 +163,7 @@ impl<E> CaptureWorker<E> {
     }
 
     /// Fails once the task has ended.
-    pub(super) fn link(&self) -> Result<Arc<WorkerSignals>, UserError> {
+    pub(super) fn link(&self) -> Result<Arc<SharedWorkerState>, UserError> {
         Ok(self.link.upgrade().ok_or(ENDED)?)
     }
 
@@ -225,7 +225,7 @@ impl<E> CaptureWorker<E> {
         change: Change<&[Option<&str>]>,
     ) -> Result<E, UserError> {
         let (table, optional) = (&self.tables[index].table.name, &self.options.optional_columns);
-        self.options.tables[index].1.decode(&RowOrigin { table, layout, key, optional }, change)
+        self.options.tables[index].1.decode(&RowDecodingContext { table, layout, key, optional }, change)
     }
 
     pub(super) fn advance(&mut self, step: PositionUpdate) -> Result<(), UserError> {

@@ -16,7 +16,7 @@ use tidemill::{UserError, permanent};
 use super::address::Address;
 
 #[derive(Debug)]
-struct Verifier {
+struct ServerCertificateVerifier {
     /// `None`: any certificate is accepted.
     roots: Option<RootCertStore>,
     /// The trusted certificates themselves, for a server that presents one of them.
@@ -56,12 +56,13 @@ pub(super) fn settings(address: &Address, own_roots: Option<&Path>) -> Result<(S
     // Anyone can get a public authority's certificate for a name of their own.
     let checks_name = name == "verify-full" || own_roots.is_some() || roots.is_some() && named.is_none();
     let algorithms = provider.signature_verification_algorithms;
-    let verifier = Arc::new(Verifier { roots, pinned: pinned.unwrap_or_default(), checks_name, algorithms });
+    let verifier =
+        Arc::new(ServerCertificateVerifier { roots, pinned: pinned.unwrap_or_default(), checks_name, algorithms });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok((mode, builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()))
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for ServerCertificateVerifier {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,

@@ -17,7 +17,7 @@ use tidemill_redis::RedisSink;
 use tidemill_test_servers::{Folder, Service, until};
 
 use crate::files::{in_s3, numbers};
-use crate::kafka::{BROKER, CommittedConsumer};
+use crate::kafka::{BROKER, ReadCommittedConsumer};
 use crate::postgres::{SERVER, database, new_table};
 use crate::requests::{bodies, login, stream};
 
@@ -107,14 +107,14 @@ fn folder_source_meets_the_contract() {
     check_source(FolderSourceFixture(Folder::default()));
 }
 
-struct TopicSinkFixture(Vec<CommittedConsumer>);
+struct TopicSinkFixture(Vec<ReadCommittedConsumer>);
 
 impl MarkedFixture for TopicSinkFixture {
     type Record = String;
     type Sink = KafkaSink<String, Text>;
 
     fn create(&mut self, name: &str) -> Self::Sink {
-        self.0.push(CommittedConsumer::of_new_topic(&BROKER, name, 1));
+        self.0.push(ReadCommittedConsumer::of_new_topic(&BROKER, name, 1));
         KafkaSink::new(&BROKER.address, name, Text)
     }
 

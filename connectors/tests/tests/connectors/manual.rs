@@ -7,7 +7,7 @@ use tidemill_formats::Registry;
 use tidemill_test_servers::{Folder, Process, Service, s3_options, until};
 
 use crate::files::{S3, in_s3};
-use crate::kafka::{BROKER, CommittedConsumer};
+use crate::kafka::{BROKER, ReadCommittedConsumer};
 use crate::postgres::{SERVER, new_table};
 use crate::requests::{bodies, stream_at};
 use crate::{JOB, read};
@@ -31,7 +31,7 @@ fn run(page: &str, places: &[(&str, &str)], mut is_done: impl FnMut() -> bool) {
 
 #[test]
 fn kafka_manual_example_runs() {
-    let mut sums = CommittedConsumer::of_new_topic(&BROKER, "sums", 1);
+    let mut sums = ReadCommittedConsumer::of_new_topic(&BROKER, "sums", 1);
     BROKER.create_topic("orders", 1);
     BROKER.fill("orders", [(0, 1, json!({ "user": 1, "cents": 2 })), (0, 2, json!({ "user": 1, "cents": 3 }))]);
     run("kafka", &[("broker:9092", &BROKER.address)], || sums.values().contains(&json!({ "user": 1, "cents": 5 })));
@@ -40,7 +40,7 @@ fn kafka_manual_example_runs() {
 #[test]
 fn formats_manual_example_runs() {
     let ((_server, url), mut large) =
-        (Service::schema_registry(), CommittedConsumer::of_new_topic(&BROKER, "large-sales", 1));
+        (Service::schema_registry(), ReadCommittedConsumer::of_new_topic(&BROKER, "large-sales", 1));
     let schema = r#"{"type": "record", "name": "Sale", "fields": [{"name": "cents", "type": "long"}]}"#;
     let mut writer = Registry::new(&url).auto_register().avro_writer("large-sales-value", schema).unwrap();
     let sales = vec![json!({ "cents": 1 }), json!({ "cents": 20_000 })];

@@ -9,7 +9,7 @@ use tidemill_kafka::{Brokers, KafkaSink, KafkaSource};
 use tidemill_test_servers::{Broker, Folder, output, until};
 
 use crate::cluster::Cluster;
-use crate::kafka::CommittedConsumer;
+use crate::kafka::ReadCommittedConsumer;
 use crate::sink_contract::staged;
 use crate::{JOB, assert_fails, open, write};
 
@@ -75,7 +75,7 @@ fn commit_marker_topic_needs_the_outputs_replication_factor() {
 #[test]
 fn a_backlog_is_committed_under_a_quota() {
     let broker = Broker::start();
-    let mut tail = CommittedConsumer::of_new_topic(&broker, "throttled", 1);
+    let mut tail = ReadCommittedConsumer::of_new_topic(&broker, "throttled", 1);
     broker.tool(
         "org.apache.kafka.tools.ConfigCommand",
         "--alter --add-config producer_byte_rate=200000 --client-defaults",
@@ -106,7 +106,7 @@ fn expired_transactional_id_is_reported_and_no_record_is_lost() {
     let settings =
         "transactional.id.expiration.ms=3000\ntransaction.remove.expired.transaction.cleanup.interval.ms=500";
     let broker = Broker::cluster(1, settings).remove(0);
-    let mut tail = CommittedConsumer::of_new_topic(&broker, "quiet", 1);
+    let mut tail = ReadCommittedConsumer::of_new_topic(&broker, "quiet", 1);
     let sink = KafkaSink::new(&broker.address, "quiet", Text);
     let mut writer = sink.clone();
     writer.take_over("quiet").unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tidemill_model::id::JobId;
-use tidemill_model::security::{Digest, Keys, Role, Sealed};
+use tidemill_model::security::{Digest, EncryptedBytes, Keys, Role};
 use tidemill_model::time::Timestamp;
 
 const USERS_MAX: usize = 1000;
@@ -22,7 +22,7 @@ pub struct SecurityState {
     /// The user whose secrets each job can open.
     pub secret_holders: BTreeMap<JobId, String>,
     /// By user and name.
-    pub secrets: BTreeMap<String, BTreeMap<String, Sealed>>,
+    pub secrets: BTreeMap<String, BTreeMap<String, EncryptedBytes>>,
     /// Task managers, by public key. A recorded key renews its certificate however old that is.
     pub enrolled: BTreeMap<Digest, EnrolledTaskManager>,
 }
@@ -81,7 +81,7 @@ pub enum SecurityCommand {
     SetSecret {
         user: String,
         name: String,
-        value: Sealed,
+        value: EncryptedBytes,
     },
     RemoveSecret {
         user: String,
@@ -243,7 +243,7 @@ mod tests {
 
     fn set_keys(version: u64, cluster: &str, closed: bool) -> SecurityCommand {
         let trust = Trust { cluster: cluster.to_owned(), authorities: vec![vec![1]] };
-        let [authority_key, join_secret] = [2, 3].map(|byte| Sealed(vec![byte]));
+        let [authority_key, join_secret] = [2, 3].map(|byte| EncryptedBytes(vec![byte]));
         let keys = Keys { version, generation: 1, trust, bridges: Vec::new(), authority_key, join_secret, closed };
         SecurityCommand::SetKeys { change: KeyChange::Secure, keys: Box::new(keys), first_admin: None }
     }
@@ -264,7 +264,7 @@ mod tests {
         for command in [
             set_keys(1, "a", true),
             add_ann(1),
-            SecurityCommand::SetSecret { user: "ann".into(), name: "db".into(), value: Sealed(vec![4]) },
+            SecurityCommand::SetSecret { user: "ann".into(), name: "db".into(), value: EncryptedBytes(vec![4]) },
             SecurityCommand::GiveJob { job: job_id(1), user: "ann".into(), with_secrets: true },
             enroll(),
         ] {

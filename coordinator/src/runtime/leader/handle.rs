@@ -8,7 +8,7 @@ use kameo::actor::ActorRef;
 use tidemill_failpoint::FailPoint;
 use tidemill_model::id::{BlobId, CheckpointId, JobId, LeaderEpoch, NodeId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::{JobSpec, JobStatus, StopMode};
-use tidemill_model::protocol::{AddressedCommand, TaskManagerHello, TaskManagerMessage};
+use tidemill_model::protocol::{FencedCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_model::status::ExecutorFigures;
 use tokio::sync::mpsc;
 
@@ -296,7 +296,7 @@ impl LeaderHandle {
     pub async fn open_session(
         &self,
         hello: TaskManagerHello,
-        outbound: mpsc::Sender<AddressedCommand>,
+        outbound: mpsc::Sender<FencedCommand>,
     ) -> Result<SessionInbox, Error> {
         let open = resource_manager::OpenSession { hello, outbound };
         let opened = self.resource_manager.ask(open).await;

@@ -10,7 +10,7 @@ use kameo::actor::{ActorRef, WeakActorRef};
 use kameo::error::{Infallible, SendError};
 use kameo::message::{Context, Message};
 use tidemill_model::id::{JobId, TaskManagerId};
-use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerHello};
+use tidemill_model::protocol::{FencedCommand, TaskManagerCommand, TaskManagerHello};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
@@ -32,7 +32,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct ResourceManagerActor {
     context: Arc<LeaderContext>,
     engine: ResourceManager,
-    sessions: BTreeMap<SessionId, mpsc::Sender<AddressedCommand>>,
+    sessions: BTreeMap<SessionId, mpsc::Sender<FencedCommand>>,
     /// Job masters that receive events.
     masters: BTreeMap<JobId, JobStarted>,
     last_session: u64,
@@ -42,7 +42,7 @@ pub(super) struct ResourceManagerActor {
 /// A task manager opens a session.
 pub(super) struct OpenSession {
     pub(super) hello: TaskManagerHello,
-    pub(super) outbound: mpsc::Sender<AddressedCommand>,
+    pub(super) outbound: mpsc::Sender<FencedCommand>,
 }
 
 /// An event that the actor passes to its engine unchanged.
@@ -159,7 +159,7 @@ impl ResourceManagerActor {
     /// Queues a command, or closes the session if its queue is full. The task manager then reconnects and reports.
     fn send(&mut self, session: SessionId, task_manager: TaskManagerId, command: TaskManagerCommand) {
         let Some(outbound) = self.sessions.get(&session) else { return };
-        let addressed = AddressedCommand { epoch: self.context.epoch, task_manager, command };
+        let addressed = FencedCommand { epoch: self.context.epoch, task_manager, command };
         if outbound.try_send(addressed).is_err() {
             tracing::debug!(task_manager_id = %task_manager, %session, "session closed: the task manager does not read its commands");
             self.sessions.remove(&session);

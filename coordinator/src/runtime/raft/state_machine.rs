@@ -12,7 +12,7 @@ use openraft::{EntryPayload, OptionalSend};
 use rocksdb::WriteBatch;
 use tidemill_event_log::{EventLog, manifest_sha};
 use tidemill_failpoint::FailPoint;
-use tidemill_model::event::{Event, EventDecision};
+use tidemill_model::event::{Event, LoggedCommandEffect};
 use tidemill_model::id::NodeId;
 
 use super::format::{self, DurableSnapshotMeta};
@@ -64,17 +64,19 @@ impl CommandRecorder {
 
 /// Extracts a command's checkpoint and attempt details for external checkers.
 #[expect(clippy::wildcard_enum_match_arm, reason = "few commands add fields to their event")]
-fn decided(body: &CommandBody) -> EventDecision {
-    let nothing = EventDecision::default();
+fn decided(body: &CommandBody) -> LoggedCommandEffect {
+    let nothing = LoggedCommandEffect::default();
     match body {
         CommandBody::CompleteCheckpoint { id, states, .. } => {
-            EventDecision { ckpt: Some(id.0), manifest_sha: Some(manifest_sha(states)), ..nothing }
+            LoggedCommandEffect { ckpt: Some(id.0), manifest_sha: Some(manifest_sha(states)), ..nothing }
         }
-        CommandBody::StartCommitting { checkpoint, .. } => EventDecision { ckpt: checkpoint.map(|id| id.0), ..nothing },
+        CommandBody::StartCommitting { checkpoint, .. } => {
+            LoggedCommandEffect { ckpt: checkpoint.map(|id| id.0), ..nothing }
+        }
         CommandBody::RecordSchedule { schedule, .. } => {
             // Attempts scheduled together share one number.
             let attempt = schedule.attempts.values().map(|scheduled| scheduled.attempt).max();
-            EventDecision { attempt, ..nothing }
+            LoggedCommandEffect { attempt, ..nothing }
         }
         _ => nothing,
     }

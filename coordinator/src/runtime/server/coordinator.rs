@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::select;
 use tidemill_event_log::EventLog;
 use tidemill_model::config::{bare_host, with_port};
-use tidemill_model::event::EventRole;
+use tidemill_model::event::ProcessRole;
 use tidemill_proto::pb::client_server::ClientServer;
 use tidemill_proto::pb::join_server::JoinServer;
 use tidemill_proto::pb::raft_server::RaftServer;
@@ -101,7 +101,7 @@ impl Coordinator {
         let client_address = with_port(&settings.host, port(&listeners.client, settings.client_port));
         let raft_address = with_port(&settings.host, port(&listeners.raft, settings.raft_port));
         let name = settings.name.clone().unwrap_or_else(|| raft_address.clone());
-        let events = EventLog::open(settings.events_dir.as_deref(), EventRole::Coordinator, &name)?;
+        let events = EventLog::open(settings.events_dir.as_deref(), ProcessRole::Coordinator, &name)?;
         let own = Member { name, raft_address, client_address };
         let unbound = SocketAddr::from(([127, 0, 0, 1], settings.http_port));
         let http_address = listeners.http.local_addr().unwrap_or(unbound);

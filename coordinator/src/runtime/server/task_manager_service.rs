@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use tidemill_model::protocol::{AddressedCommand, TaskManagerMessage};
+use tidemill_model::protocol::{FencedCommand, TaskManagerMessage};
 use tidemill_proto::version::{CAN_ENROLL_METADATA, check_version};
 use tidemill_proto::{convert, pb};
 use tokio::sync::{mpsc, oneshot};
@@ -140,10 +140,10 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
 
 /// Streams commands until the leader drops the sender or the pump ends.
 fn outgoing(
-    commands: mpsc::Receiver<AddressedCommand>,
+    commands: mpsc::Receiver<FencedCommand>,
     ended: oneshot::Receiver<Option<Status>>,
     node: Arc<Node>,
-) -> impl Stream<Item = Result<AddressedCommand, Status>> {
+) -> impl Stream<Item = Result<FencedCommand, Status>> {
     stream::unfold(Some((commands, ended, node)), async move |state| {
         let (mut commands, mut ended, node) = state?;
         tokio::select! {

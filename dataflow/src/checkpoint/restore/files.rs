@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::{
-    ContentIndex, EncodedOperatorState, Error, FileIndex, Location, RestoreOrigin, RestoredSnapshots, Snapshot,
-    StateId, StateType, beyond,
+    EncodedOperatorState, Error, FileIndex, Location, RestoreSourceKind, RestoredSnapshots, Snapshot,
+    StateDataLocation, StateId, StateType, beyond,
 };
 
 pub(crate) struct RestoredInProgressFile<'a> {
@@ -19,7 +19,7 @@ pub(crate) struct RestoredInProgressFile<'a> {
 impl RestoredInProgressFile<'_> {
     /// Returns whether the restoring job wrote the file, and so still has it.
     pub(crate) fn is_of_this_job(&self) -> bool {
-        self.restored.origin() == RestoreOrigin::Checkpoint
+        self.restored.origin() == RestoreSourceKind::Checkpoint
     }
 
     /// Reads one piece.
@@ -43,7 +43,7 @@ impl RestoredSnapshots {
         let mut files = Vec::new();
         for snapshot in self.snapshots.iter().filter(|snapshot| self.owns(snapshot)) {
             let pieces = match snapshot.content(id, StateType::value(types))? {
-                Some((_, ContentIndex::File(FileIndex { pieces, .. }))) => pieces.as_slice(),
+                Some((_, StateDataLocation::File(FileIndex { pieces, .. }))) => pieces.as_slice(),
                 Some(_) | None => &[],
             };
             let values = self.values_of(id, std::iter::once(snapshot))?;

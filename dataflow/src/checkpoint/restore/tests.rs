@@ -20,7 +20,7 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
             types,
             shape: None,
             form: ValueEncoding::Wire,
-            content: ContentIndex::Value(location),
+            content: StateDataLocation::Value(location),
         }];
         let index = SnapshotIndex { finished: false, states }.encode().unwrap();
         let state = SubtaskState(vec![StateHandle::Inline(index), StateHandle::Inline(bytes)]);
@@ -29,9 +29,13 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
     for parallelism in 1..=4u32 {
         let earlier: Vec<_> = (0..3).map(state).collect();
         let of = |subtask| {
-            let restored =
-                RestoredSnapshots::open(earlier.clone(), &storage, (subtask, parallelism), RestoreOrigin::Savepoint)
-                    .unwrap();
+            let restored = RestoredSnapshots::open(
+                earlier.clone(),
+                &storage,
+                (subtask, parallelism),
+                RestoreSourceKind::Savepoint,
+            )
+            .unwrap();
             restored.values(&id, &["u8"]).unwrap()
         };
         let mut owned: Vec<Bytes> = (0..parallelism).flat_map(of).map(|value| value.bytes).collect();
@@ -43,7 +47,8 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
 /// Builds a snapshot with one state of this shape and these types.
 fn kept(shape: Option<StateShape>, types: &[&str], form: ValueEncoding) -> PreviousSubtaskSnapshot {
     let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
-    let state = StateIndex { id, types: stored_names(types), shape, form, content: ContentIndex::Keyed(Vec::new()) };
+    let state =
+        StateIndex { id, types: stored_names(types), shape, form, content: StateDataLocation::Keyed(Vec::new()) };
     let index = SnapshotIndex { finished: false, states: vec![state] }.encode().unwrap();
     PreviousSubtaskSnapshot { subtask: 0, parallelism: 1, state: SubtaskState(vec![StateHandle::Inline(index)]) }
 }
@@ -54,7 +59,7 @@ fn state_of_another_kind_is_refused() {
     let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap();
     let storage = storage.job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap());
     let open = |state, types: &[&str], kind| {
-        let restored = RestoredSnapshots::open(vec![state], &storage, (0, 1), RestoreOrigin::Savepoint).unwrap();
+        let restored = RestoredSnapshots::open(vec![state], &storage, (0, 1), RestoreSourceKind::Savepoint).unwrap();
         let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
         let wanted = StateShape::of(kind);
         let wanted = StateType { types, shape: Some(&wanted) };

@@ -9,8 +9,8 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroupRange;
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
-use super::super::subtask::{self, IncrementalBase, SnapshotPoint};
-use super::super::{RestoredSnapshots, SnapshotContent, StatePart};
+use super::super::subtask::{self, IncrementalSnapshotBase, SnapshotTrigger};
+use super::super::{RestoredSnapshots, SnapshotContent, StateSnapshotEntry};
 use super::*;
 use crate::engine::snapshot::StateType;
 use crate::state::rocks::tests::TestStore;
@@ -18,7 +18,7 @@ use crate::state::{EncodedKeyGroup, KeyedTable, decode_entries};
 
 const GROUPS: u32 = 16;
 const KEYS: u64 = 20_000;
-const PERIODIC: SnapshotPoint = SnapshotPoint::Barrier(CheckpointKind::Periodic);
+const PERIODIC: SnapshotTrigger = SnapshotTrigger::Barrier(CheckpointKind::Periodic);
 
 struct StoreFixture {
     state: TestStore,
@@ -51,12 +51,12 @@ impl StoreFixture {
     fn snapshot(
         &mut self,
         checkpoint: u64,
-        occasion: SnapshotPoint,
-        base: Option<&IncrementalBase>,
-    ) -> (SubtaskState, IncrementalBase, u64) {
+        occasion: SnapshotTrigger,
+        base: Option<&IncrementalSnapshotBase>,
+    ) -> (SubtaskState, IncrementalSnapshotBase, u64) {
         let frozen = self.table.freeze();
         self.state.store.set_aside();
-        let parts = [StatePart {
+        let parts = [StateSnapshotEntry {
             id: id(),
             types: vec!["text".to_owned()],
             shape: None,
@@ -136,7 +136,8 @@ fn savepoint_is_portable_and_the_next_checkpoint_is_full() {
     let mut bench = StoreFixture::new();
     bench.put(0..KEYS, 1);
     let (_, base, full) = bench.snapshot(1, PERIODIC, None);
-    let (savepoint, base, written) = bench.snapshot(2, SnapshotPoint::Barrier(CheckpointKind::Savepoint), Some(&base));
+    let (savepoint, base, written) =
+        bench.snapshot(2, SnapshotTrigger::Barrier(CheckpointKind::Savepoint), Some(&base));
     assert!(written > full / 2, "all is written: {written} bytes");
     assert!(paths(&savepoint).iter().all(|path| path.starts_with("2/") && !path.ends_with(TABLE)));
     let (after, _, _) = bench.snapshot(3, PERIODIC, Some(&base));

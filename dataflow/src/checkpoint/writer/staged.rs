@@ -16,10 +16,12 @@ use crossbeam_channel::bounded;
 use tidemill_model::checkpoint::{CheckpointKind, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
 
-use super::{OpenCheckpoint, SnapshotWriter, Writer, WriterCommand};
+use super::{CheckpointBeingWritten, SnapshotWriter, Writer, WriterCommand};
 use crate::checkpoint::file::CheckpointFile;
-use crate::checkpoint::subtask::{self, SnapshotPoint};
-use crate::checkpoint::{CheckpointedFilePrefix, Error, FilePrefix, SnapshotContent, StatePart, text, waiting_runtime};
+use crate::checkpoint::subtask::{self, SnapshotTrigger};
+use crate::checkpoint::{
+    CheckpointedFilePrefix, Error, FilePrefix, SnapshotContent, StateSnapshotEntry, text, waiting_runtime,
+};
 
 impl SnapshotWriter {
     /// Writes an attempt's final snapshot. Runs on the attempt's thread.
@@ -29,10 +31,10 @@ impl SnapshotWriter {
     pub(crate) fn write_last(
         &self,
         attempt: ExecutionAttemptId,
-        parts: Vec<StatePart>,
+        parts: Vec<StateSnapshotEntry>,
         is_awaited: impl Fn() -> bool,
     ) -> Result<SubtaskState, Error> {
-        let files: Vec<FilePrefix> = parts.iter().filter_map(StatePart::file).cloned().collect();
+        let files: Vec<FilePrefix> = parts.iter().filter_map(StateSnapshotEntry::file).cloned().collect();
         self.tell_waiting(WriterCommand::AtEnd { attempt, parts });
         let mut texts = Vec::new();
         for (number, file) in files.iter().enumerate() {
@@ -52,7 +54,7 @@ impl Writer {
         &mut self,
         attempt: ExecutionAttemptId,
         checkpoint: CheckpointId,
-        parts: &mut [StatePart],
+        parts: &mut [StateSnapshotEntry],
     ) -> Result<(), Error> {
         let aborted = Arc::clone(&self.aborted);
         let Some(pending) = self.pending(checkpoint) else { return Ok(()) };
@@ -66,7 +68,7 @@ impl Writer {
         Ok(())
     }
 
-    pub(super) async fn at_end(&mut self, attempt: ExecutionAttemptId, parts: Vec<StatePart>) {
+    pub(super) async fn at_end(&mut self, attempt: ExecutionAttemptId, parts: Vec<StateSnapshotEntry>) {
         self.acknowledge_first(attempt).await;
         self.at_end.insert(attempt, parts);
         for checkpoint in self.pending.keys().copied().collect::<Vec<_>>() {
@@ -77,20 +79,26 @@ impl Writer {
     /// Adds a finished subtask to a checkpoint while its files are copied, which may outlast the checkpoint timeout.
     /// A periodic checkpoint needs only the file names; a savepoint waits for the copy.
     pub(super) async fn take_part(&mut self, attempt: ExecutionAttemptId, checkpoint: CheckpointId) {
-        let Some(OpenCheckpoint { wanted: Some((CheckpointKind::Periodic, expected)), states, acknowledged, .. }) =
-            self.pending.get(&checkpoint)
+        let Some(CheckpointBeingWritten {
+            wanted: Some((CheckpointKind::Periodic, expected)),
+            states,
+            acknowledged,
+            ..
+        }) = self.pending.get(&checkpoint)
         else {
             return;
         };
         if !expected.contains(&attempt) || states.contains_key(&attempt) || acknowledged.contains(&attempt) {
             return;
         }
-        let has_text = |parts: &Vec<StatePart>| parts.iter().filter_map(StatePart::file).any(|file| file.length > 0);
+        let has_text = |parts: &Vec<StateSnapshotEntry>| {
+            parts.iter().filter_map(StateSnapshotEntry::file).any(|file| file.length > 0)
+        };
         if !self.at_end.get(&attempt).is_some_and(has_text) {
             return;
         }
         let parts = self.at_end.remove(&attempt).unwrap_or_default();
-        self.write(attempt, checkpoint, SnapshotPoint::End, &parts).await;
+        self.write(attempt, checkpoint, SnapshotTrigger::End, &parts).await;
         self.at_end.insert(attempt, parts);
     }
 
@@ -111,13 +119,13 @@ impl Writer {
         kept.zip(texts).for_each(|(kept, text)| *kept = Some(text));
         let name = last_name(&self.process, attempt);
         let mut file = CheckpointFile::last(self.checkpointing.storage.clone(), &name);
-        let (state, _) = subtask::write(attempt.vertex, &parts, SnapshotPoint::End, None, &mut file).await?;
+        let (state, _) = subtask::write(attempt.vertex, &parts, SnapshotTrigger::End, None, &mut file).await?;
         file.finish().await?;
         Ok(state)
     }
 }
 
-impl StatePart {
+impl StateSnapshotEntry {
     /// Returns the staged file that this state names, if any.
     fn file(&self) -> Option<&FilePrefix> {
         match &self.content {

@@ -35,7 +35,7 @@ impl Subtask {
         let checkpoint = CheckpointId(id);
         let kind = CheckpointKind::Periodic;
         self.messages.push(WriterCommand::Trigger { checkpoint, kind, attempts: vec![attempt] });
-        let parts = vec![StatePart {
+        let parts = vec![StateSnapshotEntry {
             id: StateId { operator: "source".to_owned(), name: "position".to_owned() },
             types: vec!["u64".to_owned()],
             shape: None,
@@ -130,9 +130,9 @@ fn final_snapshot_panic_is_reported_to_the_subtask() {
 }
 
 /// Builds a sink's state for a staged file, which need not exist.
-fn staged(path: &std::path::Path, length: u64) -> Vec<StatePart> {
+fn staged(path: &std::path::Path, length: u64) -> Vec<StateSnapshotEntry> {
     let file = FilePrefix { path: path.to_owned(), length };
-    vec![StatePart {
+    vec![StateSnapshotEntry {
         id: StateId { operator: "sink".to_owned(), name: "files".to_owned() },
         types: vec!["u64".to_owned()],
         shape: None,

@@ -6,25 +6,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::Error as _;
 
-use self::parts::{ElementAccess, SampleFieldAccess, VariantChoice};
+use self::parts::{ElementAccess, SampleEnumAccess, SampleFieldAccess};
 use super::texts::{SampleStrings, lengths};
 use crate::erased::{ErasedDeserializer, ErasedSeed, ErasedVisitor, Error, Item, RequestedKind};
 
 /// Styles in trial order. Distinct numbers come first, to detect swapped fields. Later styles suit types that validate
 /// values.
-pub(super) const STYLES: [SampleStyle; 5] = [
-    SampleStyle { most: 100, truth: true, is_filled: true },
-    SampleStyle { most: 100, truth: false, is_filled: true },
-    SampleStyle { most: 12, truth: true, is_filled: true },
-    SampleStyle { most: 1, truth: true, is_filled: true },
-    SampleStyle { most: 0, truth: false, is_filled: true },
+pub(super) const STYLES: [SampleSettings; 5] = [
+    SampleSettings { most: 100, truth: true, is_filled: true },
+    SampleSettings { most: 100, truth: false, is_filled: true },
+    SampleSettings { most: 12, truth: true, is_filled: true },
+    SampleSettings { most: 1, truth: true, is_filled: true },
+    SampleSettings { most: 0, truth: false, is_filled: true },
 ];
 
 /// Minimal values, which may cause fields to be skipped.
-pub(super) const EMPTY: SampleStyle = SampleStyle { most: 0, truth: false, is_filled: false };
+pub(super) const EMPTY: SampleSettings = SampleSettings { most: 0, truth: false, is_filled: false };
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SampleStyle {
+pub(super) struct SampleSettings {
     /// Upper bound at which generated numbers wrap around.
     most: u8,
     truth: bool,
@@ -49,7 +49,7 @@ type Path = Vec<usize>;
 
 /// A part that can be omitted if its generation fails.
 #[derive(Debug, Clone)]
-enum OptionalPart {
+enum OmittableSamplePart {
     /// Contents of an option, list or map.
     Filled(Path),
     Variant(Path, usize),
@@ -57,7 +57,7 @@ enum OptionalPart {
 
 /// A format that generates the values that a type requests.
 pub(super) struct SampleGenerator<'a> {
-    style: SampleStyle,
+    style: SampleSettings,
     texts: &'a SampleStrings,
     /// Index of the string or length to use at each position. Defaults to 0.
     tried: BTreeMap<Path, usize>,
@@ -82,7 +82,7 @@ pub(super) struct SampleGenerator<'a> {
     last: Option<(Path, usize)>,
     /// Last field named, until its value is requested.
     named: Option<Path>,
-    choices: Vec<OptionalPart>,
+    choices: Vec<OmittableSamplePart>,
     /// Enums under construction, with their variants.
     enums: Vec<(&'static str, usize)>,
     /// Whether the current value is at least three levels deep in a recursive enum.
@@ -92,7 +92,7 @@ pub(super) struct SampleGenerator<'a> {
 }
 
 impl<'a> SampleGenerator<'a> {
-    pub(super) fn new(style: SampleStyle, texts: &'a SampleStrings) -> Self {
+    pub(super) fn new(style: SampleSettings, texts: &'a SampleStrings) -> Self {
         Self {
             style,
             texts,
@@ -163,11 +163,11 @@ impl<'a> SampleGenerator<'a> {
             self.tried.remove(&place);
         }
         let below: Path = match self.choices.pop() {
-            Some(OptionalPart::Filled(place)) => {
+            Some(OmittableSamplePart::Filled(place)) => {
                 self.empty.insert(place.clone());
                 place
             }
-            Some(OptionalPart::Variant(place, index)) => {
+            Some(OmittableSamplePart::Variant(place, index)) => {
                 if let Some(known) = self.variants.get_mut(&place).and_then(|variants| variants.get_mut(index)) {
                     *known = VariantCoverage::Impossible;
                 }
@@ -219,7 +219,7 @@ impl<'a> SampleGenerator<'a> {
             return fill(self, into, false);
         }
         self.open.push(of);
-        self.choices.push(OptionalPart::Filled(self.path.clone()));
+        self.choices.push(OmittableSamplePart::Filled(self.path.clone()));
         fill(self, into, true)?;
         self.choices.pop();
         self.open.pop();
@@ -259,14 +259,14 @@ impl<'a> SampleGenerator<'a> {
         let (index, is_new) = next.ok_or_else(|| Error::custom("no variant of the type can be made"))?;
         let place = self.path.clone();
         if is_new {
-            self.choices.push(OptionalPart::Variant(place.clone(), index));
+            self.choices.push(OmittableSamplePart::Variant(place.clone(), index));
         }
         self.enums.push((of, index));
         self.path.push(index);
         let before = (self.is_deep, self.field);
         self.is_deep = is_deep;
         self.field = names[index];
-        into.visit(Item::Enum(&mut VariantChoice { inventor: self, name: names[index] }))?;
+        into.visit(Item::Enum(&mut SampleEnumAccess { inventor: self, name: names[index] }))?;
         (self.is_deep, self.field) = before;
         self.path.pop();
         self.enums.pop();

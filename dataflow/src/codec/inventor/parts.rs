@@ -77,12 +77,12 @@ impl ErasedMapAccess<'static> for SampleFieldAccess<'_, '_> {
     }
 }
 
-pub(super) struct VariantChoice<'a, 'b> {
+pub(super) struct SampleEnumAccess<'a, 'b> {
     pub(super) inventor: &'a mut SampleGenerator<'b>,
     pub(super) name: &'static str,
 }
 
-impl ErasedEnumAccess<'static> for VariantChoice<'_, '_> {
+impl ErasedEnumAccess<'static> for SampleEnumAccess<'_, '_> {
     fn name(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
         seed.read(&mut IdentifierDeserializer(self.name))
     }

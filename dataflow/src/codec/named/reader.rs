@@ -25,7 +25,7 @@ impl<'de> Reader<'de> {
             },
             _ => return Err(unexpected(token, into)),
         };
-        into.visit(Item::Enum(&mut VariantChoice { reader: self, name, content }))?;
+        into.visit(Item::Enum(&mut NamedEnumAccess { reader: self, name, content }))?;
         if matches!(token, Token::Map) && self.key()? {
             return Err(Error::custom("one variant was expected, there are several"));
         }
@@ -235,13 +235,13 @@ enum VariantPayload {
     Value,
 }
 
-struct VariantChoice<'a, 'de> {
+struct NamedEnumAccess<'a, 'de> {
     reader: &'a mut Reader<'de>,
     name: &'de str,
     content: VariantPayload,
 }
 
-impl VariantChoice<'_, '_> {
+impl NamedEnumAccess<'_, '_> {
     fn check(&self) -> Result<(), Error> {
         match self.content {
             VariantPayload::Value => Ok(()),
@@ -252,7 +252,7 @@ impl VariantChoice<'_, '_> {
     }
 }
 
-impl<'de> ErasedEnumAccess<'de> for VariantChoice<'_, 'de> {
+impl<'de> ErasedEnumAccess<'de> for NamedEnumAccess<'_, 'de> {
     fn name(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
         seed.read(&mut Reader::of(Token::Text(self.name)))
     }

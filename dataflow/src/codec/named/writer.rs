@@ -9,7 +9,7 @@ use serde::ser::{
 };
 
 use super::{Tag, name};
-use crate::codec::columns::{Columns, PartLayout};
+use crate::codec::columns::{Columns, CompoundLayout};
 use crate::erased::Error;
 
 /// One serializer for both encoding and inspection, so that each type is monomorphized once.
@@ -99,7 +99,7 @@ impl Writer {
         self.name(variant)
     }
 
-    fn open(&mut self, tag: Tag, parts: PartLayout) -> Result<&mut Self, Error> {
+    fn open(&mut self, tag: Tag, parts: CompoundLayout) -> Result<&mut Self, Error> {
         if let Some(columns) = &mut self.columns {
             columns.open(parts);
         }
@@ -108,7 +108,7 @@ impl Writer {
     }
 
     /// Starts a list or map. An unknown length rules out bitcode.
-    fn open_counted(&mut self, tag: Tag, parts: PartLayout, length: Option<usize>) -> Result<&mut Self, Error> {
+    fn open_counted(&mut self, tag: Tag, parts: CompoundLayout, length: Option<usize>) -> Result<&mut Self, Error> {
         if let (None, Some(columns)) = (length, &mut self.columns) {
             columns.are_steady = false;
         }
@@ -250,15 +250,15 @@ impl Serializer for &mut Writer {
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Self, Error> {
-        self.open_counted(Tag::List, PartLayout::List, length)
+        self.open_counted(Tag::List, CompoundLayout::List, length)
     }
 
     fn serialize_tuple(self, length: usize) -> Result<Self, Error> {
-        self.open(Tag::List, PartLayout::Fixed(length))
+        self.open(Tag::List, CompoundLayout::Fixed(length))
     }
 
     fn serialize_tuple_struct(self, _name: &'static str, length: usize) -> Result<Self, Error> {
-        self.open(Tag::List, PartLayout::Fixed(length))
+        self.open(Tag::List, CompoundLayout::Fixed(length))
     }
 
     fn serialize_tuple_variant(
@@ -269,15 +269,15 @@ impl Serializer for &mut Writer {
         length: usize,
     ) -> Result<Self, Error> {
         self.variant(Tag::Variant, index, variant)?;
-        self.open(Tag::List, PartLayout::Fixed(length))
+        self.open(Tag::List, CompoundLayout::Fixed(length))
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Self, Error> {
-        self.open_counted(Tag::Map, PartLayout::Map, length)
+        self.open_counted(Tag::Map, CompoundLayout::Map, length)
     }
 
     fn serialize_struct(self, _name: &'static str, length: usize) -> Result<Self, Error> {
-        self.open(Tag::Map, PartLayout::Fixed(length))
+        self.open(Tag::Map, CompoundLayout::Fixed(length))
     }
 
     fn serialize_struct_variant(
@@ -288,7 +288,7 @@ impl Serializer for &mut Writer {
         length: usize,
     ) -> Result<Self, Error> {
         self.variant(Tag::Variant, index, variant)?;
-        self.open(Tag::Map, PartLayout::Fixed(length))
+        self.open(Tag::Map, CompoundLayout::Fixed(length))
     }
 
     fn is_human_readable(&self) -> bool {

@@ -11,7 +11,7 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::key::{Key, KeyBytes};
 use tidemill_model::key_group::KeyGroupRange;
 
-use self::types::TypeCheck;
+use self::types::PerTypeTest;
 use super::*;
 use crate::record::{Batch, Data, decode, decode_batch, encode, encode_batch};
 use crate::state::{FORMS, KeyedStateSnapshot, KeyedTable, decode_entries, sections};
@@ -20,20 +20,20 @@ const GROUPS: u32 = 4;
 
 /// Any value as a key, with a number for its hash.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct AsKey<T>(u32, T);
+struct KeyWrapper<T>(u32, T);
 
-impl<T: PartialEq> Eq for AsKey<T> {}
+impl<T: PartialEq> Eq for KeyWrapper<T> {}
 
-impl<T: Data + PartialEq> Key for AsKey<T> {
+impl<T: Data + PartialEq> Key for KeyWrapper<T> {
     fn write_canonical(&self, bytes: &mut KeyBytes) {
         self.0.write_canonical(bytes);
     }
 }
 
 /// Inserts each value under itself as the key.
-fn fill<T: Data + PartialEq>(mut table: KeyedTable<AsKey<T>, T>, values: &[T]) -> KeyedTable<AsKey<T>, T> {
+fn fill<T: Data + PartialEq>(mut table: KeyedTable<KeyWrapper<T>, T>, values: &[T]) -> KeyedTable<KeyWrapper<T>, T> {
     for (number, value) in (0..).zip(values) {
-        let key = AsKey(number, value.clone());
+        let key = KeyWrapper(number, value.clone());
         table.put(key.key_hash(), &key, value.clone());
     }
     table.settle().unwrap();
@@ -44,7 +44,7 @@ fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn KeyedStateSnapshot, va
     for form in FORMS {
         let mut found = Vec::new();
         for (section, _) in sections(frozen, form, GROUPS) {
-            decode_entries(&section, |AsKey(number, key): AsKey<T>, value: T| {
+            decode_entries(&section, |KeyWrapper(number, key): KeyWrapper<T>, value: T| {
                 assert_eq!(key, value);
                 found.push((number, value));
             })
@@ -57,7 +57,7 @@ fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn KeyedStateSnapshot, va
 
 struct WireRoundTrip;
 
-impl TypeCheck for WireRoundTrip {
+impl PerTypeTest for WireRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         for times in [Vec::new(), (0..).take(values.len()).collect()] {
             let batch = Batch::new(values.clone(), times);
@@ -72,7 +72,7 @@ impl TypeCheck for WireRoundTrip {
 
 struct CollectRoundTrip;
 
-impl TypeCheck for CollectRoundTrip {
+impl PerTypeTest for CollectRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         assert_eq!(decode::<T>(&encode(&values).unwrap()).unwrap(), values);
     }
@@ -81,7 +81,7 @@ impl TypeCheck for CollectRoundTrip {
 /// Round trip as heap state, in checkpoints and savepoints.
 struct HeapRoundTrip;
 
-impl TypeCheck for HeapRoundTrip {
+impl PerTypeTest for HeapRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let mut table = fill(KeyedTable::of(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS), &values);
         check_frozen(table.freeze().as_ref(), &values);
@@ -92,7 +92,7 @@ impl TypeCheck for HeapRoundTrip {
 struct DiskRoundTrip;
 
 #[cfg(feature = "rocksdb")]
-impl TypeCheck for DiskRoundTrip {
+impl PerTypeTest for DiskRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let test = crate::state::rocks::tests::TestStore::of_groups(GROUPS);
         let mut table = fill(test.table("values"), &values);
@@ -104,7 +104,7 @@ impl TypeCheck for DiskRoundTrip {
 
 struct SubtaskRoundTrip;
 
-impl TypeCheck for SubtaskRoundTrip {
+impl PerTypeTest for SubtaskRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         for (value, form) in values.iter().flat_map(|value| FORMS.map(|form| (value, form))) {
             let (form, bytes) = form.encode(value).unwrap();
@@ -113,9 +113,9 @@ impl TypeCheck for SubtaskRoundTrip {
     }
 }
 
-struct PositionalCheck(bool);
+struct PositionalEncodingCheck(bool);
 
-impl TypeCheck for PositionalCheck {
+impl PerTypeTest for PositionalEncodingCheck {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let bytes = encode(&values).unwrap();
         assert_eq!(!is_named(&bytes), self.0, "{}", std::any::type_name::<T>());
@@ -155,6 +155,6 @@ fn subtask_values_round_trip() {
 
 #[test]
 fn positional_encoding_is_used_where_possible() {
-    types::plain(&mut PositionalCheck(true));
-    types::described(&mut PositionalCheck(false));
+    types::plain(&mut PositionalEncodingCheck(true));
+    types::described(&mut PositionalEncodingCheck(false));
 }

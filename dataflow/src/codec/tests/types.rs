@@ -12,7 +12,7 @@ use super::attributes::*;
 use crate::function::Either;
 use crate::record::Data;
 
-pub(super) trait TypeCheck {
+pub(super) trait PerTypeTest {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>);
 }
 
@@ -69,7 +69,7 @@ fn text(text: &str) -> String {
 }
 
 /// Checks types that are encoded by field position.
-pub(super) fn plain(way: &mut impl TypeCheck) {
+pub(super) fn plain(way: &mut impl PerTypeTest) {
     way.go(vec![(u8::MAX, i8::MIN, u16::MAX, i16::MIN, u32::MAX, i32::MIN, u64::MAX, i64::MIN)]);
     way.go(vec![(u128::MAX, i128::MIN), (0, -1), (7, 7)]);
     way.go(vec![Floats(f32::INFINITY, f64::NEG_INFINITY), Floats(f32::NAN, f64::NAN), Floats(-0.0, 0.1)]);
@@ -117,7 +117,7 @@ pub(super) fn plain(way: &mut impl TypeCheck) {
 }
 
 /// Checks types that need field names or that bitcode does not support.
-pub(super) fn described(way: &mut impl TypeCheck) {
+pub(super) fn described(way: &mut impl PerTypeTest) {
     let click = Event::Click { user: text("a"), page: None };
     way.go(vec![
         click.clone(),

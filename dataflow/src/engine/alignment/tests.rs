@@ -125,13 +125,13 @@ fn unaligned_snapshot_starts_at_its_deadline() {
     // The first channel was aligned, so it resumes without in-flight elements.
     assert_eq!([0, 1, 2].map(|channel| alignment.is_in_flight(channel)), [false, true, true]);
     assert!([0, 1, 2].iter().all(|channel| alignment.readable(*channel)));
-    assert_eq!(alignment.arrive(1, Watermark(7)), InFlightRole::InFlight);
-    assert_eq!(alignment.arrive(1, Idle), InFlightRole::Other);
-    assert_eq!(alignment.arrive(1, Barrier(4)), InFlightRole::Barrier);
-    assert_eq!(alignment.arrive(1, Watermark(8)), InFlightRole::Other);
+    assert_eq!(alignment.arrive(1, Watermark(7)), InFlightElementKind::InFlight);
+    assert_eq!(alignment.arrive(1, Idle), InFlightElementKind::Other);
+    assert_eq!(alignment.arrive(1, Barrier(4)), InFlightElementKind::Barrier);
+    assert_eq!(alignment.arrive(1, Watermark(8)), InFlightElementKind::Other);
     assert_eq!((alignment.overtaking(), alignment.take_overtaken()), (Some(4), None));
     // An end of input comes instead of a barrier.
-    assert_eq!(alignment.arrive(2, EndOfInput), InFlightRole::Other);
+    assert_eq!(alignment.arrive(2, EndOfInput), InFlightElementKind::Other);
     assert_eq!(alignment.take_overtaken(), Some(4));
     assert_eq!((alignment.overtaking(), alignment.overtakes_at()), (None, None));
 }
@@ -173,7 +173,7 @@ fn aborted_checkpoint_has_no_in_flight_data() {
     assert_eq!((alignment.step(0, Barrier(1)), alignment.readable(0)), (vec![], true));
     // A producer never sent its barrier.
     let mut alignment = overtaking();
-    assert_eq!(alignment.arrive(0, Barrier(2)), InFlightRole::Other);
+    assert_eq!(alignment.arrive(0, Barrier(2)), InFlightElementKind::Other);
     assert_eq!((alignment.overtaking(), alignment.is_in_flight(1)), (None, false));
     assert_eq!(alignment.step(0, Barrier(2)), vec![]);
     assert!(!alignment.readable(0) && alignment.readable(1));
@@ -182,8 +182,8 @@ fn aborted_checkpoint_has_no_in_flight_data() {
     let mut alignment = overtaking();
     alignment.expect(2, 0);
     assert_eq!(alignment.overtake(0), Some(2));
-    assert_eq!(alignment.arrive(0, Barrier(1)), InFlightRole::Other);
-    assert_eq!([0, 1].map(|channel| alignment.arrive(channel, Barrier(2))), [InFlightRole::Barrier; 2]);
+    assert_eq!(alignment.arrive(0, Barrier(1)), InFlightElementKind::Other);
+    assert_eq!([0, 1].map(|channel| alignment.arrive(channel, Barrier(2))), [InFlightElementKind::Barrier; 2]);
     assert_eq!(alignment.take_overtaken(), Some(2));
 }
 
@@ -230,7 +230,7 @@ impl GateModel {
             Element::Record(record) if self.alignment.is_in_flight(channel) => self.in_flight[channel].push(record),
             Element::Record(_) => {}
             Element::Control(control) => {
-                if self.alignment.arrive(channel, control) == InFlightRole::Barrier {
+                if self.alignment.arrive(channel, control) == InFlightElementKind::Barrier {
                     self.whole |= self.alignment.take_overtaken() == Some(1);
                     return None;
                 }

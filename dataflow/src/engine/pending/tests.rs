@@ -12,7 +12,7 @@ fn watermark(time: Timestamp) -> ReadyElement<&'static str> {
 
 #[test]
 fn ordered_results_come_out_in_the_order_of_their_records() {
-    let mut pending = PendingCalls::new(Order::Ordered, 3);
+    let mut pending = PendingCalls::new(OutputOrder::Ordered, 3);
     let tickets = [1, 2, 3].map(|time| pending.begin(time));
     assert!(!pending.has_room());
     pending.complete(tickets[2], "c");
@@ -26,7 +26,7 @@ fn ordered_results_come_out_in_the_order_of_their_records() {
 
 #[test]
 fn unordered_results_do_not_overtake_control_signals() {
-    let mut pending = PendingCalls::new(Order::Unordered, 4);
+    let mut pending = PendingCalls::new(OutputOrder::Unordered, 4);
     let first = pending.begin(1);
     let second = pending.begin(2);
     pending.control(ControlElement::Watermark(2));
@@ -41,7 +41,7 @@ fn unordered_results_do_not_overtake_control_signals() {
 
 #[test]
 fn barriers_and_idleness_wait_for_earlier_records_in_both_modes() {
-    for order in [Order::Ordered, Order::Unordered] {
+    for order in [OutputOrder::Ordered, OutputOrder::Unordered] {
         let mut pending = PendingCalls::new(order, 2);
         let ticket = pending.begin(1);
         pending.control(ControlElement::Idle);
@@ -58,7 +58,7 @@ fn barriers_and_idleness_wait_for_earlier_records_in_both_modes() {
 
 #[test]
 fn control_event_is_emitted_at_once_if_no_record_is_pending() {
-    let mut pending = PendingCalls::new(Order::Unordered, 1);
+    let mut pending = PendingCalls::new(OutputOrder::Unordered, 1);
     pending.control(ControlElement::Watermark(1));
     assert_eq!(drain(&mut pending), [watermark(1)]);
     let ticket = pending.begin(2);
@@ -70,7 +70,7 @@ fn control_event_is_emitted_at_once_if_no_record_is_pending() {
 
 #[test]
 fn watermarks_behind_a_slow_call_are_coalesced() {
-    let mut pending = PendingCalls::new(Order::Unordered, 2);
+    let mut pending = PendingCalls::new(OutputOrder::Unordered, 2);
     let ticket = pending.begin(0);
     for time in 0..100 {
         pending.control(ControlElement::Watermark(time));
@@ -93,7 +93,7 @@ fn watermarks_behind_a_slow_call_are_coalesced() {
 #[test]
 fn randomly_completed_calls_respect_the_output_order() {
     for seed in 0..200u64 {
-        let order = if seed % 2 == 0 { Order::Ordered } else { Order::Unordered };
+        let order = if seed % 2 == 0 { OutputOrder::Ordered } else { OutputOrder::Unordered };
         let mut state = seed;
         let mut random = move |below: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -139,7 +139,7 @@ fn randomly_completed_calls_respect_the_output_order() {
             }
         }
         assert_eq!(seen, barriers, "seed {seed}");
-        if order == Order::Unordered {
+        if order == OutputOrder::Unordered {
             numbers.sort_unstable();
         }
         assert_eq!(numbers, (0..200).collect::<Vec<_>>(), "seed {seed}");

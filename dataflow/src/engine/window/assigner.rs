@@ -15,7 +15,7 @@ pub struct Assigner {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Kind {
     /// Fixed-size windows at regular intervals. Tumbling windows have a slide equal to their size.
-    Aligned(Aligned),
+    Aligned(AlignedWindows),
     /// Session windows. `None`: each record supplies its gap.
     Session { gap: Option<i64> },
     /// One window for everything.
@@ -28,7 +28,7 @@ pub(super) enum Kind {
 ///
 /// Invariant: size and slide are positive, `0 <= offset < slide`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Aligned {
+pub(super) struct AlignedWindows {
     pub(super) size: i64,
     pub(super) slide: i64,
     pub(super) offset: i64,
@@ -112,11 +112,11 @@ impl Assigner {
             return Err(Error::OffsetTooLarge { offset, limit: slide });
         }
         let offset = offset.rem_euclid(slide);
-        Ok(Self { domain: TimeDomain::Event, kind: Kind::Aligned(Aligned { size, slide, offset }) })
+        Ok(Self { domain: TimeDomain::Event, kind: Kind::Aligned(AlignedWindows { size, slide, offset }) })
     }
 }
 
-impl Aligned {
+impl AlignedWindows {
     /// Returns the windows that contain `time`, earliest first.
     pub(super) fn windows(self, time: i64) -> impl Iterator<Item = TimeWindow> + Clone {
         let size = i128::from(self.size);

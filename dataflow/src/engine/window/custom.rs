@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{CurrentTimes, TimeDomain, TimeWindow, TriggerResult};
+use super::{TimeDomain, TimeWindow, TriggerResult, WatermarkAndProcessingTime};
 
 /// A user-defined rule for when windows fire.
 ///
@@ -87,7 +87,7 @@ impl CustomState {
 pub struct TriggerContext<'a> {
     /// The trigger's state for this window.
     pub state: &'a mut CustomState,
-    pub(super) now: CurrentTimes,
+    pub(super) now: WatermarkAndProcessingTime,
 }
 
 impl TriggerContext<'_> {

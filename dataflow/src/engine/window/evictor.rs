@@ -18,7 +18,7 @@ pub struct Stamped<T> {
 
 /// Whether elements are evicted before or after the window's function has seen them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum EvictionPhase {
     /// Evict before the function runs.
     Before,
     /// Evict after the function runs, affecting only later firings.
@@ -39,7 +39,7 @@ type Distance<T> = Arc<dyn Fn(&T, &T) -> f64 + Send + Sync>;
 /// A built-in or user-defined evictor.
 #[derive(Clone)]
 pub struct AnyEvictor<T> {
-    order: Order,
+    order: EvictionPhase,
     kind: Kind<T>,
 }
 
@@ -56,7 +56,7 @@ impl<T> AnyEvictor<T> {
     ///
     /// # Errors
     /// `keep` is zero.
-    pub fn count(keep: usize, order: Order) -> Result<Self, Error> {
+    pub fn count(keep: usize, order: EvictionPhase) -> Result<Self, Error> {
         if keep == 0 {
             return Err(Error::NotPositive { what: "evictor count", value: 0 });
         }
@@ -67,7 +67,7 @@ impl<T> AnyEvictor<T> {
     ///
     /// # Errors
     /// `keep` is not positive.
-    pub fn time(keep: i64, order: Order) -> Result<Self, Error> {
+    pub fn time(keep: i64, order: EvictionPhase) -> Result<Self, Error> {
         Ok(Self { order, kind: Kind::Time(positive("evictor time", keep)?) })
     }
 
@@ -77,7 +77,7 @@ impl<T> AnyEvictor<T> {
     /// The threshold is not a number.
     pub fn delta(
         threshold: f64,
-        order: Order,
+        order: EvictionPhase,
         distance: impl Fn(&T, &T) -> f64 + Send + Sync + 'static,
     ) -> Result<Self, Error> {
         if threshold.is_nan() {
@@ -88,7 +88,7 @@ impl<T> AnyEvictor<T> {
 
     /// Wraps a user-defined evictor, called before and after the function.
     pub fn custom(evictor: impl Evictor<T> + 'static) -> Self {
-        Self { order: Order::Before, kind: Kind::Custom(Arc::new(evictor)) }
+        Self { order: EvictionPhase::Before, kind: Kind::Custom(Arc::new(evictor)) }
     }
 
     /// Calls the window's function on a fired window's elements, and evicts before and after it.
@@ -105,16 +105,16 @@ impl<T> AnyEvictor<T> {
         if elements.is_empty() {
             return;
         }
-        self.evict(Order::Before, elements, window, watermark);
+        self.evict(EvictionPhase::Before, elements, window, watermark);
         function(window, elements);
-        self.evict(Order::After, elements, window, watermark);
+        self.evict(EvictionPhase::After, elements, window, watermark);
     }
 
-    fn evict(&self, order: Order, elements: &mut Vec<Stamped<T>>, window: TimeWindow, watermark: i64) {
+    fn evict(&self, order: EvictionPhase, elements: &mut Vec<Stamped<T>>, window: TimeWindow, watermark: i64) {
         match &self.kind {
             Kind::Custom(evictor) => match order {
-                Order::Before => evictor.evict_before(elements, window, watermark),
-                Order::After => evictor.evict_after(elements, window, watermark),
+                EvictionPhase::Before => evictor.evict_before(elements, window, watermark),
+                EvictionPhase::After => evictor.evict_after(elements, window, watermark),
             },
             Kind::Count(_) | Kind::Time(_) | Kind::Delta(..) if order != self.order => {}
             Kind::Count(keep) => {
@@ -169,14 +169,14 @@ mod tests {
         let distance = |element: &i64, last: &i64| element.abs_diff(*last) as f64;
         let elements = [(1, 10), (5, 12), (3, 17), (4, 11)];
         let table = [
-            (AnyEvictor::count(2, Order::Before), vec![17, 11], vec![17, 11]),
-            (AnyEvictor::count(2, Order::After), vec![10, 12, 17, 11], vec![17, 11]),
-            (AnyEvictor::count(9, Order::Before), vec![10, 12, 17, 11], vec![10, 12, 17, 11]),
-            (AnyEvictor::time(2, Order::Before), vec![12, 11], vec![12, 11]),
-            (AnyEvictor::time(3, Order::After), vec![10, 12, 17, 11], vec![12, 17, 11]),
-            (AnyEvictor::time(i64::MAX, Order::Before), vec![10, 12, 17, 11], vec![10, 12, 17, 11]),
-            (AnyEvictor::delta(2.0, Order::Before, distance), vec![10, 12, 11], vec![10, 12, 11]),
-            (AnyEvictor::delta(0.0, Order::Before, distance), vec![], vec![]),
+            (AnyEvictor::count(2, EvictionPhase::Before), vec![17, 11], vec![17, 11]),
+            (AnyEvictor::count(2, EvictionPhase::After), vec![10, 12, 17, 11], vec![17, 11]),
+            (AnyEvictor::count(9, EvictionPhase::Before), vec![10, 12, 17, 11], vec![10, 12, 17, 11]),
+            (AnyEvictor::time(2, EvictionPhase::Before), vec![12, 11], vec![12, 11]),
+            (AnyEvictor::time(3, EvictionPhase::After), vec![10, 12, 17, 11], vec![12, 17, 11]),
+            (AnyEvictor::time(i64::MAX, EvictionPhase::Before), vec![10, 12, 17, 11], vec![10, 12, 17, 11]),
+            (AnyEvictor::delta(2.0, EvictionPhase::Before, distance), vec![10, 12, 11], vec![10, 12, 11]),
+            (AnyEvictor::delta(0.0, EvictionPhase::Before, distance), vec![], vec![]),
         ];
         for (evictor, seen, kept) in table {
             let evictor = evictor.unwrap();
@@ -186,16 +186,16 @@ mod tests {
 
     #[test]
     fn elements_without_time_are_not_evicted_by_time() {
-        let evictor = AnyEvictor::time(1, Order::Before).unwrap();
+        let evictor = AnyEvictor::time(1, EvictionPhase::Before).unwrap();
         assert_eq!(around(&evictor, &[(i64::MIN, 1), (i64::MIN, 2)]), (vec![1, 2], vec![1, 2]));
         assert_eq!(around(&evictor, &[(i64::MIN + 1, 1), (i64::MAX, 2)]), (vec![2], vec![2]));
     }
 
     #[test]
     fn invalid_evictors_are_refused() {
-        assert!(AnyEvictor::<()>::count(0, Order::Before).is_err());
-        assert!(AnyEvictor::<()>::time(0, Order::Before).is_err());
-        assert!(AnyEvictor::<()>::delta(f64::NAN, Order::Before, |_, _| 0.0).is_err());
+        assert!(AnyEvictor::<()>::count(0, EvictionPhase::Before).is_err());
+        assert!(AnyEvictor::<()>::time(0, EvictionPhase::Before).is_err());
+        assert!(AnyEvictor::<()>::delta(f64::NAN, EvictionPhase::Before, |_, _| 0.0).is_err());
     }
 
     #[test]

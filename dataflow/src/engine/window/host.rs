@@ -1,10 +1,10 @@
 //! Callbacks and result types between the window engine and its operator.
 
-use super::{TimeDomain, TimeWindow, TimerSink};
+use super::{TimeDomain, TimeWindow, TimerRegistrar};
 
 /// Outcome of adding a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AddOutcome<T> {
+pub enum AddRecordOutcome<T> {
     /// Added to at least one window.
     Kept,
     /// All the record's windows have expired.
@@ -60,7 +60,7 @@ impl<A> FiredWindowContents<'_, A> {
 }
 
 /// Operator callbacks for the current key.
-pub trait WindowCallbacks<T, A>: TimerSink {
+pub trait WindowCallbacks<T, A>: TimerRegistrar {
     /// Folds a value into a window's contents, which are `None` for the first value.
     fn fold(&mut self, contents: &mut Option<A>, value: T);
 
@@ -84,7 +84,7 @@ pub struct ClosureWindowCallbacks<'a, S, F, M, E> {
     pub emit: E,
 }
 
-impl<S: TimerSink, F, M, E> TimerSink for ClosureWindowCallbacks<'_, S, F, M, E> {
+impl<S: TimerRegistrar, F, M, E> TimerRegistrar for ClosureWindowCallbacks<'_, S, F, M, E> {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         self.timers.register(domain, time);
     }
@@ -96,7 +96,7 @@ impl<S: TimerSink, F, M, E> TimerSink for ClosureWindowCallbacks<'_, S, F, M, E>
 
 impl<T, A, S, F, M, E> WindowCallbacks<T, A> for ClosureWindowCallbacks<'_, S, F, M, E>
 where
-    S: TimerSink,
+    S: TimerRegistrar,
     F: FnMut(&mut Option<A>, T),
     M: FnMut(&mut A, A),
     E: FnMut(TimeWindow, FiredWindowContents<'_, A>),

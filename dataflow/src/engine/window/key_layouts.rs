@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::assigner::Aligned;
+use super::assigner::AlignedWindows;
 use super::key_panes::KeyPanes;
 use super::panes::PaneLayout;
-use super::{AddOutcome, FiredWindowContents, TimeDomain, TimeWindow, TimerSink, WindowCallbacks};
+use super::{AddRecordOutcome, FiredWindowContents, TimeDomain, TimeWindow, TimerRegistrar, WindowCallbacks};
 
 /// State of a key with open windows of earlier layouts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub(super) struct PanesByLayout<A> {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct EarlierLayoutPanes<A> {
-    windows: Aligned,
+    windows: AlignedWindows,
     panes: KeyPanes<A>,
 }
 
@@ -54,7 +54,7 @@ impl<A: Clone> PanesByLayout<A> {
     /// Switches from `before` to `layout`. Earlier windows merge into new windows that contain them.
     pub(super) fn change(
         &mut self,
-        before: Aligned,
+        before: AlignedWindows,
         layout: &PaneLayout,
         watermark: i64,
         merge: &mut dyn FnMut(&mut A, A),
@@ -84,7 +84,7 @@ impl<A: Clone> PanesByLayout<A> {
             by_layout.entry((size, window.start.rem_euclid(size))).or_default().push((window.start, contents));
         }
         self.earlier.extend(by_layout.into_iter().map(|((size, offset), panes)| {
-            let windows = Aligned { size, slide: size, offset };
+            let windows = AlignedWindows { size, slide: size, offset };
             EarlierLayoutPanes { windows, panes: KeyPanes::new(&layout.of_windows(windows), panes, passed) }
         }));
     }
@@ -133,7 +133,7 @@ impl<A: Clone> PanesByLayout<A> {
         time: i64,
         watermark: i64,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         let mut joint = MergingWindowCallbacks { host, layout, earlier: &self.earlier, fired: &mut Vec::new() };
         self.now.add(layout, value, time, watermark, &mut joint)
     }
@@ -164,7 +164,7 @@ struct MergingWindowCallbacks<'a, A, H> {
     fired: &'a mut Vec<TimeWindow>,
 }
 
-impl<A, H: TimerSink> TimerSink for MergingWindowCallbacks<'_, A, H> {
+impl<A, H: TimerRegistrar> TimerRegistrar for MergingWindowCallbacks<'_, A, H> {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         self.host.register(domain, time);
     }

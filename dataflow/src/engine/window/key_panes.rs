@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::panes::PaneLayout;
 use super::time_window::clamp;
 use super::timer::EarliestTimer;
-use super::{AddOutcome, FiredWindowContents, TimeDomain, TimeWindow, WindowCallbacks};
+use super::{AddRecordOutcome, FiredWindowContents, TimeDomain, TimeWindow, WindowCallbacks};
 use crate::engine::long_list::ChunkedList;
 
 /// State of one key. A window merges its panes when it fires.
@@ -100,7 +100,7 @@ impl<A: Clone> KeyPanes<A> {
         time: i64,
         watermark: i64,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         let passed = match layout.domain {
             TimeDomain::Event => watermark.max(self.passed),
             TimeDomain::Processing => i64::MIN,
@@ -109,7 +109,7 @@ impl<A: Clone> KeyPanes<A> {
             && layout.surely_holds(pane.start, time, passed)
         {
             host.fold(&mut pane.contents, value);
-            return AddOutcome::Kept;
+            return AddRecordOutcome::Kept;
         }
         self.add_anywhere(layout, value, time, passed, host)
     }
@@ -122,11 +122,11 @@ impl<A: Clone> KeyPanes<A> {
         time: i64,
         passed: i64,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
-        let Some(pane) = layout.of(time) else { return AddOutcome::NoWindow(value) };
+    ) -> AddRecordOutcome<T> {
+        let Some(pane) = layout.of(time) else { return AddRecordOutcome::NoWindow(value) };
         let forgotten = layout.forgotten(pane);
         if layout.domain == TimeDomain::Event && forgotten <= passed {
-            return AddOutcome::Late(value);
+            return AddRecordOutcome::Late(value);
         }
         let start = clamp(pane);
         let index = self.panes.partition_point(|known| known.start < start);
@@ -142,7 +142,7 @@ impl<A: Clone> KeyPanes<A> {
         if layout.domain == TimeDomain::Event && layout.lateness > 0 {
             self.fire_again(layout, pane, passed, host);
         }
-        AddOutcome::Kept
+        AddRecordOutcome::Kept
     }
 
     /// Refires the pane's windows that have fired but not expired.

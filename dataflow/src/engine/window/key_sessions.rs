@@ -2,7 +2,7 @@
 
 use super::key_windows::KeyWindowEntries;
 use super::windowing::WindowDefinition;
-use super::{AddOutcome, CurrentTimes, TimeDomain, TimeWindow, WindowCallbacks};
+use super::{AddRecordOutcome, TimeDomain, TimeWindow, WatermarkAndProcessingTime, WindowCallbacks};
 
 impl<A> KeyWindowEntries<A> {
     /// Adds a value to its session, merging overlapping sessions.
@@ -11,9 +11,9 @@ impl<A> KeyWindowEntries<A> {
         windowing: &WindowDefinition<T>,
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         let window = TimeWindow::session(time, gap);
         // The overlapped sessions are contiguous, because sessions are disjoint.
         let first = self.entries.partition_point(|entry| entry.window.end <= window.start);
@@ -22,7 +22,7 @@ impl<A> KeyWindowEntries<A> {
         let merged =
             self.entries.iter_from(first).take(overlapped).fold(window, |merged, entry| merged.cover(entry.window));
         if windowing.is_late(merged, now) {
-            return AddOutcome::Late(value);
+            return AddRecordOutcome::Late(value);
         }
         if overlapped == 0 {
             self.insert(first, merged);
@@ -30,7 +30,7 @@ impl<A> KeyWindowEntries<A> {
             self.join(windowing, ends, merged, now, &mut |into, from| host.merge(into, from));
         }
         self.add_at(windowing, first, value, timestamp, now, host);
-        AddOutcome::Kept
+        AddRecordOutcome::Kept
     }
 
     /// Moves the ends of the open sessions by the change of the gap, and merges those that then overlap.
@@ -38,7 +38,7 @@ impl<A> KeyWindowEntries<A> {
         &mut self,
         windowing: &WindowDefinition<T>,
         longer: i64,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         merge: &mut dyn FnMut(&mut A, A),
     ) {
         let passed = if windowing.domain() == TimeDomain::Event { now.watermark } else { i64::MIN };
@@ -65,7 +65,7 @@ impl<A> KeyWindowEntries<A> {
         windowing: &WindowDefinition<T>,
         range: std::ops::Range<usize>,
         merged: TimeWindow,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         merge: &mut dyn FnMut(&mut A, A),
     ) {
         range.clone().for_each(|index| self.set_indexed(windowing, index, false));

@@ -9,8 +9,8 @@ use super::timer::EarliestTimer;
 use super::trigger_state::TriggerState;
 use super::windowing::WindowDefinition;
 use super::{
-    AddOutcome, CurrentTimes, FiredWindowContents, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult,
-    WindowCallbacks,
+    AddRecordOutcome, FiredWindowContents, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult,
+    WatermarkAndProcessingTime, WindowCallbacks,
 };
 use crate::engine::long_list::ChunkedList;
 
@@ -92,7 +92,7 @@ impl<A> KeyWindowEntries<A> {
     pub(super) fn of_windows<T>(
         windowing: &WindowDefinition<T>,
         mut windows: Vec<(TimeWindow, A)>,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         merge: &mut dyn FnMut(&mut A, A),
     ) -> Self {
         windows.sort_by_key(|(window, _)| *window);
@@ -152,11 +152,11 @@ impl<A> KeyWindowEntries<A> {
         windowing: &WindowDefinition<T>,
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         self.passed = self.passed.max(now.watermark);
-        let now = CurrentTimes { watermark: self.passed, ..now };
+        let now = WatermarkAndProcessingTime { watermark: self.passed, ..now };
         match windowing.kind() {
             Kind::Global => self.add_to(windowing, TimeWindow::GLOBAL, value, timestamp, now, host),
             Kind::Session { .. } => return self.add_to_session(windowing, value, (time, timestamp, gap), now, host),
@@ -164,12 +164,12 @@ impl<A> KeyWindowEntries<A> {
                 return self.add_to_all(windowing, aligned.windows(time), (value, timestamp), now, host);
             }
             Kind::Custom => {
-                let Some(windows) = windowing.custom_windows(time) else { return AddOutcome::BadWindow(value) };
+                let Some(windows) = windowing.custom_windows(time) else { return AddRecordOutcome::BadWindow(value) };
                 return self.add_to_all(windowing, windows.into_iter(), (value, timestamp), now, host);
             }
         }
         self.disarm_if_empty(host);
-        AddOutcome::Kept
+        AddRecordOutcome::Kept
     }
 
     /// Puts a value into those of its windows that have not expired.
@@ -178,22 +178,22 @@ impl<A> KeyWindowEntries<A> {
         windowing: &WindowDefinition<T>,
         windows: impl Iterator<Item = TimeWindow>,
         (value, timestamp): (T, i64),
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         let mut windows = windows.peekable();
         if windows.peek().is_none() {
-            return AddOutcome::NoWindow(value);
+            return AddRecordOutcome::NoWindow(value);
         }
         let mut windows = windows.filter(|window| !windowing.is_late(*window, now));
-        let Some(mut window) = windows.next() else { return AddOutcome::Late(value) };
+        let Some(mut window) = windows.next() else { return AddRecordOutcome::Late(value) };
         for next in windows {
             self.add_to(windowing, window, value.clone(), timestamp, now, host);
             window = next;
         }
         self.add_to(windowing, window, value, timestamp, now, host);
         self.disarm_if_empty(host);
-        AddOutcome::Kept
+        AddRecordOutcome::Kept
     }
 
     /// Puts a value into one window.
@@ -203,7 +203,7 @@ impl<A> KeyWindowEntries<A> {
         window: TimeWindow,
         value: T,
         timestamp: i64,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
     ) {
         let index = self.entries.partition_point(|entry| entry.window < window);
@@ -224,7 +224,7 @@ impl<A> KeyWindowEntries<A> {
         index: usize,
         value: T,
         timestamp: i64,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
     ) {
         let entry = &mut self.entries[index];
@@ -247,7 +247,7 @@ impl<A> KeyWindowEntries<A> {
         &mut self,
         windowing: &WindowDefinition<T>,
         (domain, time): (TimeDomain, i64),
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
     ) {
         if self.index.0.is_none() && self.entries.len() > VISITED_MAX {
@@ -319,7 +319,7 @@ impl<A> KeyWindowEntries<A> {
     }
 
     /// Migrates the windows to a new trigger.
-    pub(super) fn change_trigger<T>(&mut self, windowing: &WindowDefinition<T>, now: CurrentTimes) {
+    pub(super) fn change_trigger<T>(&mut self, windowing: &WindowDefinition<T>, now: WatermarkAndProcessingTime) {
         self.passed = self.passed.max(now.watermark);
         for index in 0..self.entries.len() {
             let Entry { window, trigger, .. } = &mut self.entries[index];

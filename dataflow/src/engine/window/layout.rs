@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::assigner::{Aligned, Assigner, Kind};
+use super::assigner::{AlignedWindows, Assigner, Kind};
 use super::{AnyTrigger, TimeDomain};
 
 /// Window definition, stored with the window state.
@@ -54,7 +54,7 @@ fn long(milliseconds: i64) -> Duration {
 impl fmt::Display for WindowLayout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.assigner.kind {
-            Kind::Aligned(Aligned { size, slide, offset }) => {
+            Kind::Aligned(AlignedWindows { size, slide, offset }) => {
                 write!(f, "windows of {:?}", long(size))?;
                 if slide != size {
                     write!(f, " every {:?}", long(slide))?;
@@ -81,11 +81,11 @@ impl fmt::Display for WindowLayout {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{PaneSharing, WindowDefinition};
+    use super::super::{PaneSharingMode, WindowDefinition};
     use super::*;
 
     fn layout(assigner: Assigner, trigger: Option<AnyTrigger<()>>, lateness: i64) -> WindowLayout {
-        WindowDefinition::new(assigner, trigger, lateness, PaneSharing::Panes).unwrap().layout()
+        WindowDefinition::new(assigner, trigger, lateness, PaneSharingMode::Panes).unwrap().layout()
     }
 
     #[test]

@@ -37,16 +37,16 @@ mod tests;
 
 pub use assigner::Assigner;
 pub use custom::{CustomState, Trigger, TriggerContext};
-pub use evictor::{AnyEvictor, Evictor, Order, Stamped};
-pub use host::{AddOutcome, ClosureWindowCallbacks, FiredWindowContents, WindowCallbacks};
+pub use evictor::{AnyEvictor, EvictionPhase, Evictor, Stamped};
+pub use host::{AddRecordOutcome, ClosureWindowCallbacks, FiredWindowContents, WindowCallbacks};
 pub use key_state::KeyWindows;
 pub use layout::WindowLayout;
 pub(crate) use open_sessions::{OpenSessions, Session, SessionTimerOutcome};
 pub(crate) use panes::PaneLayout;
 pub use time_window::TimeWindow;
-pub use timer::{CurrentTimes, TimeDomain, TimerSink};
+pub use timer::{TimeDomain, TimerRegistrar, WatermarkAndProcessingTime};
 pub use trigger::{AnyTrigger, TriggerResult};
-pub use windowing::{CustomWindows, PaneSharing, WindowDefinition};
+pub use windowing::{CustomWindows, PaneSharingMode, WindowDefinition};
 
 /// An invalid window definition.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]

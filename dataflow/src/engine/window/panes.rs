@@ -1,6 +1,6 @@
 //! Panes: the disjoint intervals that overlapping windows share.
 
-use super::assigner::Aligned;
+use super::assigner::AlignedWindows;
 use super::time_window::{ceil_wide, clamp, floor, floor_wide};
 use super::{TimeDomain, TimeWindow};
 
@@ -16,7 +16,7 @@ use super::{TimeDomain, TimeWindow};
 /// remain unique, because only the pane containing `i64::MIN` is affected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PaneLayout {
-    windows: Aligned,
+    windows: AlignedWindows,
     pub(crate) domain: TimeDomain,
     /// Invariant: zero in processing time.
     pub(crate) lateness: i64,
@@ -32,8 +32,8 @@ pub(crate) struct PaneLayout {
 }
 
 impl PaneLayout {
-    pub(super) fn new(windows: Aligned, domain: TimeDomain, lateness: i64) -> Self {
-        let Aligned { size, slide, offset } = windows;
+    pub(super) fn new(windows: AlignedWindows, domain: TimeDomain, lateness: i64) -> Self {
+        let AlignedWindows { size, slide, offset } = windows;
         let (length, step) = if slide >= size {
             (size, slide)
         } else {
@@ -49,11 +49,11 @@ impl PaneLayout {
     }
 
     /// Returns the layout for `windows` with otherwise equal settings.
-    pub(super) fn of_windows(&self, windows: Aligned) -> Self {
+    pub(super) fn of_windows(&self, windows: AlignedWindows) -> Self {
         Self { merges: self.merges, discarded: self.discarded, ..Self::new(windows, self.domain, self.lateness) }
     }
 
-    pub(super) fn windows(&self) -> Aligned {
+    pub(super) fn windows(&self) -> AlignedWindows {
         self.windows
     }
 
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     fn panes(size: i64, slide: i64, offset: i64) -> PaneLayout {
-        PaneLayout::new(Aligned { size, slide, offset }, TimeDomain::Event, 0)
+        PaneLayout::new(AlignedWindows { size, slide, offset }, TimeDomain::Event, 0)
     }
 
     #[test]

@@ -6,7 +6,7 @@ pub use crate::engine::timers::TimeDomain;
 
 /// Current event time and processing time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CurrentTimes {
+pub struct WatermarkAndProcessingTime {
     /// The operator's current watermark; `i64::MIN` when there was none yet.
     pub watermark: i64,
     /// The current processing time.
@@ -18,7 +18,7 @@ pub struct CurrentTimes {
 /// # To ensure correctness
 /// Duplicate registrations fire once, and delivery consumes a timer. A timer in the past is due when its clock next
 /// advances. A registration must live as long as the key's state.
-pub trait TimerSink {
+pub trait TimerRegistrar {
     /// Requests a call of `on_timer` at `time`.
     fn register(&mut self, domain: TimeDomain, time: i64);
 
@@ -46,7 +46,7 @@ impl EarliestTimer {
     }
 
     /// Sets the timer if it is earlier than the one that is set.
-    pub(super) fn advance(&mut self, domain: TimeDomain, wanted: Option<i64>, sink: &mut impl TimerSink) {
+    pub(super) fn advance(&mut self, domain: TimeDomain, wanted: Option<i64>, sink: &mut impl TimerRegistrar) {
         let Some(time) = wanted else { return };
         if self.time().is_none_or(|armed| time < armed) {
             self.0 = time.max(i64::MIN + 1);
@@ -55,12 +55,12 @@ impl EarliestTimer {
     }
 
     /// Sets the next timer after the current one has fired.
-    pub(super) fn replace(&mut self, domain: TimeDomain, wanted: Option<i64>, sink: &mut impl TimerSink) {
+    pub(super) fn replace(&mut self, domain: TimeDomain, wanted: Option<i64>, sink: &mut impl TimerRegistrar) {
         *self = Self::NONE;
         self.advance(domain, wanted, sink);
     }
 
-    pub(super) fn disarm(&mut self, domain: TimeDomain, sink: &mut impl TimerSink) {
+    pub(super) fn disarm(&mut self, domain: TimeDomain, sink: &mut impl TimerRegistrar) {
         if let Some(time) = self.time() {
             sink.delete(domain, time);
             *self = Self::NONE;

@@ -4,7 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::trigger_state::TriggerState;
-use super::{CurrentTimes, CustomState, Error, TimeDomain, TimeWindow, Trigger, TriggerContext, positive};
+use super::{
+    CustomState, Error, TimeDomain, TimeWindow, Trigger, TriggerContext, WatermarkAndProcessingTime, positive,
+};
 
 /// Action that a trigger requests for its window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,7 +140,7 @@ impl<T> AnyTrigger<T> {
         timestamp: i64,
         window: TimeWindow,
         state: &mut TriggerState,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
     ) -> TriggerResult {
         let ended = window.max_timestamp() <= now.watermark;
         match self {
@@ -173,7 +175,7 @@ impl<T> AnyTrigger<T> {
         passed: i64,
         window: TimeWindow,
         state: &mut TriggerState,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
     ) -> TriggerResult {
         let end = window.max_timestamp();
         let ends = domain == TimeDomain::Event && passed < end && end <= time;
@@ -226,7 +228,7 @@ impl<T> AnyTrigger<T> {
         window: TimeWindow,
         state: &mut TriggerState,
         others: impl Iterator<Item = TriggerState>,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
     ) {
         match self {
             Self::Purging(inner) => inner.on_merge(window, state, others, now),
@@ -254,7 +256,7 @@ impl<T> AnyTrigger<T> {
     }
 
     /// Converts a previous trigger's state, as if this trigger had always applied.
-    pub(super) fn take_over(&self, window: TimeWindow, state: &mut TriggerState, now: CurrentTimes) {
+    pub(super) fn take_over(&self, window: TimeWindow, state: &mut TriggerState, now: WatermarkAndProcessingTime) {
         let before = std::mem::take(state);
         let end = window.max_timestamp();
         match (self, before) {
@@ -275,7 +277,7 @@ impl<T> AnyTrigger<T> {
     }
 
     /// Notifies the trigger that the window expired.
-    pub(super) fn clear(&self, window: TimeWindow, state: &mut TriggerState, now: CurrentTimes) {
+    pub(super) fn clear(&self, window: TimeWindow, state: &mut TriggerState, now: WatermarkAndProcessingTime) {
         match self {
             Self::Purging(inner) => inner.clear(window, state, now),
             Self::Custom(trigger) => trigger.clear(window, &mut TriggerContext { state: state.custom(), now }),
@@ -320,7 +322,7 @@ fn custom_timers<T>(
     (domain, time): (TimeDomain, i64),
     window: TimeWindow,
     state: &mut TriggerState,
-    now: CurrentTimes,
+    now: WatermarkAndProcessingTime,
 ) -> TriggerResult {
     let mut fires = false;
     let mut purges = false;

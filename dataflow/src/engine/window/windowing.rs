@@ -9,11 +9,14 @@ use super::key_panes::KeyPanes;
 use super::key_state::{KeyWindowStorage, KeyWindows};
 use super::key_windows::KeyWindowEntries;
 use super::panes::PaneLayout;
-use super::{AddOutcome, AnyTrigger, CurrentTimes, Error, TimeDomain, TimeWindow, WindowCallbacks, WindowLayout};
+use super::{
+    AddRecordOutcome, AnyTrigger, Error, TimeDomain, TimeWindow, WatermarkAndProcessingTime, WindowCallbacks,
+    WindowLayout,
+};
 
 /// Whether windows may share contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PaneSharing {
+pub enum PaneSharingMode {
     /// Overlapping windows share panes. Contents must be mergeable and unchanged by firing.
     Panes,
     /// Each window has separate contents, as evictors require.
@@ -38,7 +41,7 @@ pub struct WindowDefinition<T> {
     lateness: i64,
     /// Pane layout. `None` if the fast path does not apply.
     panes: Option<PaneLayout>,
-    sharing: PaneSharing,
+    sharing: PaneSharingMode,
     /// Windows that end up to this time were discarded under a shorter lateness.
     discarded: i64,
     /// `None` unless the assigner is custom.
@@ -52,7 +55,7 @@ impl<T: Clone> WindowDefinition<T> {
         assigner: Assigner,
         trigger: Option<AnyTrigger<T>>,
         lateness: i64,
-        sharing: PaneSharing,
+        sharing: PaneSharingMode,
     ) -> Result<Self, Error> {
         if lateness < 0 {
             return Err(Error::NegativeLateness { lateness });
@@ -60,8 +63,8 @@ impl<T: Clone> WindowDefinition<T> {
         let panes = match (assigner.kind, &trigger) {
             (Kind::Aligned(aligned), None) => {
                 let mut panes = PaneLayout::new(aligned, assigner.domain, lateness);
-                panes.merges = sharing == PaneSharing::Panes;
-                Some(panes).filter(|panes| panes.single() || sharing == PaneSharing::Panes)
+                panes.merges = sharing == PaneSharingMode::Panes;
+                Some(panes).filter(|panes| panes.single() || sharing == PaneSharingMode::Panes)
             }
             (Kind::Aligned(_) | Kind::Session { .. } | Kind::Global | Kind::Custom, _) => None,
         };
@@ -92,7 +95,7 @@ impl<T: Clone> WindowDefinition<T> {
 
     /// Creates tumbling windows of `count` records.
     pub fn count(count: u64) -> Result<Self, Error> {
-        Self::new(Assigner::global(), Some(AnyTrigger::Count(count).purging()), 0, PaneSharing::Windows)
+        Self::new(Assigner::global(), Some(AnyTrigger::Count(count).purging()), 0, PaneSharingMode::Windows)
     }
 
     /// Puts a record into its windows and emits those that fire at once.
@@ -104,9 +107,9 @@ impl<T: Clone> WindowDefinition<T> {
         keys: &mut KeyWindows<A>,
         value: T,
         timestamp: i64,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         self.add_with_gap(keys, value, timestamp, 0, now, host)
     }
 
@@ -118,9 +121,9 @@ impl<T: Clone> WindowDefinition<T> {
         value: T,
         timestamp: i64,
         gap: i64,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         let time = match self.assigner.domain {
             TimeDomain::Event => timestamp,
             TimeDomain::Processing => now.processing_time,
@@ -129,7 +132,7 @@ impl<T: Clone> WindowDefinition<T> {
             return self.add_to_entries(keys, value, (time, timestamp, gap), now, host);
         };
         if time == i64::MIN {
-            return AddOutcome::NoTimestamp(value);
+            return AddRecordOutcome::NoTimestamp(value);
         }
         if matches!(keys.form, KeyWindowStorage::Nothing) {
             keys.form = KeyWindowStorage::Panes(KeyPanes::default());
@@ -137,7 +140,7 @@ impl<T: Clone> WindowDefinition<T> {
         match &mut keys.form {
             KeyWindowStorage::Panes(state) => state.add(panes, value, time, now.watermark, host),
             KeyWindowStorage::PanesOfChangedWindows(state) => state.add(panes, value, time, now.watermark, host),
-            KeyWindowStorage::Entries(_) | KeyWindowStorage::Nothing => AddOutcome::Foreign(value),
+            KeyWindowStorage::Entries(_) | KeyWindowStorage::Nothing => AddRecordOutcome::Foreign(value),
         }
     }
 
@@ -147,7 +150,7 @@ impl<T: Clone> WindowDefinition<T> {
         keys: &mut KeyWindows<A>,
         domain: TimeDomain,
         time: i64,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
     ) {
         match (&self.panes, &mut keys.form) {
@@ -177,7 +180,7 @@ impl<T: Clone> WindowDefinition<T> {
         &self,
         keys: &mut KeyWindows<A>,
         before: &WindowLayout,
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         merge: &mut dyn FnMut(&mut A, A),
     ) {
         let old = match before.assigner.kind {
@@ -268,15 +271,15 @@ impl<T: Clone> WindowDefinition<T> {
         keys: &mut KeyWindows<A>,
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
-        now: CurrentTimes,
+        now: WatermarkAndProcessingTime,
         host: &mut impl WindowCallbacks<T, A>,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         let gap = self.gap(gap);
         if gap <= 0 {
-            return AddOutcome::BadGap(value);
+            return AddRecordOutcome::BadGap(value);
         }
         if time == i64::MIN && self.assigner.kind != Kind::Global {
-            return AddOutcome::NoTimestamp(value);
+            return AddRecordOutcome::NoTimestamp(value);
         }
         if matches!(keys.form, KeyWindowStorage::Nothing) {
             keys.form = KeyWindowStorage::Entries(KeyWindowEntries::default());
@@ -284,7 +287,7 @@ impl<T: Clone> WindowDefinition<T> {
         match &mut keys.form {
             KeyWindowStorage::Entries(state) => state.add(self, value, (time, timestamp, gap), now, host),
             KeyWindowStorage::Panes(_) | KeyWindowStorage::PanesOfChangedWindows(_) | KeyWindowStorage::Nothing => {
-                AddOutcome::Foreign(value)
+                AddRecordOutcome::Foreign(value)
             }
         }
     }
@@ -342,7 +345,7 @@ impl<T> WindowDefinition<T> {
 
     /// Returns whether the contents of equal windows can be merged.
     pub(super) fn merges(&self) -> bool {
-        self.sharing == PaneSharing::Panes
+        self.sharing == PaneSharingMode::Panes
     }
 
     /// Returns a time's custom windows, or `None` if one of them does not contain it.
@@ -372,7 +375,7 @@ impl<T> WindowDefinition<T> {
     }
 
     /// Returns whether an event-time window has expired and accepts no more records.
-    pub(super) fn is_late(&self, window: TimeWindow, now: CurrentTimes) -> bool {
+    pub(super) fn is_late(&self, window: TimeWindow, now: WatermarkAndProcessingTime) -> bool {
         self.assigner.domain == TimeDomain::Event && self.forgets(window).unwrap_or(i64::MAX) <= now.watermark
     }
 }

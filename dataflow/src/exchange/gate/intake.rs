@@ -20,18 +20,18 @@ pub(crate) trait ElementConsumer {
     fn flush(&mut self) -> Result<(), TaskStopped>;
 }
 
-pub(crate) struct ChainConsumer<T, N> {
+pub(crate) struct ChainElementConsumer<T, N> {
     next: N,
     records: PhantomData<fn(T)>,
 }
 
-impl<T, N> ChainConsumer<T, N> {
+impl<T, N> ChainElementConsumer<T, N> {
     pub(crate) fn new(next: N) -> Self {
         Self { next, records: PhantomData }
     }
 }
 
-impl<T: Data, N: Push<T>> ElementConsumer for ChainConsumer<T, N> {
+impl<T: Data, N: Push<T>> ElementConsumer for ChainElementConsumer<T, N> {
     fn batch(&mut self, batch: &mut dyn AnyBatch) -> Result<(), TaskStopped> {
         self.next.push_batch(batch.typed())
     }

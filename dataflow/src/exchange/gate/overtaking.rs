@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidemill_model::mutant::{self, Mutant};
 
 use super::element::Element;
-use crate::checkpoint::{SnapshotContent, StatePart};
+use crate::checkpoint::{SnapshotContent, StateSnapshotEntry};
 use crate::engine::in_flight::InFlightElements;
 use crate::network::ChannelId;
 use crate::task::TaskContext;
@@ -17,13 +17,13 @@ const IN_FLIGHT_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The operators' state in an unaligned snapshot, and the in-flight data received since.
 pub(super) struct UnalignedSnapshot {
     checkpoint: u64,
-    parts: Vec<StatePart>,
+    parts: Vec<StateSnapshotEntry>,
     /// In-flight data by edge.
     in_flight: BTreeMap<u32, InFlightElements>,
 }
 
 impl UnalignedSnapshot {
-    pub(super) fn new(checkpoint: u64, parts: Vec<StatePart>) -> Self {
+    pub(super) fn new(checkpoint: u64, parts: Vec<StateSnapshotEntry>) -> Self {
         Self { checkpoint, parts, in_flight: BTreeMap::new() }
     }
 
@@ -54,7 +54,7 @@ impl UnalignedSnapshot {
             }
             let id = context.in_flight_state(edge);
             let content = SnapshotContent::InFlight(in_flight.into_bytes());
-            parts.push(StatePart { id, types: vec![record_type.to_owned()], shape: None, content });
+            parts.push(StateSnapshotEntry { id, types: vec![record_type.to_owned()], shape: None, content });
         }
         context.leave_snapshot(checkpoint, parts);
     }

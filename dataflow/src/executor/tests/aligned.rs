@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidemill_test_servers::until;
 
 use super::*;
-use crate::engine::watermark_clock::WatermarkClock;
+use crate::engine::watermark_clock::WatermarkTiming;
 use crate::flow::{WatermarkAlignment, add_source};
 use crate::function::BoundedOutOfOrderness;
 use crate::source::{Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, WithTimes};
@@ -76,7 +76,7 @@ fn slow_and_fast() -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     for (name, last) in [("Slow", 1), ("Fast", i64::MAX)] {
         let times =
-            WithTimes::new(|time: &i64| *time, BoundedOutOfOrderness::new(Duration::ZERO), WatermarkClock::default());
+            WithTimes::new(|time: &i64| *time, BoundedOutOfOrderness::new(Duration::ZERO), WatermarkTiming::default());
         let ticks = TimestampSource { split: Some(0), last };
         let (vertex, operator, pipe) = add_source(&mut builder, (name, Vec::new()), 1, ticks, times);
         builder.align_watermarks(operator, WatermarkAlignment { group: "ticks".to_owned(), drift_max_ms: DRIFT });

@@ -10,7 +10,7 @@ use super::*;
 use crate::function::{AsyncCall, AsyncOptions};
 use crate::operator::AsyncFlatMap;
 use crate::push::Push;
-use crate::source::{PlainReader, PlainSource, Reading, StartPosition};
+use crate::source::{Reading, SplitlessReader, SplitlessSource, StartPosition};
 use crate::user_error::UserError;
 
 /// Longer than any test may take, so a missed wake-up fails the test.
@@ -22,7 +22,7 @@ struct OneRecordSource {
     emitted: bool,
 }
 
-impl PlainSource for OneRecordSource {
+impl SplitlessSource for OneRecordSource {
     type Out = u64;
     type Reader = Self;
 
@@ -31,7 +31,7 @@ impl PlainSource for OneRecordSource {
     }
 }
 
-impl PlainReader<u64> for OneRecordSource {
+impl SplitlessReader<u64> for OneRecordSource {
     type Position = ();
 
     fn position(&self) {}

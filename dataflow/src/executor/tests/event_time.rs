@@ -10,11 +10,11 @@ use tidemill_model::job::RuntimeMode;
 
 use super::checkpoints::{acknowledged, command};
 use super::*;
-use crate::engine::window::{Assigner, PaneSharing, TimeWindow, WindowDefinition};
-use crate::operator::window::{AggregateWindow, NoGap, ReduceAggregator, Window};
+use crate::engine::window::{Assigner, PaneSharingMode, TimeWindow, WindowDefinition};
+use crate::operator::window::{AggregateWindow, NoSessionGap, ReduceAggregator, Window};
 use crate::push::Push;
 use crate::record::{ControlElement, Timestamp};
-use crate::source::{PlainReader, PlainSource, Reading, StartPosition};
+use crate::source::{Reading, SplitlessReader, SplitlessSource, StartPosition};
 
 /// The records' timestamps. The second record closes the first record's window.
 const TIMES: [Timestamp; 4] = [500, 2_500, 600, 3_500];
@@ -29,7 +29,7 @@ struct PausingTimestampSource {
     released: Arc<AtomicBool>,
 }
 
-impl PlainSource for PausingTimestampSource {
+impl SplitlessSource for PausingTimestampSource {
     type Out = Timestamp;
     type Reader = Self;
 
@@ -42,7 +42,7 @@ impl PlainSource for PausingTimestampSource {
     }
 }
 
-impl PlainReader<Timestamp> for PausingTimestampSource {
+impl SplitlessReader<Timestamp> for PausingTimestampSource {
     type Position = usize;
 
     fn position(&self) -> usize {
@@ -75,10 +75,11 @@ fn windows(released: &Arc<AtomicBool>, fired: &Arc<Mutex<Vec<Timestamp>>>) -> Fl
     builder.exchange_hashed(source, times, key.clone(), keyed);
     let operator = builder.add_operator(keyed, "Window", Vec::new());
     builder.mark_needs_time(operator);
-    let windowing = WindowDefinition::new(Assigner::tumbling(1_000, 0).unwrap(), None, 0, PaneSharing::Panes).unwrap();
+    let windowing =
+        WindowDefinition::new(Assigner::tumbling(1_000, 0).unwrap(), None, 0, PaneSharingMode::Panes).unwrap();
     let begin = |_: &u8, window: TimeWindow, _: Timestamp| window.start;
     let function = AggregateWindow::new(ReduceAggregator(|_: &mut Timestamp, _: Timestamp| ()), begin);
-    let window = Window::new(key, (windowing, NoGap), function, None, operator);
+    let window = Window::new(key, (windowing, NoSessionGap), function, None, operator);
     let map = builder.add_operator(keyed, "Map", Vec::new());
     let fired = Arc::clone(fired);
     let told = Map::new(window, move |begin: Timestamp| fired.lock().unwrap().push(begin), map);

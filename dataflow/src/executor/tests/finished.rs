@@ -16,7 +16,7 @@ use crate::operator::Process;
 use crate::pipe::{Input, Pipe};
 use crate::push::Push;
 use crate::record::NO_TIME;
-use crate::source::{PlainReader, PlainSource, Reading, StartPosition};
+use crate::source::{Reading, SplitlessReader, SplitlessSource, StartPosition};
 use crate::user_error::UserError;
 
 /// Number of records that the second subtask emits.
@@ -29,7 +29,7 @@ struct WaitingSource {
     released: Arc<AtomicBool>,
 }
 
-impl PlainSource for WaitingSource {
+impl SplitlessSource for WaitingSource {
     type Out = u64;
     type Reader = Self;
 
@@ -38,7 +38,7 @@ impl PlainSource for WaitingSource {
     }
 }
 
-impl PlainReader<u64> for WaitingSource {
+impl SplitlessReader<u64> for WaitingSource {
     type Position = ();
 
     fn position(&self) {}
@@ -78,20 +78,20 @@ impl ProcessFunction<u64> for CountingSink {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ChainingChoice {
+enum ChainingMode {
     Yes,
     No,
 }
 
-fn counting(released: &Arc<AtomicBool>, count: &CountingSink, chained: ChainingChoice) -> Flow {
+fn counting(released: &Arc<AtomicBool>, count: &CountingSink, chained: ChainingMode) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let vertex = builder.add_vertex(2);
     let source = builder.add_operator(vertex, "Source", Vec::new());
     builder.set_uid(source, "source");
     let numbers = FromSource::new(WaitingSource { left: 0, released: Arc::clone(released) });
     match chained {
-        ChainingChoice::Yes => end(&mut builder, vertex, numbers, count),
-        ChainingChoice::No => {
+        ChainingMode::Yes => end(&mut builder, vertex, numbers, count),
+        ChainingMode::No => {
             let behind = builder.add_vertex(2);
             builder.exchange(vertex, numbers, behind, UnkeyedPartitioning::Rebalance);
             end(&mut builder, behind, Input::new(), count);
@@ -109,12 +109,12 @@ fn end<P: Pipe<Out = u64>>(builder: &mut FlowBuilder, vertex: VertexIndex, numbe
 }
 
 /// Takes a savepoint after a job's first subtask finishes, then runs a second job from it to completion.
-fn gone_on_with(chained: ChainingChoice) -> CountingSink {
+fn gone_on_with(chained: ChainingMode) -> CountingSink {
     let folder = tempfile::tempdir().unwrap();
     let settings = settings(folder.path());
     let released = Arc::<AtomicBool>::default();
     let count = CountingSink::default();
-    let flow = counting(&released, &count, ChainingChoice::Yes);
+    let flow = counting(&released, &count, ChainingMode::Yes);
     let graph = flow.graph().clone();
     let first = deployment(&flow, AttemptNumber(0));
     let (executor, events) = executor(flow);
@@ -140,10 +140,10 @@ fn gone_on_with(chained: ChainingChoice) -> CountingSink {
 
 #[test]
 fn a_subtask_that_had_finished_before_a_savepoint_does_not_finish_again() {
-    assert_eq!(gone_on_with(ChainingChoice::Yes).ends.load(Ordering::Acquire), 2, "each subtask finishes once");
+    assert_eq!(gone_on_with(ChainingMode::Yes).ends.load(Ordering::Acquire), 2, "each subtask finishes once");
 }
 
 #[test]
 fn finished_subtask_resumes_when_a_new_program_has_more_input() {
-    assert_eq!(gone_on_with(ChainingChoice::No).records.load(Ordering::Acquire), NUMBERS);
+    assert_eq!(gone_on_with(ChainingMode::No).records.load(Ordering::Acquire), NUMBERS);
 }

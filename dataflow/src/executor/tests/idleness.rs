@@ -8,7 +8,7 @@ use tidemill_model::job::RuntimeMode;
 
 use super::checkpoints::command;
 use super::*;
-use crate::engine::watermark_clock::WatermarkClock;
+use crate::engine::watermark_clock::WatermarkTiming;
 use crate::flow::add_source;
 use crate::function::{BoundedOutOfOrderness, Collector, ProcessContext, ProcessFunction, WatermarkGenerator};
 use crate::operator::{AssignTimestamps, Process};
@@ -17,8 +17,8 @@ use crate::push::Push;
 use crate::record::{ControlElement, Timestamp};
 use crate::sink::Sink;
 use crate::source::{
-    Boundedness, Discovery, PlainReader, PlainSource, Reading, Source, SourceOutput, SplitEnumerator, SplitReader,
-    StartPosition, WithTimes,
+    Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, SplitlessReader,
+    SplitlessSource, StartPosition, WithTimes,
 };
 use crate::user_error::UserError;
 
@@ -77,7 +77,7 @@ impl Push<u64> for RecordingWriter {
 #[derive(Clone)]
 struct ClonedReaderSource<R>(R);
 
-impl<R: PlainReader<u64> + Clone + Send + Sync + 'static> PlainSource for ClonedReaderSource<R> {
+impl<R: SplitlessReader<u64> + Clone + Send + Sync + 'static> SplitlessSource for ClonedReaderSource<R> {
     type Out = u64;
     type Reader = R;
 
@@ -90,7 +90,7 @@ impl<R: PlainReader<u64> + Clone + Send + Sync + 'static> PlainSource for Cloned
 #[derive(Clone)]
 struct IntermittentReader(u64);
 
-impl PlainReader<u64> for IntermittentReader {
+impl SplitlessReader<u64> for IntermittentReader {
     type Position = u64;
 
     fn position(&self) -> u64 {
@@ -117,7 +117,7 @@ fn timestamps<P: crate::pipe::Pipe<Out = u64>>(
     AssignTimestamps::new(
         records,
         (assigner, BoundedOutOfOrderness::new(IDLE)),
-        WatermarkClock { idle_after: Some(IDLE), ..WatermarkClock::default() },
+        WatermarkTiming { idle_after: Some(IDLE), ..WatermarkTiming::default() },
         operator,
     )
 }
@@ -149,7 +149,7 @@ struct TwoRecordReader {
     released: Arc<AtomicBool>,
 }
 
-impl PlainReader<u64> for TwoRecordReader {
+impl SplitlessReader<u64> for TwoRecordReader {
     type Position = u64;
 
     fn position(&self) -> u64 {
@@ -329,7 +329,7 @@ fn split_waiting_to_be_read_is_not_idle() {
     let times = WithTimes::new(
         |time: &Timestamp| *time,
         PunctuatedWatermarks,
-        WatermarkClock { idle_after: Some(IDLE), ..WatermarkClock::default() },
+        WatermarkTiming { idle_after: Some(IDLE), ..WatermarkTiming::default() },
     );
     let (vertex, _, records) = add_source(&mut builder, ("Source", Vec::new()), 1, source, times);
     let operator = builder.add_operator(vertex, "Process", Vec::new());

@@ -7,7 +7,7 @@ use tidemill_proto::pb;
 use super::*;
 use crate::engine::frame::MAX_PAYLOAD_BYTES;
 use crate::flow::UnkeyedPartitioning;
-use crate::network::{Handshake, Identity, TcpNetwork, message};
+use crate::network::{ExecutorIdentity, Handshake, TcpNetwork, message};
 use crate::pipe::Input;
 
 const MIB: usize = 1024 * 1024;
@@ -44,7 +44,7 @@ fn run(flow: Flow) -> Result<u64, Failure> {
     let (events_tx, events) = bounded(1000);
     let cluster = "0190f3a1b2c37d4e8f00112233445567".parse().unwrap();
     let networks = ids.map(|task_manager| {
-        let identity = Identity { cluster, job: job(), attempt: AttemptNumber(0), task_manager };
+        let identity = ExecutorIdentity { cluster, job: job(), attempt: AttemptNumber(0), task_manager };
         Arc::new(TcpNetwork::new(identity, flow.graph(), &deployment.schedule))
     });
     let executors: Vec<Executor> = ids

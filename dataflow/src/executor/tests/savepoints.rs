@@ -9,7 +9,7 @@ use std::time::Duration;
 use tidemill_model::checkpoint::CheckpointKind;
 use tidemill_model::id::CheckpointId;
 use tidemill_model::job_graph::{JobGraph, JobVertex};
-use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex, UnclaimedState};
+use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex, UnclaimedStatePolicy};
 use tidemill_model::time::Timestamp;
 use tidemill_storage::CheckpointStorage;
 
@@ -145,7 +145,7 @@ pub(super) fn copy(
     let target = CheckpointStorage::open(&path).unwrap().folder();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(target.write_savepoint(&savepoint, &checkpoints)).unwrap();
-    SavepointRestore { path, unclaimed: UnclaimedState::Refuse }
+    SavepointRestore { path, unclaimed: UnclaimedStatePolicy::Refuse }
 }
 
 /// Runs a job up to `GATE`, takes a checkpoint and cancels the job.

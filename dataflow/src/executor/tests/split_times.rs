@@ -11,7 +11,7 @@ use tidemill_test_servers::until;
 use super::checkpoints::{acknowledged, command};
 use super::idleness::PunctuatedWatermarks;
 use super::*;
-use crate::engine::watermark_clock::WatermarkClock;
+use crate::engine::watermark_clock::WatermarkTiming;
 use crate::flow::add_source;
 use crate::function::{Collector, ProcessContext, ProcessFunction};
 use crate::operator::Process;
@@ -118,7 +118,7 @@ fn checkpoint_does_not_make_records_of_queued_splits_late() {
     let source = SequentialSource::default();
     let late = LateRecordCollector::default();
     let mut builder = FlowBuilder::new(Counters::default());
-    let times = WithTimes::new(|time: &Timestamp| *time, PunctuatedWatermarks, WatermarkClock::default());
+    let times = WithTimes::new(|time: &Timestamp| *time, PunctuatedWatermarks, WatermarkTiming::default());
     let (vertex, _, records) = add_source(&mut builder, ("Source", Vec::new()), 1, source.clone(), times);
     let operator = builder.add_operator(vertex, "Process", Vec::new());
     let records = Process::new(records, late.clone(), operator);

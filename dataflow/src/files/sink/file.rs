@@ -23,7 +23,7 @@ const TEXT_BYTES: usize = 128 * 1024;
 
 impl FileOutput {
     /// Opens one subtask's files and restores their state.
-    fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<SubtaskFiles, Failure> {
+    fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<SubtaskPartWriter, Failure> {
         let context = setup.context();
         let id = (context.attempt().job, context.attempt_number(), context.subtask());
         let failed = |error| failure(context, error);
@@ -35,15 +35,15 @@ impl FileOutput {
                 let mut part = output.open_part(id).map_err(failed)?;
                 part.has_heading = has_heading;
                 setup.restore_files(state, |position, earlier| go_on(&mut part, &position, earlier, context))?;
-                Ok(SubtaskFiles::Staged(part))
+                Ok(SubtaskPartWriter::Staged(part))
             }
             Self::Rolling(output) if context.takes_checkpoints() => {
                 let restored = setup.restored_values::<PartsState>(state)?;
                 let parts = RollingPartWriter::open_transactional(output, id, restored).map_err(failed)?;
-                Ok(SubtaskFiles::Rolling(Box::new(parts)))
+                Ok(SubtaskPartWriter::Rolling(Box::new(parts)))
             }
             Self::Rolling(output) => {
-                Ok(SubtaskFiles::Rolling(Box::new(RollingPartWriter::open(output, id).map_err(failed)?)))
+                Ok(SubtaskPartWriter::Rolling(Box::new(RollingPartWriter::open(output, id).map_err(failed)?)))
             }
         }
     }
@@ -81,12 +81,12 @@ fn failure(context: &TaskContext, error: staged::Error) -> Failure {
 /// Name of a file sink's state.
 pub(crate) const FILES: &str = "files";
 
-enum SubtaskFiles {
+enum SubtaskPartWriter {
     Staged(StagedPart),
     Rolling(Box<RollingPartWriter>),
 }
 
-impl SubtaskFiles {
+impl SubtaskPartWriter {
     /// Sets the heading that starts each file.
     fn begin(&mut self, heading: Vec<u8>) -> Result<(), staged::Error> {
         match self {
@@ -165,7 +165,7 @@ impl<T, F: Clone> Clone for FileSink<T, F> {
 
 /// The open files of one subtask.
 pub struct FileWriter<T, F> {
-    files: SubtaskFiles,
+    files: SubtaskPartWriter,
     state: StateId,
     text: Vec<u8>,
     /// Buffer size that triggers a write.

@@ -9,4 +9,4 @@ pub mod staged;
 
 pub(crate) use file::FILES;
 pub use file::FileSink;
-pub use owner::OutputOwnership;
+pub use owner::OutputLock;

@@ -5,8 +5,8 @@ use std::path::Path;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::JobId;
 
-use super::owner::OutputOwnership;
-use super::rolling::{PartsState, PublishPoint};
+use super::owner::OutputLock;
+use super::rolling::{PartsState, PublishPhase};
 use super::staged::written_through;
 use crate::checkpoint::RestoredSnapshots;
 use crate::engine::snapshot::StateId;
@@ -39,10 +39,10 @@ impl FileOutput {
     }
 
     /// Claims the output for a job that only this process can run.
-    pub(crate) fn claim(&self, job: JobId) -> Option<OutputOwnership> {
+    pub(crate) fn claim(&self, job: JobId) -> Option<OutputLock> {
         match self {
             Self::Staged(output) => output.claim(job),
-            Self::Rolling(output) => OutputOwnership::new(output, job),
+            Self::Rolling(output) => OutputLock::new(output, job),
         }
     }
 
@@ -66,7 +66,7 @@ impl FileOutput {
                 failure(FailureKind::InvalidInput, format!("cannot publish {}: {error}", output.folder.display()))
             })?;
             for prepared in parts.prepared.into_committed() {
-                let published = output.publish(job, &prepared, PublishPoint::End);
+                let published = output.publish(job, &prepared, PublishPhase::End);
                 published.map_err(|error| failure(error.kind(), error.to_string()))?;
             }
         }

@@ -35,13 +35,13 @@ pub(super) trait StagingLocation {
 
 /// This process's ownership of an output, released on drop.
 #[derive(Debug)]
-pub struct OutputOwnership {
+pub struct OutputLock {
     path: PathBuf,
     /// The locked file.
     _owner: File,
 }
 
-impl OutputOwnership {
+impl OutputLock {
     /// Removes the leftovers of exited processes, then claims the output. Returns `None` on failure; hidden files then
     /// remain if this process is killed.
     pub(super) fn new(hidden: &impl StagingLocation, job: JobId) -> Option<Self> {
@@ -67,7 +67,7 @@ impl OutputOwnership {
     }
 }
 
-impl Drop for OutputOwnership {
+impl Drop for OutputLock {
     fn drop(&mut self) {
         // Finalization may already have removed the file with the staged output.
         let _ = fs::remove_file(&self.path);

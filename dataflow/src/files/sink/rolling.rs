@@ -28,7 +28,7 @@ use crate::engine::transactions::Transactions;
 use crate::plan::RollingOutput;
 use crate::record::Timestamp;
 
-pub(crate) use prepared::{PreparedPart, PublishPoint};
+pub(crate) use prepared::{PreparedPart, PublishPhase};
 pub(crate) use state::PartsState;
 
 impl RollingOutput {
@@ -117,7 +117,7 @@ impl RollingPartWriter {
         // Publish before creating anything, in case this machine has a different folder at this path.
         let number = restored.iter().map(|parts| parts.next_number).max().unwrap_or_default();
         for parts in restored.into_iter().flat_map(|restored| restored.prepared.into_committed()) {
-            output.publish(job, &parts, PublishPoint::Running)?;
+            output.publish(job, &parts, PublishPhase::Running)?;
         }
         let mut parts = Self::begin(output, (job, attempt, subtask))?;
         parts.remove_older(job, attempt)?;
@@ -251,7 +251,7 @@ impl RollingPartWriter {
     pub(super) fn commit(&mut self, checkpoint: u64) -> Result<(), Error> {
         let PublishPolicy::WithCheckpoints { prepared, .. } = &mut self.publishing else { return Ok(()) };
         let committed = prepared.take_committed(checkpoint);
-        committed.iter().try_for_each(|parts| self.output.publish(self.job, parts, PublishPoint::Running))
+        committed.iter().try_for_each(|parts| self.output.publish(self.job, parts, PublishPhase::Running))
     }
 
     /// Discards the parts prepared for an aborted checkpoint. This is a deliberate bug for mutation tests: the next

@@ -30,7 +30,7 @@ use tidemill_failpoint::FailPoint;
 use tidemill_model::id::{AttemptNumber, JobId, SubtaskIndex};
 
 use super::durable;
-use super::owner::OutputOwnership;
+use super::owner::OutputLock;
 pub use crate::plan::StagedOutput;
 
 mod error;
@@ -118,8 +118,8 @@ impl StagedOutput {
     /// Removes killed processes' leftovers, then claims the output for a job that only this process can run. Returns
     /// `None` on failure.
     #[must_use]
-    pub fn claim(&self, job: JobId) -> Option<OutputOwnership> {
-        OutputOwnership::new(&self.places().ok()?, job)
+    pub fn claim(&self, job: JobId) -> Option<OutputLock> {
+        OutputLock::new(&self.places().ok()?, job)
     }
 
     /// Publishes the part of each subtask's named attempt, and removes the parts of other attempts.

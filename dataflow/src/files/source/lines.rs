@@ -7,8 +7,8 @@ use std::path::Path;
 use encoding_rs::Encoding;
 use memchr::{memchr, memchr_iter};
 
-use super::input::{self, Input};
-use crate::format::{Quoting, RecordExtent};
+use super::input::{self, OpenTextFile};
+use crate::format::{QuotingRules, RecordExtent};
 
 /// Initial and regular read buffer size. The buffer starts small because most files are small.
 const READ_BYTES: (usize, usize) = (16 * 1024, 256 * 1024);
@@ -28,7 +28,7 @@ pub(super) struct LineOptions {
     /// Maximum line length.
     pub(super) bytes_max: u64,
     /// Quoting rules for multi-line records. `None` makes each line a record.
-    pub(super) quoting: Option<Quoting>,
+    pub(super) quoting: Option<QuotingRules>,
 }
 
 /// Largest offset for which a line number is computed. Scanning this much text takes a second or two.
@@ -40,7 +40,7 @@ pub(super) fn line_number(path: &Path, position: u64, manner: LineOptions) -> Op
     if position > COUNTED_BYTES_MAX {
         return None;
     }
-    let mut lines = Lines::open(path, 0..position, manner).ok()?;
+    let mut lines = LineReader::open(path, 0..position, manner).ok()?;
     while lines.position() < position && !matches!(lines.next_line().ok()?, Line::End | Line::Awaited) {}
     lines.number
 }
@@ -68,7 +68,7 @@ pub(super) enum Line<'a> {
 }
 
 /// The lines of one file that begin in a range.
-pub(super) struct Lines {
+pub(super) struct LineReader {
     text: Box<dyn Read + Send>,
     buffer: Vec<u8>,
     /// `buffer[begin..filled]` is the unread text.
@@ -93,13 +93,13 @@ pub(super) struct Lines {
     last: (usize, u64, usize),
 }
 
-impl Lines {
+impl LineReader {
     pub(super) fn open(path: &Path, range: Range<u64>, manner: LineOptions) -> io::Result<Self> {
         // Start one byte early. Unless that byte ends a line, the line in progress belongs to the previous range.
         let from = range.start.saturating_sub(1);
         let input = if range.is_empty() {
             let text = Box::new(io::empty());
-            Input { text, position: range.start, is_stream: true, has_old_line_ends: Some(false) }
+            OpenTextFile { text, position: range.start, is_stream: true, has_old_line_ends: Some(false) }
         } else {
             input::open(path, manner.encoding, from)?
         };
@@ -109,11 +109,15 @@ impl Lines {
     /// Reads all lines of bytes that may be compressed or encoded.
     pub(super) fn of_bytes(bytes: impl Read + Send + 'static, manner: LineOptions) -> io::Result<Self> {
         let text = input::decode(bytes, manner.encoding.filter(|encoding| *encoding != encoding_rs::UTF_8))?;
-        Self::of_input(Input { text, position: 0, is_stream: true, has_old_line_ends: None }, 0..u64::MAX, manner)
+        Self::of_input(
+            OpenTextFile { text, position: 0, is_stream: true, has_old_line_ends: None },
+            0..u64::MAX,
+            manner,
+        )
     }
 
-    fn of_input(input: Input, range: Range<u64>, manner: LineOptions) -> io::Result<Self> {
-        let Input { text, position, is_stream, has_old_line_ends } = input;
+    fn of_input(input: OpenTextFile, range: Range<u64>, manner: LineOptions) -> io::Result<Self> {
+        let OpenTextFile { text, position, is_stream, has_old_line_ends } = input;
         let mut lines = Self {
             text,
             buffer: vec![0; READ_BYTES.0],

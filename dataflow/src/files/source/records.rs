@@ -2,11 +2,11 @@
 
 use std::marker::PhantomData;
 
-use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines, LocatedLine, line_number};
+use super::lines::{LINE_BYTES_MAX, Line, LineOptions, LineReader, LocatedLine, line_number};
 use super::splits::{FileEnumerator, FilesSeen};
 use super::text::{BYTES_PER_READ, PAUSE};
 use super::{FileSplit, FileSplits};
-use crate::format::{BadLine, BadRecord, LeadingLine, LineDecoder, LineFormat};
+use crate::format::{BadLine, BadRecord, LeadingLineKind, LineDecoder, LineFormat};
 use crate::function::OutputTag;
 use crate::record::Data;
 use crate::source::{Boundedness, Reading, Source, SourceOutput, SplitReader};
@@ -81,7 +81,7 @@ impl<T: Data, F: LineFormat<T>> Source for RecordSource<T, F> {
         let manner = self.manner();
         let learns = self.format.learns();
         let range = if learns { 0..split.range.end } else { split.range.clone() };
-        let lines = Lines::open(&split.path, range, manner)?;
+        let lines = LineReader::open(&split.path, range, manner)?;
         let decoder = self.format.decoder();
         let bad = self.bad.clone();
         Ok(RecordReader { split, lines, learns, decoder, bad, manner, records: PhantomData })
@@ -95,7 +95,7 @@ pub(super) fn too_long(bytes_max: u64) -> BadLine {
 /// Reads one split's records.
 pub struct RecordReader<T, D> {
     split: FileSplit,
-    lines: Lines,
+    lines: LineReader,
     /// Whether the reader is still passing the file's first lines to the decoder, for header detection.
     learns: bool,
     decoder: D,
@@ -140,9 +140,9 @@ impl<T: Data, D: LineDecoder<T>> RecordReader<T, D> {
                 Line::End => break,
             };
             match self.decoder.learn(text).map_err(|bad| bad_record(&self.split, line, line.number, bad))? {
-                LeadingLine::Nothing => {}
-                LeadingLine::Header => break,
-                LeadingLine::Record => {
+                LeadingLineKind::Nothing => {}
+                LeadingLineKind::Header => break,
+                LeadingLineKind::Record => {
                     self.lines.back();
                     break;
                 }
@@ -153,7 +153,7 @@ impl<T: Data, D: LineDecoder<T>> RecordReader<T, D> {
             if self.lines.is_stream() {
                 self.lines.pass_to(self.split.range.start)?;
             } else {
-                self.lines = Lines::open(&self.split.path, self.split.range.clone(), self.manner)?;
+                self.lines = LineReader::open(&self.split.path, self.split.range.clone(), self.manner)?;
             }
         }
         Ok(true)

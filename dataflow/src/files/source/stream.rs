@@ -4,9 +4,9 @@ use std::io::Read;
 
 use encoding_rs::Encoding;
 
-use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines, LocatedLine};
+use super::lines::{LINE_BYTES_MAX, Line, LineOptions, LineReader, LocatedLine};
 use super::records::too_long;
-use crate::format::{BadLine, BadRecord, Decode, DecodeError, LeadingLine, LineDecoder, LineFormat};
+use crate::format::{BadLine, BadRecord, Decode, DecodeError, LeadingLineKind, LineDecoder, LineFormat};
 use crate::user_error::{UserError, permanent};
 
 /// The bytes of one text file, plain or compressed.
@@ -41,7 +41,7 @@ impl TextInput {
             Some(Err(DecodeError::Malformed(reason))) => Ok(Err(BadLine::new(None, reason))),
             Some(Err(DecodeError::Failed(error))) => Err(error),
         };
-        let lines = Lines::of_bytes(self.bytes, manner)?;
+        let lines = LineReader::of_bytes(self.bytes, manner)?;
         Ok(RecordStream { name: self.name, lines, bytes_max: manner.bytes_max, decode: Box::new(decode) })
     }
 
@@ -57,7 +57,7 @@ impl TextInput {
     ) -> Result<RecordStream<T>, UserError> {
         let bytes_max = bytes_max.unwrap_or(LINE_BYTES_MAX).clamp(1, LINE_BYTES_MAX);
         let manner = LineOptions { encoding: self.encoding, bytes_max, quoting: format.quoting() };
-        let (mut lines, mut decoder) = (Lines::of_bytes(self.bytes, manner)?, format.decoder());
+        let (mut lines, mut decoder) = (LineReader::of_bytes(self.bytes, manner)?, format.decoder());
         while format.learns() {
             let (line, text) = match lines.next_line()? {
                 Line::Complete(line) => (line, Ok(line.text)),
@@ -66,9 +66,9 @@ impl TextInput {
                 Line::End => break,
             };
             match decoder.learn(text).map_err(|bad| bad_record(&self.name, line, bad))? {
-                LeadingLine::Nothing => {}
-                LeadingLine::Header => break,
-                LeadingLine::Record => {
+                LeadingLineKind::Nothing => {}
+                LeadingLineKind::Header => break,
+                LeadingLineKind::Record => {
                     lines.back();
                     break;
                 }
@@ -84,7 +84,7 @@ type DecodeLine<T> = Box<dyn FnMut(&[u8]) -> Result<Result<Option<T>, BadLine>, 
 /// The records of a [`TextInput`]. The outer error concerns the whole file, and the inner error one line.
 pub struct RecordStream<T> {
     name: String,
-    lines: Lines,
+    lines: LineReader,
     bytes_max: u64,
     decode: DecodeLine<T>,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidemill_model::mutant::{self, Mutant};
 
-use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines};
+use super::lines::{LINE_BYTES_MAX, Line, LineOptions, LineReader};
 use super::splits::{FileEnumerator, FilesSeen};
 use super::{FileSplit, FileSplits};
 use crate::source::{Boundedness, Reading, Source, SourceOutput, SplitReader};
@@ -66,7 +66,7 @@ impl Source for TextSource {
     }
 
     fn reader(&self, split: FileSplit) -> Result<TextReader, UserError> {
-        let lines = Lines::open(&split.path, split.range.clone(), self.manner())?;
+        let lines = LineReader::open(&split.path, split.range.clone(), self.manner())?;
         Ok(TextReader { split, lines, counters: self.counters.clone() })
     }
 }
@@ -74,7 +74,7 @@ impl Source for TextSource {
 /// Reads one split's lines.
 pub struct TextReader {
     split: FileSplit,
-    lines: Lines,
+    lines: LineReader,
     counters: Counters,
 }
 

@@ -7,7 +7,7 @@ use serde::de::{DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess,
 use tidemill_types::DecimalText;
 
 use super::row::Row;
-use super::values::{Values, is_time};
+use super::values::{ValueFormat, is_time};
 
 /// Maximum field length in error messages.
 const SHOWN_CHARS: usize = 100;
@@ -34,19 +34,19 @@ impl serde::de::Error for Error {
 }
 
 /// The fields of a record that are left to read.
-pub(super) struct Fields<'a> {
+pub(super) struct FieldDeserializer<'a> {
     row: &'a Row,
     /// Column names. `None`: fields are positional.
     names: Option<&'a [String]>,
-    values: &'a Values,
+    values: &'a ValueFormat,
     next: usize,
     /// The column whose name comes next.
     named: usize,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> FieldDeserializer<'a> {
     #[inline]
-    pub(super) fn new(row: &'a Row, names: Option<&'a [String]>, values: &'a Values) -> Self {
+    pub(super) fn new(row: &'a Row, names: Option<&'a [String]>, values: &'a ValueFormat) -> Self {
         Self { row, names, values, next: 0, named: 0 }
     }
 
@@ -145,7 +145,7 @@ macro_rules! floats {
     };
 }
 
-impl<'de> Deserializer<'de> for &mut Fields<'de> {
+impl<'de> Deserializer<'de> for &mut FieldDeserializer<'de> {
     type Error = Error;
 
     integers! {
@@ -316,7 +316,7 @@ impl<'de> Deserializer<'de> for &mut Fields<'de> {
     }
 }
 
-impl<'de> SeqAccess<'de> for &mut Fields<'de> {
+impl<'de> SeqAccess<'de> for &mut FieldDeserializer<'de> {
     type Error = Error;
 
     #[inline]
@@ -334,7 +334,7 @@ impl<'de> SeqAccess<'de> for &mut Fields<'de> {
     }
 }
 
-impl<'de> MapAccess<'de> for &mut Fields<'de> {
+impl<'de> MapAccess<'de> for &mut FieldDeserializer<'de> {
     type Error = Error;
 
     #[inline(always)]
@@ -353,7 +353,7 @@ impl<'de> MapAccess<'de> for &mut Fields<'de> {
 }
 
 /// One field names the variant, and the following fields hold its contents.
-impl<'de> EnumAccess<'de> for &mut Fields<'de> {
+impl<'de> EnumAccess<'de> for &mut FieldDeserializer<'de> {
     type Error = Error;
     type Variant = Self;
 
@@ -363,7 +363,7 @@ impl<'de> EnumAccess<'de> for &mut Fields<'de> {
     }
 }
 
-impl<'de> VariantAccess<'de> for &mut Fields<'de> {
+impl<'de> VariantAccess<'de> for &mut FieldDeserializer<'de> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {

@@ -53,12 +53,12 @@ pub(super) fn shown<S: AsRef<str>>(names: &[S]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::quoting::Quoting;
+    use super::super::quoting::QuotingRules;
     use super::*;
 
     fn of(header: &str, fields: &'static [&'static str]) -> Result<String, String> {
         let mut row = Row::default();
-        row.cut(header, Quoting { delimiter: ',' }).unwrap();
+        row.cut(header, QuotingRules { delimiter: ',' }).unwrap();
         names(&row, TypeShape::Fields(fields)).map(|names| names.join("|"))
     }
 

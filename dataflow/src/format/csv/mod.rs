@@ -11,13 +11,13 @@ use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
 
-use self::fields::{Error, Fields};
-pub use self::quoting::{Quoting, RecordExtent};
+use self::fields::{Error, FieldDeserializer};
+pub use self::quoting::{QuotingRules, RecordExtent};
 use self::row::Row;
-pub use self::values::Values;
+pub use self::values::ValueFormat;
 pub use self::write::{CsvFormat, CsvRows, CsvStyle};
 use super::shape::{TypeShape, shape};
-use super::{BadLine, LeadingLine, LineDecoder, LineFormat, text};
+use super::{BadLine, LeadingLineKind, LineDecoder, LineFormat, text};
 
 /// Prefix of the line that declares the delimiter to spreadsheets.
 const DELIMITER_LINE: &str = "sep=";
@@ -36,13 +36,20 @@ pub struct CsvLines {
     /// Prefix of comment lines. `None`: no comments.
     pub comment: Option<char>,
     /// How values are written.
-    pub values: Values,
+    pub values: ValueFormat,
 }
 
 impl Default for CsvLines {
     /// Commas, and no header.
     fn default() -> Self {
-        Self { delimiter: ',', header: false, multiline: true, title_rows: 0, comment: None, values: Values::default() }
+        Self {
+            delimiter: ',',
+            header: false,
+            multiline: true,
+            title_rows: 0,
+            comment: None,
+            values: ValueFormat::default(),
+        }
     }
 }
 
@@ -55,15 +62,15 @@ impl CsvLines {
         self.values.date_format.as_deref().map_or(Ok(()), values::check_date_format)
     }
 
-    fn quoting_rule(&self) -> Quoting {
-        Quoting { delimiter: self.delimiter }
+    fn quoting_rule(&self) -> QuotingRules {
+        QuotingRules { delimiter: self.delimiter }
     }
 }
 
 impl<T: DeserializeOwned + 'static> LineFormat<T> for CsvLines {
     type Decoder = CsvDecoder<T>;
 
-    fn quoting(&self) -> Option<Quoting> {
+    fn quoting(&self) -> Option<QuotingRules> {
         self.multiline.then(|| self.quoting_rule())
     }
 
@@ -115,7 +122,7 @@ impl<T: DeserializeOwned> CsvDecoder<T> {
 
     #[inline]
     fn value(&self) -> Result<T, Error> {
-        T::deserialize(&mut Fields::new(&self.row, self.names.as_deref(), &self.format.values))
+        T::deserialize(&mut FieldDeserializer::new(&self.row, self.names.as_deref(), &self.format.values))
     }
 
     /// Returns a field's quoted name or one-based number.
@@ -147,40 +154,40 @@ impl<T: DeserializeOwned> CsvDecoder<T> {
 }
 
 impl<T: DeserializeOwned> LineDecoder<T> for CsvDecoder<T> {
-    fn learn(&mut self, line: Result<&[u8], BadLine>) -> Result<LeadingLine, BadLine> {
+    fn learn(&mut self, line: Result<&[u8], BadLine>) -> Result<LeadingLineKind, BadLine> {
         if self.title_rows > 0 {
             self.title_rows -= 1;
-            return Ok(LeadingLine::Nothing);
+            return Ok(LeadingLineKind::Nothing);
         }
         let line = match line.and_then(text) {
             Ok(line) => line,
             Err(bad) if self.format.header => return Err(bad),
-            Err(_) => return Ok(LeadingLine::Record),
+            Err(_) => return Ok(LeadingLineKind::Record),
         };
         if let Some(delimiter) = line.strip_prefix(DELIMITER_LINE).and_then(|rest| rest.trim_end().parse::<char>().ok())
         {
             if delimiter == self.format.delimiter {
-                return Ok(LeadingLine::Nothing);
+                return Ok(LeadingLineKind::Nothing);
             }
             let reason = format!("the file declares the delimiter {delimiter:?}; call delimiter({delimiter:?})");
             return Err(BadLine::new(None, reason));
         }
         match self.cut(line) {
-            Ok(false) => return Ok(LeadingLine::Nothing),
+            Ok(false) => return Ok(LeadingLineKind::Nothing),
             Ok(true) => {}
             Err(bad) if self.format.header => return Err(bad),
             // `decode` reports this line later. It must not determine the column count.
-            Err(_) => return Ok(LeadingLine::Record),
+            Err(_) => return Ok(LeadingLineKind::Record),
         }
         if self.format.header {
             self.learn_names()?;
-            return Ok(LeadingLine::Header);
+            return Ok(LeadingLineKind::Header);
         }
         // A list takes as many fields as there are.
         if self.shape != TypeShape::List && self.value().is_ok() {
             self.columns = self.row.len();
         }
-        Ok(LeadingLine::Record)
+        Ok(LeadingLineKind::Record)
     }
 
     #[inline]

@@ -4,7 +4,7 @@ use memchr::{memchr, memchr2};
 
 /// Rules for quoting and separating fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Quoting {
+pub struct QuotingRules {
     /// Field separator.
     pub delimiter: char,
 }
@@ -20,7 +20,7 @@ pub enum RecordExtent {
     Open,
 }
 
-impl Quoting {
+impl QuotingRules {
     /// Finds the end of the first record. `is_all` means that no input follows `text`.
     #[must_use]
     pub fn extent(&self, text: &[u8], is_all: bool) -> RecordExtent {
@@ -90,14 +90,14 @@ mod tests {
             ("\"a,1\nb,2\n", RecordExtent::Line),
         ];
         for (text, extent) in cases {
-            assert_eq!(Quoting { delimiter: ',' }.extent(text.as_bytes(), true), extent, "{text:?}");
+            assert_eq!(QuotingRules { delimiter: ',' }.extent(text.as_bytes(), true), extent, "{text:?}");
         }
     }
 
     #[test]
     fn record_boundaries_are_stable_as_text_grows() {
         let text = "a\u{a6}\"b\n\u{a5}\"\"\"\u{a6}c\r\nd".as_bytes();
-        let quoting = Quoting { delimiter: '\u{a6}' };
+        let quoting = QuotingRules { delimiter: '\u{a6}' };
         let whole = quoting.extent(text, true);
         for length in 0..text.len() {
             let extent = quoting.extent(&text[..length], false);

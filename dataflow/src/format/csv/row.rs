@@ -1,6 +1,6 @@
 //! The fields of one record.
 
-use super::quoting::Quoting;
+use super::quoting::QuotingRules;
 use crate::format::BadLine;
 
 /// The fields of a record, each followed by one byte.
@@ -47,7 +47,7 @@ impl Row {
     /// Cuts a record into its fields.
     ///
     /// A field that begins with `"` extends to the next single `"`. Inside, `""` escapes `"`.
-    pub(super) fn cut(&mut self, record: &str, quoting: Quoting) -> Result<(), BadLine> {
+    pub(super) fn cut(&mut self, record: &str, quoting: QuotingRules) -> Result<(), BadLine> {
         self.text.clear();
         self.ends.clear();
         if quoting.delimiter.is_ascii() && memchr::memchr(b'"', record.as_bytes()).is_none() {
@@ -129,7 +129,7 @@ mod tests {
 
     fn row(record: &str) -> Result<String, String> {
         let mut row = Row::default();
-        let cut = row.cut(record, Quoting { delimiter: ',' });
+        let cut = row.cut(record, QuotingRules { delimiter: ',' });
         cut.map_err(|bad| format!("{}: {}", bad.field.unwrap_or_default(), bad.reason))?;
         Ok(row.fields().collect::<Vec<_>>().join("|"))
     }
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn trailing_empty_fields_are_added_or_dropped() {
         let mut row = Row::default();
-        row.cut("a,,b,,", Quoting { delimiter: ',' }).unwrap();
+        row.cut("a,,b,,", QuotingRules { delimiter: ',' }).unwrap();
         row.fit(2);
         assert_eq!(row.fields().collect::<Vec<_>>(), ["a", "", "b"]);
         row.fit(4);

@@ -32,12 +32,12 @@ fn read<T: DeserializeOwned + 'static>(format: &CsvLines, text: &str) -> Result<
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.peek() {
         match decoder.learn(Ok(line.as_bytes())).map_err(described)? {
-            LeadingLine::Nothing => drop(lines.next()),
-            LeadingLine::Header => {
+            LeadingLineKind::Nothing => drop(lines.next()),
+            LeadingLineKind::Header => {
                 lines.next();
                 break;
             }
-            LeadingLine::Record => break,
+            LeadingLineKind::Record => break,
         }
     }
     lines.filter_map(|line| decoder.decode(line.as_bytes()).map_err(described).transpose()).collect()
@@ -83,7 +83,7 @@ fn short_rows_are_padded_and_long_rows_refused() {
 fn invalid_first_line_does_not_set_the_field_count() {
     let format = CsvLines::default();
     let mut decoder = LineFormat::<(String, u8)>::decoder(&format);
-    assert!(matches!(decoder.learn(Ok(b"Sales 2026")), Ok(LeadingLine::Record)));
+    assert!(matches!(decoder.learn(Ok(b"Sales 2026")), Ok(LeadingLineKind::Record)));
     assert!(decoder.decode(b"Sales 2026").is_err());
     assert_eq!(decoder.decode(b"tea,3"), Ok(Some(("tea".to_owned(), 3))));
 }
@@ -100,8 +100,11 @@ fn preamble_and_comment_lines_are_skipped() {
 
 #[test]
 fn local_number_date_and_boolean_formats_are_read() {
-    let values =
-        Values { decimal_comma: true, date_format: Some("%d.%m.%Y".into()), missing: vec!["-".into(), "n/a".into()] };
+    let values = ValueFormat {
+        decimal_comma: true,
+        date_format: Some("%d.%m.%Y".into()),
+        missing: vec!["-".into(), "n/a".into()],
+    };
     let format = CsvLines { delimiter: ';', values, ..headed() };
     let read = read::<Order>(&format, "item;price;paid;open\n1.2.2026;1.234,5;18.12.2026;TRUE\n-;n/a;-;").unwrap();
     let paid = chrono::NaiveDate::from_ymd_opt(2026, 12, 18);
@@ -121,7 +124,8 @@ fn invalid_value_error_has_column_and_helpful_option() {
     );
     let error = read::<Order>(&CsvLines { delimiter: 'x', ..headed() }, "item;price").unwrap_err();
     assert!(error.contains("is the delimiter ';'?"), "{error}");
-    let format = CsvLines { values: Values { date_format: Some("%d".into()), ..Values::default() }, ..headed() };
+    let format =
+        CsvLines { values: ValueFormat { date_format: Some("%d".into()), ..ValueFormat::default() }, ..headed() };
     assert!(read::<Order>(&format, "").unwrap_err().contains("a day, a month and a year"));
 }
 

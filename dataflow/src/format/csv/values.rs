@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 /// How values are written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Values {
+pub struct ValueFormat {
     /// Whether numbers use a decimal comma, with optional points as thousands separators.
     pub decimal_comma: bool,
     /// Date format in `strftime` syntax. `None`: ISO 8601.
@@ -13,7 +13,7 @@ pub struct Values {
     pub missing: Vec<String>,
 }
 
-impl Values {
+impl ValueFormat {
     #[inline]
     pub(super) fn is_missing(&self, field: &str) -> bool {
         field.is_empty() || self.missing.iter().any(|missing| missing == field)
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn decimal_comma_and_thousands_separators_are_normalized() {
-        let values = Values { decimal_comma: true, ..Values::default() };
+        let values = ValueFormat { decimal_comma: true, ..ValueFormat::default() };
         let cases = [("1,5", "1.5"), (" -1.234,50 ", "-1234.50"), ("12", "12"), ("1.234.567", "1234567"), (",5", ".5")];
         for (written, number) in cases {
             assert_eq!(values.number(written), number);
@@ -136,7 +136,7 @@ mod tests {
         for no_number in ["1.5", "1.23,4", "1,2.3", ".123", "12.34"] {
             assert!(values.number(no_number).parse::<f64>().is_err(), "{no_number}");
         }
-        assert_eq!(Values::default().number(" 1.5 "), "1.5");
+        assert_eq!(ValueFormat::default().number(" 1.5 "), "1.5");
     }
 
     #[test]

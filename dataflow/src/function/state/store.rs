@@ -16,7 +16,7 @@ use crate::record::{self, Data};
 #[cfg(all(test, feature = "rocksdb"))]
 use crate::state::rocks::tests::TestStore;
 use crate::state::{
-    AnyState, Expiry, ListTable, MapStateEntries, StateBackend, StateDescriptor, StateSchema, StateTableFactory,
+    AnyState, ExpiryChecker, ListTable, MapStateEntries, StateBackend, StateDescriptor, StateSchema, StateTableFactory,
     ValueTable,
 };
 use crate::support::clock::ProcessingClock;
@@ -33,18 +33,18 @@ const SWEPT_PER_RECORD: usize = 4;
 struct NamedState<K> {
     schema: StateSchema,
     /// `None`: values never expire.
-    expiry: Option<Expiry>,
+    expiry: Option<ExpiryChecker>,
     state: Box<dyn AnyState<K>>,
 }
 
 /// A keyed operator's states in one subtask, in registration order.
 pub(crate) struct StateStore<K> {
     states: Vec<NamedState<K>>,
-    owner: StateOwner,
+    owner: StateStoreOrigin,
     clock: ProcessingClock,
 }
 
-enum StateOwner {
+enum StateStoreOrigin {
     Operator(StateBackend, OperatorUid),
     #[cfg(test)]
     Test(KeyGroupRange, u32),
@@ -70,28 +70,28 @@ impl<K: Key> StateStore<K> {
     pub(crate) fn new(setup: &TaskSetup, uid: &OperatorUid) -> Self {
         Self {
             states: Vec::new(),
-            owner: StateOwner::Operator(setup.backend().clone(), uid.clone()),
+            owner: StateStoreOrigin::Operator(setup.backend().clone(), uid.clone()),
             clock: setup.context().clock(),
         }
     }
 
     #[cfg(test)]
     pub(super) fn of(range: KeyGroupRange, max_parallelism: u32, clock: ProcessingClock) -> Self {
-        Self { states: Vec::new(), owner: StateOwner::Test(range, max_parallelism), clock }
+        Self { states: Vec::new(), owner: StateStoreOrigin::Test(range, max_parallelism), clock }
     }
 
     #[cfg(all(test, feature = "rocksdb"))]
     pub(super) fn on_disk(test: TestStore, clock: ProcessingClock) -> Self {
-        Self { states: Vec::new(), owner: StateOwner::TestOnDisk(test), clock }
+        Self { states: Vec::new(), owner: StateStoreOrigin::TestOnDisk(test), clock }
     }
 
     fn tables(&self, name: &str) -> StateTableFactory<'_> {
         match &self.owner {
-            StateOwner::Operator(backend, uid) => StateTableFactory::Of(backend, uid.state(name)),
+            StateStoreOrigin::Operator(backend, uid) => StateTableFactory::Of(backend, uid.state(name)),
             #[cfg(test)]
-            StateOwner::Test(range, max_parallelism) => StateTableFactory::InMemory(range, *max_parallelism),
+            StateStoreOrigin::Test(range, max_parallelism) => StateTableFactory::InMemory(range, *max_parallelism),
             #[cfg(all(test, feature = "rocksdb"))]
-            StateOwner::TestOnDisk(test) => StateTableFactory::OnDisk(test, name.to_owned()),
+            StateStoreOrigin::TestOnDisk(test) => StateTableFactory::OnDisk(test, name.to_owned()),
         }
     }
 
@@ -99,13 +99,13 @@ impl<K: Key> StateStore<K> {
         &mut self,
         StateDescriptor { name, time_to_live }: StateDescriptor,
         (kind, types): (StateKind, Vec<&'static str>),
-        make: impl FnOnce(&StateTableFactory<'_>, Option<Expiry>) -> S,
+        make: impl FnOnce(&StateTableFactory<'_>, Option<ExpiryChecker>) -> S,
     ) -> Result<usize, Error> {
         record::check::<K>()?;
         if self.states.iter().any(|other| other.schema.name == name) {
             return Err(Error::DuplicateName { name });
         }
-        let expiry = time_to_live.map(|time_to_live| Expiry::new(time_to_live, self.clock.clone()));
+        let expiry = time_to_live.map(|time_to_live| ExpiryChecker::new(time_to_live, self.clock.clone()));
         let state = Box::new(make(&self.tables(&name), expiry.clone()));
         self.states.push(NamedState { schema: StateSchema { name, kind, types }, expiry, state });
         Ok(self.states.len() - 1)
@@ -175,8 +175,8 @@ impl<K: Key> StateStore<K> {
 }
 
 /// Calls `show` with the state's type description, which snapshots store and restores compare.
-fn typed<K, R>(schema: &StateSchema, expiry: Option<&Expiry>, show: impl FnOnce(StateType<'_>) -> R) -> R {
-    let shape = StateShape { time_to_live: expiry.map(Expiry::stored), ..StateShape::of(schema.kind) };
+fn typed<K, R>(schema: &StateSchema, expiry: Option<&ExpiryChecker>, show: impl FnOnce(StateType<'_>) -> R) -> R {
+    let shape = StateShape { time_to_live: expiry.map(ExpiryChecker::stored), ..StateShape::of(schema.kind) };
     let first = shape.first_type();
     let types = [first.as_str(), type_name::<K>()].into_iter().chain(schema.types.iter().copied());
     show(StateType { types: &types.collect::<Vec<_>>(), shape: Some(&shape) })

@@ -12,7 +12,7 @@ use crate::engine::topology::Topology;
 use crate::network::handshake::MAX_HANDSHAKE_BYTES;
 use crate::network::link::PeerLink;
 use crate::network::tcp::{Error, dial};
-use crate::network::{Identity, message};
+use crate::network::{ExecutorIdentity, message};
 
 /// Dials with a zero time limit. The peer sends `answers`, then stops listening.
 fn dialled(answers: Vec<Answer>) -> Result<(), Error> {
@@ -22,7 +22,7 @@ fn dialled(answers: Vec<Answer>) -> Result<(), Error> {
     let peer = schedule.task_managers[&task_manager(1)].clone();
     let link = PeerLink::new(task_manager(0), peer, Arc::new(Topology::new(&graph(2), &schedule)));
     assert!(link.start_dialling());
-    let identity = Identity { cluster: id(0xC), job: id(0x1), attempt: ATTEMPT, task_manager: task_manager(0) };
+    let identity = ExecutorIdentity { cluster: id(0xC), job: id(0x1), attempt: ATTEMPT, task_manager: task_manager(0) };
     std::thread::spawn(move || {
         for answer in answers {
             let (stream, _) = listener.accept().expect("dialled");

@@ -31,7 +31,7 @@ fn events(mode: RuntimeMode, times: &[i64]) -> Vec<TestEvent<i64>> {
     let (records, feeder) = bench.input();
     let operator = builder.add_operator(vertex, "Timestamps/Watermarks", Vec::new());
     let assigner = |time: &i64, _: Timestamp| *time;
-    let timed = AssignTimestamps::new(records, (assigner, PunctuatedWatermarks), WatermarkClock::default(), operator);
+    let timed = AssignTimestamps::new(records, (assigner, PunctuatedWatermarks), WatermarkTiming::default(), operator);
     builder.add_operator(vertex, "Sink", Vec::new());
     let (sink, observations) = bench.output(1);
     builder.end_in_sink(vertex, timed, sink);

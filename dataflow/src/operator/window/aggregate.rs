@@ -7,7 +7,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{FiredWindowContents, PaneSharing, TimeWindow};
+use crate::engine::window::{FiredWindowContents, PaneSharingMode, TimeWindow};
 use crate::function::{Aggregate, Collector, WindowContext};
 use crate::record::{self, Data, Timestamp};
 use crate::user_error::UserError;
@@ -72,7 +72,7 @@ impl<T: Data, F: FnMut(&mut T, T) + Clone + Send + Sync + 'static> WindowAggrega
 }
 
 /// Merges two folded values.
-pub trait Merge<V>: Clone + Send + Sync + 'static {
+pub trait MergeFunction<V>: Clone + Send + Sync + 'static {
     /// Whether merging is supported.
     const MERGES: bool;
 
@@ -82,9 +82,9 @@ pub trait Merge<V>: Clone + Send + Sync + 'static {
 
 /// Marks folded values as unmergeable. Windows then share no panes, and sessions are unsupported.
 #[derive(Debug, Clone, Copy)]
-pub struct NoMerge;
+pub struct NoMergeFunction;
 
-impl<V> Merge<V> for NoMerge {
+impl<V> MergeFunction<V> for NoMergeFunction {
     const MERGES: bool = false;
 
     fn merge(&mut self, _into: &mut V, _from: V) {
@@ -92,7 +92,7 @@ impl<V> Merge<V> for NoMerge {
     }
 }
 
-impl<V, M: FnMut(&mut V, V) + Clone + Send + Sync + 'static> Merge<V> for M {
+impl<V, M: FnMut(&mut V, V) + Clone + Send + Sync + 'static> MergeFunction<V> for M {
     const MERGES: bool = true;
 
     fn merge(&mut self, into: &mut V, from: V) {
@@ -119,7 +119,7 @@ impl<T, V, F, M> WindowAggregator<T> for FoldAggregator<V, F, M>
 where
     V: Data + Sync,
     F: FnMut(&mut V, T) + Clone + Send + Sync + 'static,
-    M: Merge<V>,
+    M: MergeFunction<V>,
 {
     type Accumulator = V;
     type Out = V;
@@ -225,12 +225,12 @@ where
     type Contents = A::Accumulator;
     type Out = O;
     const KIND: StateKind = A::KIND;
-    const SHARING: PaneSharing = if A::MERGES { PaneSharing::Panes } else { PaneSharing::Windows };
+    const SHARING: PaneSharingMode = if A::MERGES { PaneSharingMode::Panes } else { PaneSharingMode::Windows };
     const MERGES: bool = A::MERGES;
     const BY_PANE: bool = true;
 
-    fn sharing(&self) -> PaneSharing {
-        if self.aggregate.merges_exactly() { PaneSharing::Panes } else { PaneSharing::Windows }
+    fn sharing(&self) -> PaneSharingMode {
+        if self.aggregate.merges_exactly() { PaneSharingMode::Panes } else { PaneSharingMode::Windows }
     }
 
     fn records_kept(&self) -> Option<u64> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::host::WindowResources;
+use super::host::WindowOperatorContext;
 use super::operator::WindowOperator;
 use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
 use crate::engine::window::{FiredWindowContents, KeyWindows, PaneLayout, TimeWindow};
@@ -143,20 +143,20 @@ impl<K: Key, A: Data> PaneWindowState<K, A> {
 }
 
 /// Passes window contents to the window function.
-struct WindowFiring<'a, K: Key, T, F: WindowFunction<K, T>, S> {
+struct WindowFunctionCaller<'a, K: Key, T, F: WindowFunction<K, T>, S> {
     window: TimeWindow,
     operator: &'a OperatorName,
-    works: &'a mut WindowResources<K, T, F>,
+    works: &'a mut WindowOperatorContext<K, T, F>,
     /// Forwards the buffered results.
     send: S,
     gathered: usize,
 }
 
-impl<K, T, F, S> PaneCallbacks<K, F::Contents> for WindowFiring<'_, K, T, F, S>
+impl<K, T, F, S> PaneCallbacks<K, F::Contents> for WindowFunctionCaller<'_, K, T, F, S>
 where
     K: Key,
     F: WindowFunction<K, T>,
-    S: FnMut(&mut WindowResources<K, T, F>) -> Result<(), TaskStopped>,
+    S: FnMut(&mut WindowOperatorContext<K, T, F>) -> Result<(), TaskStopped>,
 {
     type Error = TaskStopped;
 
@@ -261,7 +261,7 @@ where
             hashes[..times.len()].iter().for_each(|hash| table.prefetch_slot(hints[hash.0 as usize & mask].into()));
             for ((&hash, &time), record) in hashes.iter().zip(times).zip(&mut records) {
                 let hint = &mut hints[hash.0 as usize & mask];
-                let Self { selector, operator, works: WindowResources { function, .. }, .. } = self;
+                let Self { selector, operator, works: WindowOperatorContext { function, .. }, .. } = self;
                 if let Some((key, held)) = table.guessed(hash, (*hint).into())
                     && blame(operator, || key == Borrow::<S::Key>::borrow(&selector.select(&record)))
                 {
@@ -296,7 +296,7 @@ where
         record: T,
         time: Timestamp,
     ) -> usize {
-        let Self { selector, operator, works: WindowResources { function, .. }, .. } = self;
+        let Self { selector, operator, works: WindowOperatorContext { function, .. }, .. } = self;
         blame(
             operator,
             #[inline(always)]
@@ -338,7 +338,8 @@ where
                 let shown = layout.window(window);
                 let operator = &self.operator;
                 let works = &mut self.works;
-                let mut firing = WindowFiring { window: shown, operator, works, send: |_: &mut _| Ok(()), gathered: 0 };
+                let mut firing =
+                    WindowFunctionCaller { window: shown, operator, works, send: |_: &mut _| Ok(()), gathered: 0 };
                 if let Some(held) = panes.tables.of_key(window, hash, &key, &mut firing) {
                     firing.emit(&key, held)?;
                 }
@@ -384,11 +385,11 @@ where
     ) -> Result<(), TaskStopped> {
         let shown = panes.layout.window(window);
         let Self { works, next, operator, .. } = self;
-        let send = |works: &mut WindowResources<S::Key, T, F>| {
+        let send = |works: &mut WindowOperatorContext<S::Key, T, F>| {
             works.runtime.task.poll()?;
             works.send_results(operator, next)
         };
-        panes.tables.fire(window, &mut WindowFiring { window: shown, operator, works, send, gathered: 0 })?;
+        panes.tables.fire(window, &mut WindowFunctionCaller { window: shown, operator, works, send, gathered: 0 })?;
         self.send_results()
     }
 }

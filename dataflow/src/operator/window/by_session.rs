@@ -8,7 +8,7 @@ use super::operator::WindowOperator;
 use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
 use crate::engine::timer_wheel::TimerWheel;
 use crate::engine::window::{
-    AddOutcome, FiredWindowContents, KeyWindows, OpenSessions, Session, SessionTimerOutcome, TimeWindow,
+    AddRecordOutcome, FiredWindowContents, KeyWindows, OpenSessions, Session, SessionTimerOutcome, TimeWindow,
 };
 use crate::key_selector::KeySelector;
 use crate::push::{Push, TaskStopped, blame};
@@ -77,7 +77,7 @@ where
         index: usize,
         record: T,
         time: Timestamp,
-    ) -> AddOutcome<T> {
+    ) -> AddRecordOutcome<T> {
         let Self { selector, gap, windowing, works, operator, .. } = self;
         let hash = hashes[index];
         let (table, guess) = tables.table_at(hashes, index);
@@ -87,10 +87,10 @@ where
             || {
                 let gap = windowing.gap(gap.gap(&record));
                 if gap <= 0 {
-                    return AddOutcome::BadGap(record);
+                    return AddRecordOutcome::BadGap(record);
                 }
                 if time == NO_TIME {
-                    return AddOutcome::NoTimestamp(record);
+                    return AddRecordOutcome::NoTimestamp(record);
                 }
                 let window = TimeWindow::session(time, gap);
                 let is_late = window.max_timestamp() <= works.runtime.watermark;
@@ -102,24 +102,24 @@ where
                         let (_, sessions) = table.entry(slot);
                         if let Some(contents) = sessions.extend(window, |into, from| function.merge(into, from)) {
                             function.add(contents, record, time);
-                            return AddOutcome::Kept;
+                            return AddRecordOutcome::Kept;
                         }
                         if is_late {
-                            return AddOutcome::Late(record);
+                            return AddRecordOutcome::Late(record);
                         }
                         sessions.insert(Session { window, contents: function.first(record, time) });
                     }
                     None => {
                         let key = S::into_key(found);
                         if is_late {
-                            return AddOutcome::Late(record);
+                            return AddRecordOutcome::Late(record);
                         }
                         let first = Session { window, contents: function.first(record, time) };
                         table.add(hash, key, OpenSessions::new(first));
                     }
                 }
                 timers.set(window.max_timestamp(), hash);
-                AddOutcome::Kept
+                AddRecordOutcome::Kept
             },
         )
     }

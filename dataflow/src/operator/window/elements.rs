@@ -4,7 +4,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{FiredWindowContents, PaneSharing};
+use crate::engine::window::{FiredWindowContents, PaneSharingMode};
 use crate::function::{Collector, ProcessWindowFunction, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::sink::Subtask;
@@ -18,7 +18,7 @@ impl<K: Key, T: Data, F: ProcessWindowFunction<K, T>> WindowFunction<K, T> for P
     type Contents = Vec<T>;
     type Out = F::Out;
     const KIND: StateKind = StateKind::List;
-    const SHARING: PaneSharing = PaneSharing::Panes;
+    const SHARING: PaneSharingMode = PaneSharingMode::Panes;
 
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {
         self.0.open(subtask)

@@ -6,7 +6,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{AnyEvictor, FiredWindowContents, PaneSharing, Stamped};
+use crate::engine::window::{AnyEvictor, FiredWindowContents, PaneSharingMode, Stamped};
 use crate::function::{Collector, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::sink::Subtask;
@@ -53,7 +53,7 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> WindowFunction<K, T> for Evicting
     type Out = F::Out;
     const KIND: StateKind = StateKind::TimedList;
     /// Evicting a record from one window must not affect other windows.
-    const SHARING: PaneSharing = PaneSharing::Windows;
+    const SHARING: PaneSharingMode = PaneSharingMode::Windows;
 
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {
         self.function.open(subtask)

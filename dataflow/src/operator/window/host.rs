@@ -3,8 +3,8 @@
 use tidemill_model::key::{Key, KeyHash};
 
 use super::WindowFunction;
-use crate::engine::window::{FiredWindowContents, TimeDomain, TimeWindow, TimerSink, WindowCallbacks};
-use crate::function::{Collector, KeyedRuntime, WindowContext};
+use crate::engine::window::{FiredWindowContents, TimeDomain, TimeWindow, TimerRegistrar, WindowCallbacks};
+use crate::function::{Collector, KeyedOperatorServices, WindowContext};
 use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, TaskStopped};
@@ -15,12 +15,12 @@ use crate::user_error::UserError;
 const RESULTS: usize = 256;
 
 /// The function, runtime and output that all keys of a subtask share.
-pub(super) struct WindowResources<K, T, F: WindowFunction<K, T>>
+pub(super) struct WindowOperatorContext<K, T, F: WindowFunction<K, T>>
 where
     K: Key,
 {
     pub(super) function: F,
-    pub(super) runtime: KeyedRuntime<K>,
+    pub(super) runtime: KeyedOperatorServices<K>,
     pub(super) out: Collector<F::Out>,
     /// Whether a window has fired since the last `send_results`.
     pub(super) fired: bool,
@@ -28,7 +28,7 @@ where
     pub(super) error: Option<UserError>,
 }
 
-impl<K: Key, T, F: WindowFunction<K, T>> WindowResources<K, T, F> {
+impl<K: Key, T, F: WindowFunction<K, T>> WindowOperatorContext<K, T, F> {
     /// Calls the function for a window, unless it has failed. The results wait for [`send_results`](Self::send_results).
     #[inline(always)]
     pub(super) fn fire(&mut self, key: &K, window: TimeWindow, contents: FiredWindowContents<'_, F::Contents>) {
@@ -71,10 +71,10 @@ pub(super) struct KeyedWindowCallbacks<'a, K: Key, T, F: WindowFunction<K, T>> {
     pub(super) key: &'a K,
     /// The event time of the record that is added.
     pub(super) time: Timestamp,
-    pub(super) works: &'a mut WindowResources<K, T, F>,
+    pub(super) works: &'a mut WindowOperatorContext<K, T, F>,
 }
 
-impl<K: Key, T, F: WindowFunction<K, T>> TimerSink for KeyedWindowCallbacks<'_, K, T, F> {
+impl<K: Key, T, F: WindowFunction<K, T>> TimerRegistrar for KeyedWindowCallbacks<'_, K, T, F> {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         let runtime = &mut self.works.runtime;
         match domain {

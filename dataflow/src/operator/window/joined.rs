@@ -6,7 +6,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{FiredWindowContents, PaneSharing};
+use crate::engine::window::{FiredWindowContents, PaneSharingMode};
 use crate::function::{Collector, Either, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
@@ -66,7 +66,7 @@ where
     type Contents = Sides<L, R>;
     type Out = O;
     const KIND: StateKind = StateKind::TwoLists;
-    const SHARING: PaneSharing = PaneSharing::Panes;
+    const SHARING: PaneSharingMode = PaneSharingMode::Panes;
 
     #[inline]
     fn first(&mut self, record: Either<L, R>, time: Timestamp) -> Sides<L, R> {

@@ -16,7 +16,7 @@ use tidemill_model::key::Key;
 use self::operator::WindowOperator;
 use self::state::WindowState;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{FiredWindowContents, PaneSharing, WindowDefinition};
+use crate::engine::window::{FiredWindowContents, PaneSharingMode, WindowDefinition};
 use crate::flow::OperatorIndex;
 use crate::function::{Collector, OutputTag, WindowContext};
 use crate::key_selector::KeySelector;
@@ -27,7 +27,9 @@ use crate::sink::Subtask;
 use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
-pub use aggregate::{AggregateWindow, FoldAggregator, NoMerge, ReduceAggregator, UserAggregator, WindowAggregator};
+pub use aggregate::{
+    AggregateWindow, FoldAggregator, NoMergeFunction, ReduceAggregator, UserAggregator, WindowAggregator,
+};
 pub use elements::ProcessWindow;
 pub use evicting::{EvictingWindow, Eviction, NoEvictor};
 pub use joined::{CoGroupWindow, Sides};
@@ -46,16 +48,16 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     const KIND: StateKind;
 
     /// Whether overlapping windows may share contents.
-    const SHARING: PaneSharing;
+    const SHARING: PaneSharingMode;
 
     /// Whether contents can be merged. Sessions require merging.
     const MERGES: bool = true;
 
     /// Whether firing leaves the contents unchanged, so that they can be kept by pane.
-    const BY_PANE: bool = matches!(Self::SHARING, PaneSharing::Panes);
+    const BY_PANE: bool = matches!(Self::SHARING, PaneSharingMode::Panes);
 
     /// Returns whether this function's overlapping windows may share contents.
-    fn sharing(&self) -> PaneSharing {
+    fn sharing(&self) -> PaneSharingMode {
         Self::SHARING
     }
 
@@ -104,9 +106,9 @@ pub trait SessionGap<T>: Clone + Send + Sync + 'static {
 
 /// Placeholder for windows without dynamic gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NoGap;
+pub struct NoSessionGap;
 
-impl<T> SessionGap<T> for NoGap {
+impl<T> SessionGap<T> for NoSessionGap {
     #[inline(always)]
     fn gap(&mut self, _record: &T) -> i64 {
         0

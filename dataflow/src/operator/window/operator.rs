@@ -5,11 +5,11 @@ use std::borrow::Borrow;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::{Key, KeyHash};
 
-use super::host::{KeyedWindowCallbacks, WindowResources};
+use super::host::{KeyedWindowCallbacks, WindowOperatorContext};
 use super::state::{DISCARDED, RECORDS_KEPT, WindowRepresentation, WindowState, arm, typed};
 use super::{SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
-use crate::engine::window::{AddOutcome, CurrentTimes, KeyWindows, TimeDomain, WindowDefinition};
+use crate::engine::window::{AddRecordOutcome, KeyWindows, TimeDomain, WatermarkAndProcessingTime, WindowDefinition};
 use crate::function::{Collector, OutputTag};
 use crate::key_selector::KeySelector;
 use crate::operator::process::user_failure;
@@ -33,7 +33,7 @@ pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::K
     /// Whether the final watermark waits for the end of input.
     withholds_end: bool,
     pub(super) operator: OperatorName,
-    pub(super) works: WindowResources<S::Key, T, F>,
+    pub(super) works: WindowOperatorContext<S::Key, T, F>,
     pub(super) next: N,
 }
 
@@ -65,7 +65,7 @@ where
             hashes: Vec::new(),
             withholds_end: false,
             operator,
-            works: WindowResources { function, runtime, out: Collector::default(), fired: false, error: None },
+            works: WindowOperatorContext { function, runtime, out: Collector::default(), fired: false, error: None },
             next,
         })
     }
@@ -101,7 +101,7 @@ where
         let selector = &mut self.selector;
         let gap = &mut self.gap;
         let works = &mut self.works;
-        let now = CurrentTimes { watermark: works.runtime.watermark, processing_time: clock };
+        let now = WatermarkAndProcessingTime { watermark: works.runtime.watermark, processing_time: clock };
         let group = self.table.group(hash);
         let windowing = &self.windowing;
         let added = blame(&self.operator, || {
@@ -136,19 +136,19 @@ where
 
     /// Handles a record that no window has taken.
     #[inline(always)]
-    pub(super) fn on_added(&mut self, added: AddOutcome<T>, time: Timestamp) -> Result<(), TaskStopped> {
+    pub(super) fn on_added(&mut self, added: AddRecordOutcome<T>, time: Timestamp) -> Result<(), TaskStopped> {
         match added {
-            AddOutcome::Kept | AddOutcome::NoWindow(_) => Ok(()),
-            AddOutcome::Late(record) => self.on_late(record, time),
-            AddOutcome::NoTimestamp(_) => Err(self.refuse_untimed()),
-            AddOutcome::BadGap(_) => Err(self.refuse(
+            AddRecordOutcome::Kept | AddRecordOutcome::NoWindow(_) => Ok(()),
+            AddRecordOutcome::Late(record) => self.on_late(record, time),
+            AddRecordOutcome::NoTimestamp(_) => Err(self.refuse_untimed()),
+            AddRecordOutcome::BadGap(_) => Err(self.refuse(
                 "cannot put a record into a session: the computed gap is under a millisecond; return a longer gap",
             )),
-            AddOutcome::BadWindow(_) => Err(self.refuse(&format!(
+            AddRecordOutcome::BadWindow(_) => Err(self.refuse(&format!(
                 "cannot put a record into a window: the computed window does not contain the record's time {time}; \
                  times are milliseconds, and a window includes its start, and excludes its end"
             ))),
-            AddOutcome::Foreign(_) => {
+            AddRecordOutcome::Foreign(_) => {
                 Err(self
                     .refuse("cannot put a record into a window: the key's state was made by windows of another kind"))
             }
@@ -237,7 +237,7 @@ where
         let works = &mut self.works;
         let windowing = &self.windowing;
         let Some(windows) = group.get_mut(hash, |other| other == key) else { return Ok(()) };
-        let now = CurrentTimes { watermark: works.runtime.watermark, processing_time: clock };
+        let now = WatermarkAndProcessingTime { watermark: works.runtime.watermark, processing_time: clock };
         blame(&self.operator, || {
             windowing.on_timer(
                 windows,

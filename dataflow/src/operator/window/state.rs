@@ -12,8 +12,8 @@ use super::{Window, WindowFunction};
 use crate::checkpoint::{Error, StateName};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
-use crate::engine::window::{CurrentTimes, KeyWindows, TimeDomain, WindowDefinition};
-use crate::function::KeyedRuntime;
+use crate::engine::window::{KeyWindows, TimeDomain, WatermarkAndProcessingTime, WindowDefinition};
+use crate::function::KeyedOperatorServices;
 use crate::record::Data;
 use crate::state::KeyedTable;
 use crate::task::TaskSetup;
@@ -42,7 +42,7 @@ type Merge<'a, A> = &'a mut dyn FnMut(&mut A, A);
 pub(super) struct WindowState<K, A> {
     pub(super) table: KeyedTable<K, KeyWindows<A>>,
     pub(super) state: StateId,
-    pub(super) runtime: KeyedRuntime<K>,
+    pub(super) runtime: KeyedOperatorServices<K>,
     pub(super) path: WindowRepresentation<K, A>,
 }
 
@@ -61,7 +61,7 @@ impl<K: Key, A: Data> WindowRepresentation<K, A> {
         windowing: &WindowDefinition<T>,
         by_pane: bool,
         table: &mut KeyedTable<K, KeyWindows<A>>,
-        KeyedRuntime { watermark, task, .. }: &KeyedRuntime<K>,
+        KeyedOperatorServices { watermark, task, .. }: &KeyedOperatorServices<K>,
     ) -> Self {
         let fast = match windowing.panes().filter(|_| by_pane) {
             Some(layout) => PaneWindowState::take_over(layout, table, *watermark, task).map(Box::new).map(Self::Panes),
@@ -86,7 +86,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
         T: Data,
         F: WindowFunction<K, T, Contents = A>,
     {
-        let runtime = KeyedRuntime::new(window.operator, setup)?;
+        let runtime = KeyedOperatorServices::new(window.operator, setup)?;
         let state = runtime.state(WINDOWS);
         let table = typed::<K, T, F, _>(&window.windowing, |of| setup.open_table(&state, of))?;
         let kept = setup.restored_values::<u64>(&runtime.state(RECORDS_KEPT))?.into_iter().min();
@@ -133,7 +133,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
         let other = before.as_ref().filter(|before| **before != layout);
         let begins_anew = setup.ignores_watermarks();
         let reached = runtime.stored_watermark(setup)?;
-        let now = CurrentTimes { watermark: reached, processing_time: task.processing_time() };
+        let now = WatermarkAndProcessingTime { watermark: reached, processing_time: task.processing_time() };
         let mut ended = Vec::new();
         let gone_on = table.revise(|hash, key, windows| {
             if before.is_none() && !windowing.fits(windows) {
@@ -173,7 +173,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
 pub(super) fn arm<K: Key, A: Data, T: Data>(
     windowing: &WindowDefinition<T>,
     table: &mut KeyedTable<K, KeyWindows<A>>,
-    runtime: &mut KeyedRuntime<K>,
+    runtime: &mut KeyedOperatorServices<K>,
 ) {
     let armed: Result<(), Infallible> = table.revise(|hash, key, windows| {
         for (domain, time) in windowing.armed(windows) {

@@ -36,7 +36,7 @@ pub trait BatchSink<T>: Clone + Send + Sync + 'static {
 
 /// An answer of the destination that concerns a whole batch.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BatchAnswer {
+pub(super) enum BatchRejection {
     #[error("{0}")]
     Refused(String),
     #[error("{1}")]
@@ -47,12 +47,12 @@ pub(super) enum BatchAnswer {
 ///
 /// The lane sends each half by itself, until single items are refused.
 pub fn refused_batch(reason: impl Into<String>) -> UserError {
-    Box::new(BatchAnswer::Refused(reason.into()))
+    Box::new(BatchRejection::Refused(reason.into()))
 }
 
 /// Declares that a destination wants the same request again, no sooner than after `pause`.
 pub fn retry_after(pause: Duration, reason: impl Into<String>) -> UserError {
-    Box::new(BatchAnswer::Later(pause, reason.into()))
+    Box::new(BatchRejection::Later(pause, reason.into()))
 }
 
 /// The destination's answer for one item.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidemill_model::backoff::Backoff;
 
-use super::contract::{Answer, BatchAnswer, BatchSink};
+use super::contract::{Answer, BatchRejection, BatchSink};
 use crate::support::clock::Stopwatch;
 use crate::support::progress::OutageReport;
 use crate::user_error::{UserError, failure_kind, permanent};
@@ -54,13 +54,14 @@ impl RetryPolicy {
         loop {
             let answers = tokio::time::timeout(self.timeout, sink.send(part)).await;
             let answers = answers.unwrap_or_else(|_| Err(format!("no answer in {:?}", self.timeout).into()));
-            let (reason, wanted) = match answers.map_err(|error| error.downcast::<BatchAnswer>().map(|whole| *whole)) {
+            let (reason, wanted) = match answers.map_err(|error| error.downcast::<BatchRejection>().map(|whole| *whole))
+            {
                 Ok(answers) => (self.sort_out::<T, F>(part, answers, skipped)?, backoff.delay()),
-                Err(Ok(BatchAnswer::Refused(_))) if part.len() > 1 => return Ok(()),
-                Err(Ok(BatchAnswer::Refused(reason))) => {
+                Err(Ok(BatchRejection::Refused(_))) if part.len() > 1 => return Ok(()),
+                Err(Ok(BatchRejection::Refused(reason))) => {
                     (self.sort_out::<T, F>(part, vec![Answer::Refused(reason)], skipped)?, backoff.delay())
                 }
-                Err(Ok(BatchAnswer::Later(wanted, reason))) => (Some(reason), wanted.max(backoff.delay())),
+                Err(Ok(BatchRejection::Later(wanted, reason))) => (Some(reason), wanted.max(backoff.delay())),
                 Err(Err(error)) if !failure_kind(error.as_ref()).recoverable() => return Err(error),
                 Err(Err(error)) => {
                     *sink = unused.clone();

@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use super::PIECE_BYTES;
 use super::contract::Gathering;
 use super::overflow::SpillFiles;
-use crate::checkpoint::{LocalFileRange, StagedPiece};
+use crate::checkpoint::{LocalFileRange, StagedSinkBytes};
 use crate::record::Timestamp;
 
 /// Most bytes of pieces that a subtask holds in memory. Further pieces go to the local disk.
 const MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 struct Entry {
-    piece: StagedPiece,
+    piece: StagedSinkBytes,
     /// The first barrier after the piece. `None` until that barrier arrives.
     checkpoint: Option<u64>,
     sealed_at: Timestamp,
@@ -38,7 +38,7 @@ impl UnwrittenOutput {
     /// Empties `staged` into a piece with the next mark.
     pub(super) fn seal(&mut self, staged: &mut Vec<u8>, now: Timestamp) -> Result<(), String> {
         let in_memory = self.pieces().filter(|piece| matches!(piece.bytes, LocalFileRange::Memory(_)));
-        let bytes = if in_memory.map(StagedPiece::length).sum::<usize>() + staged.len() <= MEMORY_BYTES_MAX {
+        let bytes = if in_memory.map(StagedSinkBytes::length).sum::<usize>() + staged.len() <= MEMORY_BYTES_MAX {
             let next = self.spares.pop().unwrap_or_else(|| Vec::with_capacity(staged.len()));
             let mut full = std::mem::replace(staged, next);
             full.shrink_to_fit();
@@ -49,7 +49,7 @@ impl UnwrittenOutput {
         staged.clear();
         self.sealed += 1;
         self.entries.push_back(Entry {
-            piece: StagedPiece { mark: self.sealed, bytes },
+            piece: StagedSinkBytes { mark: self.sealed, bytes },
             checkpoint: None,
             sealed_at: now,
         });
@@ -65,7 +65,12 @@ impl UnwrittenOutput {
     }
 
     /// Returns the transactions that a completed checkpoint allows. Each piece is returned once.
-    pub(super) fn release(&mut self, completed: u64, gathering: Gathering, now: Timestamp) -> Vec<Vec<StagedPiece>> {
+    pub(super) fn release(
+        &mut self,
+        completed: u64,
+        gathering: Gathering,
+        now: Timestamp,
+    ) -> Vec<Vec<StagedSinkBytes>> {
         let released = self.released;
         let is_ready =
             |entry: &&Entry| entry.piece.mark > released && entry.checkpoint.is_some_and(|id| id <= completed);
@@ -99,14 +104,14 @@ impl UnwrittenOutput {
         }
     }
 
-    pub(super) fn pieces(&self) -> impl Iterator<Item = &StagedPiece> {
+    pub(super) fn pieces(&self) -> impl Iterator<Item = &StagedSinkBytes> {
         self.entries.iter().map(|entry| &entry.piece)
     }
 
     /// Returns the newest piece's checkpoint and a description of all pieces, or `None` without pieces.
     pub(super) fn describe(&self, writer: &str) -> Option<(Option<u64>, String)> {
         let (first, last) = (self.entries.front()?, self.entries.back()?);
-        let bytes: usize = self.pieces().map(StagedPiece::length).sum();
+        let bytes: usize = self.pieces().map(StagedSinkBytes::length).sum();
         let text = format!("writer {writer}, marks {} to {}, {bytes} bytes", first.piece.mark, last.piece.mark);
         Some((last.checkpoint, text))
     }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use tidemill_failpoint::FailPoint;
 use tidemill_model::execution::FailureKind;
 
-use crate::checkpoint::StagedPiece;
+use crate::checkpoint::StagedSinkBytes;
 use crate::support::mailbox::TaskWaker;
 use crate::support::spawn::{TaskKind, spawn};
 use crate::user_error::{UserError, failure_kind, panic_message};
@@ -29,7 +29,7 @@ pub(super) struct DeliveryProgress {
 #[derive(Default)]
 struct DeliveryQueue {
     /// Unwritten transactions. The task's pacing bounds their number.
-    transactions: VecDeque<Vec<StagedPiece>>,
+    transactions: VecDeque<Vec<StagedSinkBytes>>,
     written: u64,
     bookmark: Option<u64>,
     failure: Option<(FailureKind, String)>,
@@ -54,7 +54,7 @@ impl DeliveryThread {
         Ok(courier)
     }
 
-    pub(super) fn send(&self, transactions: Vec<Vec<StagedPiece>>) {
+    pub(super) fn send(&self, transactions: Vec<Vec<StagedSinkBytes>>) {
         self.0.lock().transactions.extend(transactions);
         self.0.changed.notify_one();
     }
@@ -82,7 +82,7 @@ impl DeliveryState {
     }
 
     /// Waits for a transaction. Returns `None` once the task has ended.
-    fn next(&self) -> Option<Vec<StagedPiece>> {
+    fn next(&self) -> Option<Vec<StagedSinkBytes>> {
         let orders = self.changed.wait_while(self.lock(), |orders| !orders.is_closed && orders.transactions.is_empty());
         let orders = orders.unwrap_or_else(PoisonError::into_inner);
         orders.transactions.front().filter(|_| !orders.is_closed).cloned()
@@ -108,14 +108,14 @@ impl DeliveryState {
 }
 
 /// Writes pieces in one transaction, and returns its mark and bookmark.
-fn deliver(write: &mut WriteMarked, pieces: &[StagedPiece]) -> Result<(u64, Option<u64>), UserError> {
-    let read = |piece: &StagedPiece| {
+fn deliver(write: &mut WriteMarked, pieces: &[StagedSinkBytes]) -> Result<(u64, Option<u64>), UserError> {
+    let read = |piece: &StagedSinkBytes| {
         piece.read().map_err(|error| format!("cannot read staged records from the local disk: {error}"))
     };
     let staged = if let [only] = pieces {
         read(only)?
     } else {
-        let mut staged = Vec::with_capacity(pieces.iter().map(StagedPiece::length).sum());
+        let mut staged = Vec::with_capacity(pieces.iter().map(StagedSinkBytes::length).sum());
         for piece in pieces {
             staged.extend_from_slice(&read(piece)?);
         }

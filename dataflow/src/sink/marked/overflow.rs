@@ -65,10 +65,10 @@ mod tests {
     use std::sync::Weak;
 
     use super::*;
-    use crate::checkpoint::StagedPiece;
+    use crate::checkpoint::StagedSinkBytes;
 
-    fn interval(overflow: &mut SpillFiles, text: &str) -> (StagedPiece, Weak<File>) {
-        let piece = StagedPiece { mark: 1, bytes: overflow.write(text.as_bytes()).unwrap() };
+    fn interval(overflow: &mut SpillFiles, text: &str) -> (StagedSinkBytes, Weak<File>) {
+        let piece = StagedSinkBytes { mark: 1, bytes: overflow.write(text.as_bytes()).unwrap() };
         let file = Arc::downgrade(overflow.current.as_ref().unwrap());
         overflow.end_interval();
         (piece, file)

@@ -16,12 +16,12 @@ impl CacheMemory {
 }
 
 /// One cache's share of the memory. It counts only from first use, because most page tables stay empty.
-pub(super) struct MemoryShare {
+pub(super) struct CacheMemoryShare {
     memory: Rc<CacheMemory>,
     is_counted: bool,
 }
 
-impl MemoryShare {
+impl CacheMemoryShare {
     pub(super) fn of(memory: &Rc<CacheMemory>) -> Self {
         Self { memory: Rc::clone(memory), is_counted: false }
     }

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use tidemill_model::key::KeyHash;
 
-use super::{KeyGroupTable, KeyGroupTables, TableOwnership};
+use super::{CopyOnWriteTable, KeyGroupTable, KeyGroupTables};
 use crate::state::table::Table;
 
 /// The table removed from a group.
-pub(in crate::state) enum Content<K, V> {
+pub(in crate::state) enum DetachedTable<K, V> {
     Own(Table<K, V>),
     /// Shared with a snapshot.
     Shared(Arc<Table<K, V>>),
 }
 
-impl<K: Clone, V: Clone> Content<K, V> {
+impl<K: Clone, V: Clone> DetachedTable<K, V> {
     pub(in crate::state) fn into_table(self) -> Table<K, V> {
         match self {
             Self::Own(table) => table,
@@ -45,7 +45,7 @@ impl<K, V> KeyGroupTables<K, V> {
     /// Returns the only group's table; `None` if there are several groups or a snapshot shares the table.
     #[inline]
     pub(in crate::state) fn only_table(&mut self) -> Option<&mut Table<K, V>> {
-        if let [KeyGroupTable { table: TableOwnership::Own(table), .. }] = &mut self.groups[..] {
+        if let [KeyGroupTable { table: CopyOnWriteTable::Own(table), .. }] = &mut self.groups[..] {
             Some(table)
         } else {
             None
@@ -55,9 +55,9 @@ impl<K, V> KeyGroupTables<K, V> {
     /// Estimates a group's number of keys.
     pub(in crate::state) fn keys_in(&self, index: usize) -> usize {
         match &self.groups[index].table {
-            TableOwnership::Own(table) => table.len(),
-            TableOwnership::Shared(table) => table.len(),
-            TableOwnership::Changed(changed) => changed.before.len() + changed.now.len(),
+            CopyOnWriteTable::Own(table) => table.len(),
+            CopyOnWriteTable::Shared(table) => table.len(),
+            CopyOnWriteTable::Changed(changed) => changed.before.len() + changed.now.len(),
         }
     }
 }
@@ -66,29 +66,29 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     /// Returns a group's table for reading, after merging its overlay.
     pub(in crate::state) fn look(&mut self, index: usize) -> &Table<K, V> {
         let group: &mut KeyGroupTable<K, V> = &mut self.groups[index];
-        if let TableOwnership::Changed(_) = group.table {
+        if let CopyOnWriteTable::Changed(_) = group.table {
             group.whole();
         }
         match &group.table {
-            TableOwnership::Own(table) => table,
-            TableOwnership::Shared(table) => table,
-            TableOwnership::Changed(changed) => &changed.before,
+            CopyOnWriteTable::Own(table) => table,
+            CopyOnWriteTable::Shared(table) => table,
+            CopyOnWriteTable::Changed(changed) => &changed.before,
         }
     }
 
     /// Empties a group.
-    pub(in crate::state) fn take(&mut self, index: usize) -> Content<K, V> {
+    pub(in crate::state) fn take(&mut self, index: usize) -> DetachedTable<K, V> {
         let group = &mut self.groups[index];
-        if !matches!(group.table, TableOwnership::Own(_)) {
+        if !matches!(group.table, CopyOnWriteTable::Own(_)) {
             group.version += 1;
         }
         match group.take() {
-            TableOwnership::Own(table) => Content::Own(table),
-            TableOwnership::Shared(table) => match Arc::try_unwrap(table) {
-                Ok(table) => Content::Own(table),
-                Err(table) => Content::Shared(table),
+            CopyOnWriteTable::Own(table) => DetachedTable::Own(table),
+            CopyOnWriteTable::Shared(table) => match Arc::try_unwrap(table) {
+                Ok(table) => DetachedTable::Own(table),
+                Err(table) => DetachedTable::Shared(table),
             },
-            TableOwnership::Changed(changed) => Content::Own(changed.whole()),
+            CopyOnWriteTable::Changed(changed) => DetachedTable::Own(changed.whole()),
         }
     }
 }

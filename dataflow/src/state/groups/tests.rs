@@ -114,8 +114,8 @@ fn snapshot_ignores_later_changes() {
 /// Returns the number of hashes in each group's overlay; `None`: no overlay.
 fn beside(groups: &KeyGroupTables<u64, u64>) -> Vec<Option<usize>> {
     let beside = |group: &KeyGroupTable<u64, u64>| match &group.table {
-        TableOwnership::Own(_) | TableOwnership::Shared(_) => None,
-        TableOwnership::Changed(changed) => Some(changed.hashes.len()),
+        CopyOnWriteTable::Own(_) | CopyOnWriteTable::Shared(_) => None,
+        CopyOnWriteTable::Changed(changed) => Some(changed.hashes.len()),
     };
     groups.groups.iter().map(beside).collect()
 }

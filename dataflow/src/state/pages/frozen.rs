@@ -10,12 +10,12 @@ use super::page::{Page, PageKey};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data};
 use crate::state::frozen::{decode_chunks, encode_entries};
-use crate::state::{KeyedStateSnapshot, StoredState, Table};
+use crate::state::{KeyedStateSnapshot, RocksStateFiles, Table};
 
 pub(super) struct PagesSnapshot<K, U, V, C> {
     whole: Box<dyn KeyedStateSnapshot>,
     pages: Box<dyn KeyedStateSnapshot>,
-    stored: Option<StoredState>,
+    stored: Option<RocksStateFiles>,
     join: fn(BTreeMap<U, V>) -> C,
     key: PhantomData<fn() -> K>,
 }
@@ -27,7 +27,7 @@ impl<K, U, V, C> PagesSnapshot<K, U, V, C> {
         join: fn(BTreeMap<U, V>) -> C,
     ) -> Self {
         let number = pages.stored().map(|pages| pages.number);
-        let stored = whole.stored().map(|whole| StoredState { pages: number, ..whole.clone() });
+        let stored = whole.stored().map(|whole| RocksStateFiles { pages: number, ..whole.clone() });
         Self { whole, pages, stored, join, key: PhantomData }
     }
 }
@@ -65,7 +65,7 @@ impl<K: Key, U: Ord + Data, V: Data, C: Data> KeyedStateSnapshot for PagesSnapsh
         Ok(count)
     }
 
-    fn stored(&self) -> Option<&StoredState> {
+    fn stored(&self) -> Option<&RocksStateFiles> {
         self.stored.as_ref()
     }
 }

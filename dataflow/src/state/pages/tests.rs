@@ -12,7 +12,7 @@ use crate::state::list::ListTable;
 use crate::state::map::MapStateEntries;
 use crate::state::paged_map::PagedMaps;
 use crate::state::rocks::tests::TestStore;
-use crate::state::time_to_live::{Expiry, TimeToLive};
+use crate::state::time_to_live::{ExpiryChecker, TimeToLive};
 use crate::state::{MapTable, sections};
 use crate::support::clock::ProcessingClock;
 
@@ -22,19 +22,19 @@ const RANGE: KeyGroupRange = KeyGroupRange(0..GROUPS);
 struct StoreFixture {
     disk: TestStore,
     clock: Arc<AtomicI64>,
-    expiry: Option<Expiry>,
+    expiry: Option<ExpiryChecker>,
 }
 
 impl StoreFixture {
     fn new(expires: bool) -> Self {
         let clock = Arc::new(AtomicI64::new(0));
         let time_to_live = TimeToLive::new(Duration::from_millis(600));
-        let expiry = expires.then(|| Expiry::new(time_to_live, ProcessingClock::Manual(Arc::clone(&clock))));
+        let expiry = expires.then(|| ExpiryChecker::new(time_to_live, ProcessingClock::Manual(Arc::clone(&clock))));
         Self { disk: TestStore::of_groups(GROUPS), clock, expiry }
     }
 
     /// Opens a state on the heap and one on disk.
-    fn open<S>(&self, name: i64, new: fn(&StateTableFactory<'_>, Option<Expiry>) -> S) -> [S; 2] {
+    fn open<S>(&self, name: i64, new: fn(&StateTableFactory<'_>, Option<ExpiryChecker>) -> S) -> [S; 2] {
         let both =
             [StateTableFactory::InMemory(&RANGE, GROUPS), StateTableFactory::OnDisk(&self.disk, name.to_string())];
         both.map(|tables| new(&tables, self.expiry.clone()))
@@ -43,7 +43,7 @@ impl StoreFixture {
     /// Applies `step` to both backends. Periodically restores each from the other's savepoint.
     fn compare<S: AnyState<u64>>(
         &self,
-        new: fn(&StateTableFactory<'_>, Option<Expiry>) -> S,
+        new: fn(&StateTableFactory<'_>, Option<ExpiryChecker>) -> S,
         mut step: impl FnMut(&mut [S; 2], String),
     ) {
         let mut both = self.open(0, new);
@@ -60,7 +60,7 @@ impl StoreFixture {
                 both = self.open(time, new);
                 for (state, frozen) in both.iter_mut().zip(frozen.iter().rev()) {
                     for (section, _) in sections(frozen.as_ref(), ValueEncoding::Described, GROUPS) {
-                        state.restore(&section, self.expiry.as_ref().map(Expiry::stored)).unwrap();
+                        state.restore(&section, self.expiry.as_ref().map(ExpiryChecker::stored)).unwrap();
                     }
                 }
             }

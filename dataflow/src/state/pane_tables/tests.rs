@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use super::*;
 use crate::engine::snapshot::ValueEncoding;
-use crate::engine::window::{Assigner, KeyWindows, PaneSharing, WindowDefinition};
+use crate::engine::window::{Assigner, KeyWindows, PaneSharingMode, WindowDefinition};
 use crate::state::sections;
 
 /// A window's emitted sums by key.
@@ -27,7 +27,7 @@ impl PaneCallbacks<u64, u64> for EmittedSums {
 
 fn tables(size: i64, slide: i64, lateness: i64) -> PaneTables<u64, u64> {
     let assigner = Assigner::sliding(size, slide, 0).unwrap();
-    let windowing = WindowDefinition::<u64>::new(assigner, None, lateness, PaneSharing::Panes).unwrap();
+    let windowing = WindowDefinition::<u64>::new(assigner, None, lateness, PaneSharingMode::Panes).unwrap();
     PaneTables::new(windowing.panes().unwrap(), KeyGroupRange(0..128), 128)
 }
 

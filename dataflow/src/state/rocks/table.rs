@@ -19,7 +19,7 @@ use crate::state::cache::CacheBackingStore;
 use crate::state::dirty_entries::DirtyEntries;
 use crate::state::frozen::encode_entries;
 use crate::state::kept::carrier_of;
-use crate::state::{KeyedStateSnapshot, StoredState};
+use crate::state::{KeyedStateSnapshot, RocksStateFiles};
 use crate::user_error::UserError;
 
 /// Number of entries decoded at a time when converting a state to the heap's snapshot format.
@@ -143,7 +143,7 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
         let files = self.store.passing();
         files.add(Box::new(move || write_back(&opened.db, number, changed).map_err(|error| error.to_string())));
         Box::new(RocksTableSnapshot {
-            stored: StoredState { number, pages: None, files },
+            stored: RocksStateFiles { number, pages: None, files },
             groups: range.clone().map(KeyGroup).collect(),
             max_parallelism: self.store.max_parallelism,
             version: self.store.barriers(),
@@ -219,7 +219,7 @@ fn for_each_entry<K: Key, V: Data>(
 
 /// A state as of a barrier, backed by the retained files. Can also be encoded in the heap's snapshot format.
 struct RocksTableSnapshot<K, V> {
-    stored: StoredState,
+    stored: RocksStateFiles,
     groups: Vec<KeyGroup>,
     max_parallelism: u32,
     version: u64,
@@ -275,7 +275,7 @@ impl<K: Key, V: Data> KeyedStateSnapshot for RocksTableSnapshot<K, V> {
         })
     }
 
-    fn stored(&self) -> Option<&StoredState> {
+    fn stored(&self) -> Option<&RocksStateFiles> {
         Some(&self.stored)
     }
 }

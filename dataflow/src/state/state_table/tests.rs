@@ -17,7 +17,7 @@ use crate::state::frozen::{decode_entries, encode_entries};
 use crate::state::kept::tests::sections;
 #[cfg(feature = "rocksdb")]
 use crate::state::rocks::tests::TestStore;
-use crate::state::time_to_live::{Expiry, Timed, TtlTable};
+use crate::state::time_to_live::{ExpiryChecker, TimestampedValue, TtlTable};
 use crate::support::clock::ProcessingClock;
 
 const GROUPS: u32 = 8;
@@ -137,9 +137,9 @@ fn heap<V: Data>() -> KeyedTable<u64, V> {
 }
 
 /// An expiry that no test outlives.
-fn expiry() -> Expiry {
+fn expiry() -> ExpiryChecker {
     let clock = ProcessingClock::Manual(Arc::new(AtomicI64::new(0)));
-    Expiry::new(TimeToLive::new(Duration::from_secs(1)), clock)
+    ExpiryChecker::new(TimeToLive::new(Duration::from_secs(1)), clock)
 }
 
 /// Compares batches of random accesses with an ordered map, then checks a restore from a snapshot. `passed` performs
@@ -193,8 +193,8 @@ fn check(table: &mut dyn StateTable<u64, u64>, restored: &mut dyn StateTable<u64
 fn every_table_agrees_with_an_ordered_map() {
     check(&mut heap::<u64>(), &mut BytesTable::<u64>::new(), &|| ());
     check(&mut BytesTable::<u64>::new(), &mut heap::<u64>(), &|| ());
-    let on_heap = || TtlTable::new(heap::<Timed<u64>>(), expiry());
-    let in_bytes = || TtlTable::new(BytesTable::<Timed<u64>>::new(), expiry());
+    let on_heap = || TtlTable::new(heap::<TimestampedValue<u64>>(), expiry());
+    let in_bytes = || TtlTable::new(BytesTable::<TimestampedValue<u64>>::new(), expiry());
     check(&mut on_heap(), &mut in_bytes(), &|| ());
     check(&mut in_bytes(), &mut on_heap(), &|| ());
 }
@@ -206,9 +206,9 @@ fn disk_tables_agree_with_a_map_across_backend_changes() {
     let passed = || test.store.set_aside();
     check(&mut test.table::<u64, u64>("one"), &mut heap::<u64>(), &passed);
     check(&mut heap::<u64>(), &mut test.table::<u64, u64>("two"), &passed);
-    let with_end = |name| TtlTable::new(test.table::<u64, Timed<u64>>(name), expiry());
-    check(&mut with_end("three"), &mut TtlTable::new(heap::<Timed<u64>>(), expiry()), &passed);
-    check(&mut TtlTable::new(heap::<Timed<u64>>(), expiry()), &mut with_end("four"), &passed);
+    let with_end = |name| TtlTable::new(test.table::<u64, TimestampedValue<u64>>(name), expiry());
+    check(&mut with_end("three"), &mut TtlTable::new(heap::<TimestampedValue<u64>>(), expiry()), &passed);
+    check(&mut TtlTable::new(heap::<TimestampedValue<u64>>(), expiry()), &mut with_end("four"), &passed);
 }
 
 #[test]

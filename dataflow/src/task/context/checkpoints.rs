@@ -9,7 +9,8 @@ use tidemill_model::id::CheckpointId;
 
 use super::TaskContext;
 use crate::checkpoint::{
-    CheckpointNotifications, Error, FilePrefix, SnapshotContent, StagedPiece, StatePart, TaskCheckpoints, WriterCommand,
+    CheckpointNotifications, Error, FilePrefix, SnapshotContent, StagedSinkBytes, StateSnapshotEntry,
+    TaskCheckpointHandles, WriterCommand,
 };
 use crate::engine::snapshot::{StateId, StateType};
 use crate::id::OperatorIndex;
@@ -45,7 +46,7 @@ pub(super) struct CheckpointProgress {
     /// Whether the subtask had finished before the restored checkpoint.
     had_finished: Cell<bool>,
     /// State that operators have added since the last snapshot.
-    parts: RefCell<Vec<StatePart>>,
+    parts: RefCell<Vec<StateSnapshotEntry>>,
 }
 
 impl CheckpointProgress {
@@ -56,7 +57,7 @@ impl CheckpointProgress {
 }
 
 impl TaskContext {
-    fn checkpoints(&self) -> Option<&TaskCheckpoints> {
+    fn checkpoints(&self) -> Option<&TaskCheckpointHandles> {
         self.inner.environment.checkpoints.as_ref().filter(|_| !self.plan().skips_checkpoints.load(Ordering::SeqCst))
     }
 
@@ -149,7 +150,7 @@ impl TaskContext {
         StateType { types, shape }: StateType<'_>,
         frozen: Box<dyn KeyedStateSnapshot>,
     ) {
-        self.keep(StatePart {
+        self.keep(StateSnapshotEntry {
             id,
             types: owned(types),
             shape: shape.cloned(),
@@ -160,22 +161,22 @@ impl TaskContext {
     /// Adds a non-keyed value to the current barrier's snapshot, or to the final snapshot.
     pub(crate) fn keep_value<T: Data>(&self, id: StateId, value: T) {
         let content = SnapshotContent::Value(Box::new(ClonedValueSnapshot(value)));
-        self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
+        self.keep(StateSnapshotEntry { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
     /// Adds a value that names a file of the job, and that file's prefix, to the current snapshot.
     pub(crate) fn keep_file<T: Data>(&self, id: StateId, value: T, text: FilePrefix) {
         let content = SnapshotContent::File(Box::new(ClonedValueSnapshot(value)), text, None);
-        self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
+        self.keep(StateSnapshotEntry { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
     /// Adds a value and staged pieces to the current snapshot.
-    pub(crate) fn keep_pieces<T: Data>(&self, id: StateId, value: T, pieces: Vec<StagedPiece>) {
+    pub(crate) fn keep_pieces<T: Data>(&self, id: StateId, value: T, pieces: Vec<StagedSinkBytes>) {
         let content = SnapshotContent::Pieces(Box::new(ClonedValueSnapshot(value)), pieces);
-        self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
+        self.keep(StateSnapshotEntry { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
-    fn keep(&self, part: StatePart) {
+    fn keep(&self, part: StateSnapshotEntry) {
         if self.takes_checkpoints() {
             self.inner.checkpoints.parts.borrow_mut().push(part);
         }
@@ -199,7 +200,7 @@ impl TaskContext {
 
     /// Takes the operators' state for [`leave_snapshot`](Self::leave_snapshot), after the barrier has passed through
     /// the whole chain.
-    pub(crate) fn begin_snapshot(&self, checkpoint: u64) -> Vec<StatePart> {
+    pub(crate) fn begin_snapshot(&self, checkpoint: u64) -> Vec<StateSnapshotEntry> {
         self.inner.checkpoints.passed.set(checkpoint);
         self.keep_counters();
         if let Some(backend) = self.inner.backend.get() {
@@ -209,7 +210,7 @@ impl TaskContext {
     }
 
     /// Submits a snapshot to the writer. Declines the checkpoint if the writer's queue is full.
-    pub(crate) fn leave_snapshot(&self, checkpoint: u64, parts: Vec<StatePart>) {
+    pub(crate) fn leave_snapshot(&self, checkpoint: u64, parts: Vec<StateSnapshotEntry>) {
         let Some(checkpoints) = self.checkpoints() else { return };
         let message = WriterCommand::Snapshot { attempt: self.attempt(), checkpoint: CheckpointId(checkpoint), parts };
         if checkpoints.writer.tell(message).is_err() {

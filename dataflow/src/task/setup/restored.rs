@@ -3,7 +3,7 @@
 use tidemill_model::execution::Failure;
 
 use super::TaskSetup;
-use crate::checkpoint::{Error, RestoreOrigin, RestoredInProgressFile, RestoredSnapshots, StateName};
+use crate::checkpoint::{Error, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateName};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
 use crate::record::{Data, END_OF_TIME, Timestamp};
@@ -63,7 +63,7 @@ impl TaskSetup {
 
     /// Returns whether to ignore a savepoint's watermarks, because the program deliberately reads earlier records.
     pub(crate) fn ignores_watermarks(&self) -> bool {
-        let of_savepoint = |restored: &RestoredSnapshots| restored.origin() != RestoreOrigin::Checkpoint;
+        let of_savepoint = |restored: &RestoredSnapshots| restored.origin() != RestoreSourceKind::Checkpoint;
         self.context.plan().ignores_watermarks && self.restored.as_ref().is_some_and(of_savepoint)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cause, CauseKind, MeasuredJob, MeasuredSubtask};
+use super::{Cause, CauseKind, JobWithMetrics, SubtaskWithMetrics};
 use crate::id::JobVertexId;
 use crate::status::{InputFigures, Work};
 
@@ -16,7 +16,7 @@ const STANDING_MS: u64 = 120_000;
 const SECONDS: std::ops::Range<i64> = 1_000_000_000..4_000_000_000;
 
 /// Returns one cause for each producing vertex at which a standstill begins.
-pub(super) fn stuck_watermarks(patient: &MeasuredJob<'_>) -> Vec<Cause> {
+pub(super) fn stuck_watermarks(patient: &JobWithMetrics<'_>) -> Vec<Cause> {
     let mut causes: BTreeMap<u32, Cause> = BTreeMap::new();
     for subtasks in patient.vertices.values() {
         // Without new records, no result is overdue.
@@ -32,12 +32,12 @@ pub(super) fn stuck_watermarks(patient: &MeasuredJob<'_>) -> Vec<Cause> {
     causes.into_values().collect()
 }
 
-fn stuck_input<'a>(subtask: &MeasuredSubtask<'a>) -> Option<&'a InputFigures> {
+fn stuck_input<'a>(subtask: &SubtaskWithMetrics<'a>) -> Option<&'a InputFigures> {
     let lowest = subtask.figures.inputs.iter().min_by_key(|input| input.watermark);
     lowest.filter(|input| input.unchanged_ms >= SILENT_MS)
 }
 
-fn explain(patient: &MeasuredJob<'_>, input: &InputFigures) -> Option<Cause> {
+fn explain(patient: &JobWithMetrics<'_>, input: &InputFigures) -> Option<Cause> {
     let source = JobVertexId(input.source);
     let producer = patient.subtasks(source).iter().find(|it| it.attempt.subtask() == input.subtask)?;
     let is_fed = patient.subtasks(source).iter().any(|it| it.figures.recent.records_in > 0);
@@ -61,7 +61,7 @@ fn explain(patient: &MeasuredJob<'_>, input: &InputFigures) -> Option<Cause> {
 }
 
 /// Finds the first vertex that drops most of its records as late, or that emits nothing at a time in seconds.
-pub(super) fn wrong_timestamps(patient: &MeasuredJob<'_>) -> Option<Cause> {
+pub(super) fn wrong_timestamps(patient: &JobWithMetrics<'_>) -> Option<Cause> {
     patient.vertices.iter().find_map(|(vertex, subtasks)| {
         let recent = subtasks.iter().fold(Work::default(), |sum, it| sum + it.figures.recent);
         let watermark = subtasks.iter().flat_map(|it| &it.figures.inputs).filter_map(|input| input.watermark).min();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cause, CauseKind, MeasuredJob, MeasuredSubtask};
+use super::{Cause, CauseKind, JobWithMetrics, SubtaskWithMetrics};
 use crate::id::JobVertexId;
 use crate::job_graph::Partitioning;
 use crate::status::{Spread, VertexFigures};
@@ -21,16 +21,16 @@ const OVERLOAD: f64 = 1.3;
 const BOTTLENECKS_MAX: usize = 3;
 const KEYS_MAX: usize = 3;
 
-fn busy(subtask: &MeasuredSubtask<'_>) -> f64 {
+fn busy(subtask: &SubtaskWithMetrics<'_>) -> f64 {
     subtask.figures.recent.per_second(subtask.figures.recent.busy_ms)
 }
 
-fn input_rate(subtask: &MeasuredSubtask<'_>) -> f64 {
+fn input_rate(subtask: &SubtaskWithMetrics<'_>) -> f64 {
     subtask.figures.recent.per_second(subtask.figures.recent.records_in)
 }
 
 /// Returns the busiest vertices. A vertex that only waits for a later one is back-pressured, and so not among them.
-pub(super) fn bottlenecks(patient: &MeasuredJob<'_>) -> Vec<Cause> {
+pub(super) fn bottlenecks(patient: &JobWithMetrics<'_>) -> Vec<Cause> {
     let busiest = patient.vertices.iter().filter_map(|(vertex, subtasks)| {
         Some((*vertex, *subtasks.iter().max_by(|one, other| busy(one).total_cmp(&busy(other)))?))
     });
@@ -39,7 +39,7 @@ pub(super) fn bottlenecks(patient: &MeasuredJob<'_>) -> Vec<Cause> {
     busiest.into_iter().take(BOTTLENECKS_MAX).map(|(vertex, subtask)| explain(patient, vertex, &subtask)).collect()
 }
 
-fn explain(patient: &MeasuredJob<'_>, vertex: JobVertexId, busiest: &MeasuredSubtask<'_>) -> Cause {
+fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskWithMetrics<'_>) -> Cause {
     let all = patient.subtasks(vertex);
     let index = busiest.attempt.subtask();
     let others = Spread::of(all.iter().filter(|other| other.attempt.subtask() != index).map(busy));
@@ -92,7 +92,7 @@ fn explain(patient: &MeasuredJob<'_>, vertex: JobVertexId, busiest: &MeasuredSub
 const SPLIT_KEYS: &str = "more subtasks will not help: choose a finer key, or aggregate in two steps with a salted key";
 
 /// Names the operator in which the subtasks spend most of their busy time, or else the chain.
-fn busy_operator(patient: &MeasuredJob<'_>, vertex: JobVertexId, subtasks: &[MeasuredSubtask<'_>]) -> String {
+fn busy_operator(patient: &JobWithMetrics<'_>, vertex: JobVertexId, subtasks: &[SubtaskWithMetrics<'_>]) -> String {
     let chain = patient.name(vertex);
     let operators = patient.job.graph.vertex(vertex).map_or(&[][..], |vertex| &vertex.operators);
     let Some(figures) = VertexFigures::of(subtasks.iter().map(|it| it.figures)) else { return chain };
@@ -110,7 +110,7 @@ fn busy_operator(patient: &MeasuredJob<'_>, vertex: JobVertexId, subtasks: &[Mea
 }
 
 /// Returns the hottest keys that go to one subtask, each with its share of the vertex's keyed input.
-fn hot_keys<'a>(patient: &MeasuredJob<'a>, vertex: JobVertexId, subtask: u32) -> Vec<(&'a str, f64)> {
+fn hot_keys<'a>(patient: &JobWithMetrics<'a>, vertex: JobVertexId, subtask: u32) -> Vec<(&'a str, f64)> {
     let edges = patient.job.graph.edges.iter();
     let keyed = edges.filter(|edge| edge.target == vertex && edge.partitioning == Partitioning::Hash);
     let (mut records, mut total): (BTreeMap<&str, f64>, f64) = (BTreeMap::new(), 0.0);
@@ -134,7 +134,7 @@ fn describe(keys: &[(&str, f64)]) -> String {
 }
 
 /// Finds the last back-pressured vertex of a job without a busy one.
-pub(super) fn congestion(patient: &MeasuredJob<'_>) -> Option<Cause> {
+pub(super) fn congestion(patient: &JobWithMetrics<'_>) -> Option<Cause> {
     let pressure = |vertex: JobVertexId| {
         let recent = patient.subtasks(vertex).iter().map(|it| it.figures.recent);
         recent.map(|work| work.per_second(work.back_pressured_ms)).fold(0.0, f64::max)

@@ -71,18 +71,18 @@ impl std::fmt::Display for Cause {
 
 /// A running subtask with current figures.
 #[derive(Clone, Copy)]
-struct MeasuredSubtask<'a> {
+struct SubtaskWithMetrics<'a> {
     attempt: &'a AttemptDetails,
     figures: &'a SubtaskFigures,
 }
 
 /// A job with the measured subtasks of each vertex.
-struct MeasuredJob<'a> {
+struct JobWithMetrics<'a> {
     job: &'a JobDetails,
-    vertices: BTreeMap<JobVertexId, Vec<MeasuredSubtask<'a>>>,
+    vertices: BTreeMap<JobVertexId, Vec<SubtaskWithMetrics<'a>>>,
 }
 
-impl<'a> MeasuredJob<'a> {
+impl<'a> JobWithMetrics<'a> {
     fn new(job: &'a JobDetails) -> Self {
         let silent: Vec<_> = job.executors.iter().filter(|it| it.figures_age > FIGURES_AGE_MAX).collect();
         let mut vertices: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -93,13 +93,13 @@ impl<'a> MeasuredJob<'a> {
                 .any(|it| it.attempt == id.attempt && attempt.task_manager.as_ref() == Some(&it.task_manager));
             let current = |figures: &&SubtaskFigures| !is_silent && figures.recent.period_ms() >= PERIOD_MIN_MS;
             if let Some(figures) = attempt.figures.as_ref().filter(current) {
-                vertices.entry(id.vertex.vertex).or_default().push(MeasuredSubtask { attempt, figures });
+                vertices.entry(id.vertex.vertex).or_default().push(SubtaskWithMetrics { attempt, figures });
             }
         }
         Self { job, vertices }
     }
 
-    fn subtasks(&self, vertex: JobVertexId) -> &[MeasuredSubtask<'a>] {
+    fn subtasks(&self, vertex: JobVertexId) -> &[SubtaskWithMetrics<'a>] {
         self.vertices.get(&vertex).map_or(&[], Vec::as_slice)
     }
 
@@ -135,7 +135,7 @@ pub fn diagnose(job: &JobDetails) -> Vec<Cause> {
             Some("check whether its process is stopped or swapping"),
         ));
     }
-    let patient = MeasuredJob::new(job);
+    let patient = JobWithMetrics::new(job);
     causes.extend(restart_loop(&patient));
     let bottlenecks = load::bottlenecks(&patient);
     // A silent executor explains the back pressure before it.
@@ -148,7 +148,7 @@ pub fn diagnose(job: &JobDetails) -> Vec<Cause> {
 }
 
 /// Names repeated failures of a job that has only just started again.
-fn restart_loop(patient: &MeasuredJob<'_>) -> Option<Cause> {
+fn restart_loop(patient: &JobWithMetrics<'_>) -> Option<Cause> {
     let job = patient.job;
     let failures = job.history.iter().rev().filter_map(|entry| Some((entry.at, entry.cause.as_ref()?)));
     let mut failures = failures.filter(|(_, failure)| failure.kind != FailureKind::Drained).peekable();

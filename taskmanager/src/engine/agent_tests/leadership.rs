@@ -31,7 +31,7 @@ fn events_without_a_leader_are_sent_on_reconnect() {
     let attempts = vec![id(0, 0)];
     let command = TaskManagerCommand::Acknowledge { attempts };
     check(
-        bench.step(Event::Commanded(AddressedCommand { epoch: LeaderEpoch(6), task_manager: HERE, command })),
+        bench.step(Event::Commanded(FencedCommand { epoch: LeaderEpoch(6), task_manager: HERE, command })),
         expect![""],
     );
     check(
@@ -78,8 +78,7 @@ fn acknowledgement_does_not_remove_a_running_attempt() {
 fn a_message_for_another_incarnation_is_refused() {
     let mut bench = AgentFixture::registered();
     let command = TaskManagerCommand::Release { job: JOB };
-    let text =
-        bench.step(Event::Commanded(AddressedCommand { epoch: LeaderEpoch(7), task_manager: ELSEWHERE, command }));
+    let text = bench.step(Event::Commanded(FencedCommand { epoch: LeaderEpoch(7), task_manager: ELSEWHERE, command }));
     assert!(text.starts_with("refuse: a command for task manager"), "{text}");
     assert_eq!(bench.agent.fence(), LeaderEpoch(5), "another incarnation's epoch moves no fence");
     let text = bench.step(Event::Welcomed { epoch: LeaderEpoch(7), task_manager: ELSEWHERE, cluster: CLUSTER });

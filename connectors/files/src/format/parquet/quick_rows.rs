@@ -14,7 +14,7 @@ use tidemill_types::{Error, RecordTypeInfo};
 use super::values::ColumnMetadata;
 
 /// A column's values, if they are of a kind that needs no conversion.
-enum PlainValues<'a> {
+enum PrimitiveColumnValues<'a> {
     Text(&'a StringArray),
     I32(&'a [i32]),
     I64(&'a [i64]),
@@ -24,7 +24,7 @@ enum PlainValues<'a> {
     Other,
 }
 
-impl<'a> PlainValues<'a> {
+impl<'a> PrimitiveColumnValues<'a> {
     fn of(array: &'a dyn Array) -> Self {
         (array.as_string_opt().map(Self::Text))
             .or_else(|| array.as_primitive_opt::<Int32Type>().map(|array| Self::I32(array.values())))
@@ -36,10 +36,10 @@ impl<'a> PlainValues<'a> {
     }
 }
 
-struct FieldColumn<'a> {
+struct StructFieldColumn<'a> {
     /// The name under which the struct takes the column.
     name: &'static str,
-    plain: PlainValues<'a>,
+    plain: PrimitiveColumnValues<'a>,
     nulls: Option<&'a NullBuffer>,
     column: &'a ColumnMetadata,
     array: &'a dyn Array,
@@ -47,7 +47,7 @@ struct FieldColumn<'a> {
 
 /// The columns of a batch, each of which is a field of the struct.
 pub(super) struct FastRowDecoder<'a> {
-    fields: Vec<FieldColumn<'a>>,
+    fields: Vec<StructFieldColumn<'a>>,
     conversion: &'a RecordTypeInfo,
 }
 
@@ -58,9 +58,9 @@ impl<'a> FastRowDecoder<'a> {
         arrays: &'a [ArrayRef],
         conversion: &'a RecordTypeInfo,
     ) -> Self {
-        let fields = names.iter().zip(&columns.parts).zip(arrays).map(|((name, column), array)| FieldColumn {
+        let fields = names.iter().zip(&columns.parts).zip(arrays).map(|((name, column), array)| StructFieldColumn {
             name,
-            plain: PlainValues::of(array),
+            plain: PrimitiveColumnValues::of(array),
             nulls: array.nulls(),
             column,
             array: array.as_ref(),
@@ -94,7 +94,7 @@ impl serde::de::Error for FastPathUnsupported {
 }
 
 struct RowDeserializer<'a> {
-    rest: &'a [FieldColumn<'a>],
+    rest: &'a [StructFieldColumn<'a>],
     conversion: &'a RecordTypeInfo,
     row: usize,
 }
@@ -142,21 +142,23 @@ impl<'de> MapAccess<'de> for RowDeserializer<'_> {
         let is_integer = asks_for::<S, i32>() || asks_for::<S, i64>() || asks_for::<S, u32>() || asks_for::<S, u64>();
         if field.nulls.is_none_or(|nulls| nulls.is_valid(row)) {
             match field.plain {
-                PlainValues::Text(all) if asks_for::<S, String>() || asks_for::<S, SmolStr>() => {
+                PrimitiveColumnValues::Text(all) if asks_for::<S, String>() || asks_for::<S, SmolStr>() => {
                     return seed.deserialize(all.value(row).into_deserializer());
                 }
-                PlainValues::I32(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
-                PlainValues::I64(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
-                PlainValues::U32(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
-                PlainValues::U64(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
-                PlainValues::F64(all) if asks_for::<S, f64>() => return seed.deserialize(all[row].into_deserializer()),
-                PlainValues::Text(_)
-                | PlainValues::I32(_)
-                | PlainValues::I64(_)
-                | PlainValues::U32(_)
-                | PlainValues::U64(_)
-                | PlainValues::F64(_)
-                | PlainValues::Other => {}
+                PrimitiveColumnValues::I32(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
+                PrimitiveColumnValues::I64(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
+                PrimitiveColumnValues::U32(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
+                PrimitiveColumnValues::U64(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
+                PrimitiveColumnValues::F64(all) if asks_for::<S, f64>() => {
+                    return seed.deserialize(all[row].into_deserializer());
+                }
+                PrimitiveColumnValues::Text(_)
+                | PrimitiveColumnValues::I32(_)
+                | PrimitiveColumnValues::I64(_)
+                | PrimitiveColumnValues::U32(_)
+                | PrimitiveColumnValues::U64(_)
+                | PrimitiveColumnValues::F64(_)
+                | PrimitiveColumnValues::Other => {}
             }
         }
         self.conversion.read(seed, field.column.value(field.array, row)).map_err(|_: Error| FastPathUnsupported)

@@ -10,7 +10,7 @@ use tidemill_types::DecimalText;
 
 use crate::table::ColumnKind;
 
-pub(super) struct ColumnText<'a> {
+pub(super) struct ColumnTextDeserializer<'a> {
     /// `None` is NULL.
     text: Option<Cow<'a, str>>,
     kind: &'a ColumnKind,
@@ -18,7 +18,7 @@ pub(super) struct ColumnText<'a> {
     is_optional: bool,
 }
 
-impl<'a> ColumnText<'a> {
+impl<'a> ColumnTextDeserializer<'a> {
     pub(super) fn new(text: Option<Cow<'a, str>>, kind: &'a ColumnKind) -> Self {
         Self { text, kind, is_optional: false }
     }
@@ -61,7 +61,7 @@ impl<'a> ColumnText<'a> {
 }
 
 /// Splits an array of one dimension, such as `{a,"b c",NULL}`. Returns `None` for any other text.
-fn elements<'a>(text: &str, kind: &'a ColumnKind, delimiter: char) -> Option<Vec<ColumnText<'a>>> {
+fn elements<'a>(text: &str, kind: &'a ColumnKind, delimiter: char) -> Option<Vec<ColumnTextDeserializer<'a>>> {
     let (mut letters, mut elements) = (text.strip_prefix('{')?.strip_suffix('}')?.chars().peekable(), Vec::new());
     while let Some(&first) = letters.peek() {
         let (mut text, mut is_quoted) = (String::new(), false);
@@ -74,12 +74,12 @@ fn elements<'a>(text: &str, kind: &'a ColumnKind, delimiter: char) -> Option<Vec
                 _ => text.push(letter),
             }
         }
-        elements.push(ColumnText::new((first == '"' || text != "NULL").then_some(text.into()), kind));
+        elements.push(ColumnTextDeserializer::new((first == '"' || text != "NULL").then_some(text.into()), kind));
     }
     Some(elements)
 }
 
-impl IntoDeserializer<'_, Error> for ColumnText<'_> {
+impl IntoDeserializer<'_, Error> for ColumnTextDeserializer<'_> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -95,7 +95,7 @@ macro_rules! numbers {
     )*};
 }
 
-impl<'de> Deserializer<'de> for ColumnText<'_> {
+impl<'de> Deserializer<'de> for ColumnTextDeserializer<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

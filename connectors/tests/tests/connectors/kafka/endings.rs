@@ -6,7 +6,7 @@ use rdkafka::consumer::Consumer;
 use tidemill_test_servers::{output, until};
 
 use super::source::{first_partition, group};
-use super::{BROKER, CommittedConsumer, TIME};
+use super::{BROKER, ReadCommittedConsumer, TIME};
 use crate::cluster::Cluster;
 use crate::sink_contract::assert_each_once;
 use crate::sorted;
@@ -17,8 +17,8 @@ fn committed(topic: &str) -> Option<i64> {
 
 #[test]
 fn unwritten_output_survives_cancel_stop_and_restore() {
-    let (mut tail, mut cluster) = (CommittedConsumer::of_new_topic(&BROKER, "real", 1), Cluster::start(1));
-    let (mut scratch, folder) = (CommittedConsumer::of_new_topic(&BROKER, "scratch", 1), cluster.folder.path(""));
+    let (mut tail, mut cluster) = (ReadCommittedConsumer::of_new_topic(&BROKER, "real", 1), Cluster::start(1));
+    let (mut scratch, folder) = (ReadCommittedConsumer::of_new_topic(&BROKER, "scratch", 1), cluster.folder.path(""));
     let job = |to| ["kafka-copy-trapped", &BROKER.address, "held", to, &folder];
     BROKER.create_topic("held", 1);
     cluster.run(2, None, &job("real"));
@@ -66,7 +66,7 @@ fn a_stop_and_a_drain_commit_the_last_offsets() {
     BROKER.create_topic("ended", 1);
     let mut savepoint = None;
     for (end, drains) in [(10, false), (20, true)] {
-        let mut tail = CommittedConsumer::of_new_topic(&BROKER, &format!("ended-{end}"), 1);
+        let mut tail = ReadCommittedConsumer::of_new_topic(&BROKER, &format!("ended-{end}"), 1);
         cluster.run(
             2,
             savepoint.as_deref(),
@@ -83,7 +83,7 @@ fn a_stop_and_a_drain_commit_the_last_offsets() {
 
 #[test]
 fn stop_repeats_nothing_in_the_at_least_once_sink() {
-    let (mut tail, mut cluster) = (CommittedConsumer::of_new_topic(&BROKER, "paused", 1), Cluster::start(1));
+    let (mut tail, mut cluster) = (ReadCommittedConsumer::of_new_topic(&BROKER, "paused", 1), Cluster::start(1));
     let mut savepoint = None;
     for _ in 0..3 {
         cluster.run(2, savepoint.as_deref(), &["kafka-at-least-once", &BROKER.address, "paused"]);

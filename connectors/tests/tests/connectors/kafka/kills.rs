@@ -7,7 +7,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tidemill_test_servers::{Broker, until};
 
-use super::{CommittedConsumer, TIME};
+use super::{ReadCommittedConsumer, TIME};
 use crate::cluster::Cluster;
 use crate::sink_contract::assert_each_once;
 
@@ -47,8 +47,8 @@ fn feed(producer: &BaseProducer, stopped: &Receiver<()>) -> usize {
 fn join_is_exactly_once_while_processes_are_killed() {
     let seconds = std::env::var("KILL_SECONDS").map_or(0, |text| text.parse().expect("KILL_SECONDS is a number"));
     let (mut broker, mut cluster) = (Broker::start(), Cluster::start(3));
-    let inputs = INPUTS.map(|(topic, partitions)| CommittedConsumer::of_new_topic(&broker, topic, partitions));
-    let mut joined = CommittedConsumer::of_new_topic(&broker, "joined", 3);
+    let inputs = INPUTS.map(|(topic, partitions)| ReadCommittedConsumer::of_new_topic(&broker, topic, partitions));
+    let mut joined = ReadCommittedConsumer::of_new_topic(&broker, "joined", 3);
     cluster.run(3, None, &["kafka-join", &broker.address]);
 
     let (mut config, (feeding, stopped)) = (broker.config(), channel());

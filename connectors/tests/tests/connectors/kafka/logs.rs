@@ -14,7 +14,7 @@ use tidemill_kafka::{Brokers, KafkaSource, OAuthToken, StartingOffsets, Stopping
 use tidemill_test_servers::until;
 
 use super::source::{first_partition, given, group, new_topic, read};
-use super::{BROKER, CommittedConsumer, TIME, open_transaction};
+use super::{BROKER, ReadCommittedConsumer, TIME, open_transaction};
 use crate::cluster::Cluster;
 use crate::{assert_fails, embedded, open, sorted};
 
@@ -80,7 +80,7 @@ fn topics_are_found_by_pattern_and_keys_are_decoded() {
 
 #[test]
 fn added_topics_go_to_the_subtasks_with_the_least_work() {
-    let (mut tail, mut cluster) = (CommittedConsumer::of_new_topic(&BROKER, "dealt", 1), Cluster::start(1));
+    let (mut tail, mut cluster) = (ReadCommittedConsumer::of_new_topic(&BROKER, "dealt", 1), Cluster::start(1));
     let (names, mut savepoint) = (["deal-a", "deal-b", "deal-c"], None);
     for count in 1..=3 {
         BROKER.create_topic(names[count - 1], 1);

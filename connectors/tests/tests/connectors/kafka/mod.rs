@@ -24,14 +24,14 @@ pub(crate) static BROKER: LazyLock<Broker> = LazyLock::new(Broker::start);
 pub(crate) const TIME: Duration = Duration::from_secs(120);
 
 /// Reads a topic's committed messages with a plain consumer.
-pub(crate) struct CommittedConsumer {
+pub(crate) struct ReadCommittedConsumer {
     consumer: BaseConsumer,
     /// A client that also sees open transactions.
     ends: BaseConsumer,
     messages: Vec<OwnedMessage>,
 }
 
-impl CommittedConsumer {
+impl ReadCommittedConsumer {
     pub(crate) fn of_new_topic(broker: &Broker, topic: &str, partitions: i32) -> Self {
         broker.create_topic(topic, partitions);
         let ends = broker.config().set("isolation.level", "read_uncommitted").create().unwrap();

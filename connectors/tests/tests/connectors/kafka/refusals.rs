@@ -7,7 +7,7 @@ use tidemill::{MarkedSink, Text, WatermarkStrategy};
 use tidemill_kafka::{Brokers, KafkaSink, KafkaSource};
 use tidemill_test_servers::until;
 
-use super::{BROKER, CommittedConsumer, open_transaction};
+use super::{BROKER, ReadCommittedConsumer, open_transaction};
 use crate::cluster::Cluster;
 use crate::sink_contract::staged;
 use crate::{assert_fails, embedded, read, write};
@@ -36,7 +36,7 @@ fn batches_respect_the_topics_size_limit_and_large_messages_pass() {
 
 #[test]
 fn a_refused_record_fails_the_job_or_is_skipped_or_diverted() {
-    let mut aside = CommittedConsumer::of_new_topic(&BROKER, "aside", 1);
+    let mut aside = ReadCommittedConsumer::of_new_topic(&BROKER, "aside", 1);
     let sink = new_sink("compacted", ("cleanup.policy", "compact"));
     let sink = sink.key_bytes(|text| text.split_once(':').map(|(key, _)| key.as_bytes()));
     let texts = |texts: &[&str]| Vec::from_iter(texts.iter().map(|text| (*text).to_owned()));
@@ -58,7 +58,7 @@ fn a_refused_record_fails_the_job_or_is_skipped_or_diverted() {
 
 #[test]
 fn oversized_message_is_diverted_in_truncated_form() {
-    let mut aside = CommittedConsumer::of_new_topic(&BROKER, "cut-aside", 1);
+    let mut aside = ReadCommittedConsumer::of_new_topic(&BROKER, "cut-aside", 1);
     let texts = [1_048_516, 1_048_517].map(|length| "x".repeat(length));
     write(new_sink("edge", ("cleanup.policy", "delete")).divert_refused("cut-aside"), texts.to_vec()).unwrap();
     await_texts(&BROKER.address, "edge", &texts[..1]);
@@ -94,7 +94,7 @@ fn missing_topic_is_looked_up_again_before_its_record_is_skipped() {
     let mut sink = sink.skip_refused(embedded(1).counter("refused"));
     sink.take_over("present").unwrap();
     assert!(staged(&sink, "awaited".to_owned()).is_empty());
-    let mut tail = CommittedConsumer::of_new_topic(&BROKER, "awaited", 1);
+    let mut tail = ReadCommittedConsumer::of_new_topic(&BROKER, "awaited", 1);
     write(KafkaSink::new(&BROKER.address, "awaited", Text), vec![1]).unwrap();
     sink.write(&staged(&sink, "awaited".to_owned()), 1).unwrap();
     assert_eq!(tail.messages().len(), 2);
@@ -111,10 +111,10 @@ fn long_linger_ms_does_not_time_out_the_transaction() {
 
 #[test]
 fn each_record_chooses_its_topic() {
-    let mut tails = ["route-0", "route-1"].map(|topic| CommittedConsumer::of_new_topic(&BROKER, topic, 1));
+    let mut tails = ["route-0", "route-1"].map(|topic| ReadCommittedConsumer::of_new_topic(&BROKER, topic, 1));
     let sink = KafkaSink::new(&BROKER.address, "route-0", Text).topic_by(|number: &u8| format!("route-{}", number % 3));
     write(sink.clone(), vec![0, 1, 3, 4]).unwrap();
-    assert_eq!(tails.each_mut().map(CommittedConsumer::values::<u8>), [[0, 3], [1, 4]]);
+    assert_eq!(tails.each_mut().map(ReadCommittedConsumer::values::<u8>), [[0, 3], [1, 4]]);
     assert_fails(write(sink, vec![2]), &["route-2", "does not exist"]);
 }
 

@@ -5,7 +5,7 @@ use tidemill::{Json, MarkedSink, Text, WatermarkStrategy};
 use tidemill_kafka::{Brokers, Header, KafkaSink, KafkaSource, Message};
 use tidemill_test_servers::Folder;
 
-use super::{BROKER, CommittedConsumer, open_transaction};
+use super::{BROKER, ReadCommittedConsumer, open_transaction};
 use crate::sink_contract::{
     assert_each_at_least_once, assert_each_once, assert_each_once_in_order_by_digit, staged, survive,
 };
@@ -13,19 +13,19 @@ use crate::{assert_fails, embedded};
 
 #[test]
 fn each_record_is_written_once_and_in_order_by_key() {
-    let mut tail = CommittedConsumer::of_new_topic(&BROKER, "once", 3);
+    let mut tail = ReadCommittedConsumer::of_new_topic(&BROKER, "once", 3);
     assert_each_once_in_order_by_digit(&survive(&["kafka", &BROKER.address, "once"], || (), || tail.values()));
 }
 
 #[test]
 fn at_least_once_sink_writes_every_record() {
-    let mut tail = CommittedConsumer::of_new_topic(&BROKER, "at-least", 3);
+    let mut tail = ReadCommittedConsumer::of_new_topic(&BROKER, "at-least", 3);
     assert_each_at_least_once(&survive(&["kafka-at-least-once", &BROKER.address, "at-least"], || (), || tail.values()));
 }
 
 #[test]
 fn new_writer_aborts_the_open_transaction_and_finds_the_last_commit() {
-    let mut tail = CommittedConsumer::of_new_topic(&BROKER, "hidden", 1);
+    let mut tail = ReadCommittedConsumer::of_new_topic(&BROKER, "hidden", 1);
     let mut sink =
         KafkaSink::new(&BROKER.address, "hidden", Text).marks_topic("own-marks").transactional_id_prefix("own-");
     let _dead = open_transaction("own-writer", "hidden", "1", "900000");
@@ -39,7 +39,7 @@ fn new_writer_aborts_the_open_transaction_and_finds_the_last_commit() {
 
 #[test]
 fn keys_headers_times_and_tombstones_arrive() {
-    let mut tail = CommittedConsumer::of_new_topic(&BROKER, "whole", 7);
+    let mut tail = ReadCommittedConsumer::of_new_topic(&BROKER, "whole", 7);
     let headers = || vec![Header { key: "a".into(), value: Some(vec![0]) }, Header { key: "a".into(), value: None }];
     let sink = KafkaSink::new(&BROKER.address, "whole", Text).key_bytes(|_| Some(b"foobar"));
     let sink = sink.headers(move |_| headers()).tombstone_if(|time| *time == 2);
@@ -83,7 +83,7 @@ fn staged_record_encoding_is_stable() {
 
 #[test]
 fn tls_a_password_from_a_file_compression_and_a_small_queue_work_together() {
-    let (mut tail, folder) = (CommittedConsumer::of_new_topic(&BROKER, "secure", 1), Folder::default());
+    let (mut tail, folder) = (ReadCommittedConsumer::of_new_topic(&BROKER, "secure", 1), Folder::default());
     let brokers = Brokers::new(&BROKER.secure_address)
         .option("security.protocol", "sasl_ssl")
         .option("ssl.ca.location", &BROKER.certificate)

@@ -11,7 +11,7 @@ use tidemill::{Error, Json, OutputTag};
 use tidemill_kafka::{KafkaSource, StartingOffsets};
 use tidemill_test_servers::{Folder, Process, until};
 
-use super::{BROKER, CommittedConsumer, TIME, open_transaction};
+use super::{BROKER, ReadCommittedConsumer, TIME, open_transaction};
 use crate::cluster::Cluster;
 use crate::{JOB, assert_fails, embedded, sorted};
 
@@ -108,7 +108,7 @@ fn missing_offsets_fail_the_job_unless_it_accepts_the_loss() {
 
 #[test]
 fn the_slowest_partition_holds_event_time_back() {
-    let (mut counts, folder) = (CommittedConsumer::of_new_topic(&BROKER, "counts", 1), Folder::default());
+    let (mut counts, folder) = (ReadCommittedConsumer::of_new_topic(&BROKER, "counts", 1), Folder::default());
     BROKER.create_topic("times", 2);
     BROKER.fill("times", [(0, 1, 0), (0, 1001, 0), (0, 9000, 0), (1, 2, 0), (1, 1002, 0)]);
     let _job = Process::start(
@@ -124,7 +124,7 @@ fn the_slowest_partition_holds_event_time_back() {
 
 #[test]
 fn new_partitions_are_read_and_reassigned_after_rescaling() {
-    let (mut tail, mut cluster) = (CommittedConsumer::of_new_topic(&BROKER, "readers", 1), Cluster::start(1));
+    let (mut tail, mut cluster) = (ReadCommittedConsumer::of_new_topic(&BROKER, "readers", 1), Cluster::start(1));
     let mut await_count = |count| {
         until("the numbers are copied", || tail.messages().len() >= count);
         sorted(tail.values::<(u64, String)>())

@@ -5,13 +5,13 @@ use std::fs;
 use rustix::process::Signal;
 use tidemill_test_servers::until;
 
-use super::{BROKER, CommittedConsumer};
+use super::{BROKER, ReadCommittedConsumer};
 use crate::cluster::{Cluster, signal};
 use crate::sink_contract::assert_each_once_in_order_by_digit;
 
 #[test]
 fn crashes_between_write_steps_lose_and_repeat_nothing() {
-    let mut tail = CommittedConsumer::of_new_topic(&BROKER, "trapped", 3);
+    let mut tail = ReadCommittedConsumer::of_new_topic(&BROKER, "trapped", 3);
     let mut cluster = Cluster::start(1);
     let folder = cluster.folder.path("");
     cluster.run(2, None, &["kafka-trapped", &BROKER.address, "trapped", &folder]);

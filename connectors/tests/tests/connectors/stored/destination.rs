@@ -12,19 +12,19 @@ use tidemill_test_servers::{Folder, Postgres, Service};
 
 use super::input::SCHEMA;
 use super::{Number, copy, unique};
-use crate::kafka::{BROKER, CommittedConsumer};
+use crate::kafka::{BROKER, ReadCommittedConsumer};
 use crate::read;
 use crate::requests::{bodies, stream};
 
 pub(super) struct Topic {
     name: String,
-    tail: CommittedConsumer,
+    tail: ReadCommittedConsumer,
 }
 
 impl Topic {
     fn new() -> Box<Self> {
         let name = unique("stored");
-        Box::new(Self { tail: CommittedConsumer::of_new_topic(&BROKER, &name, 1), name })
+        Box::new(Self { tail: ReadCommittedConsumer::of_new_topic(&BROKER, &name, 1), name })
     }
 
     /// Writes a line for each message: key, tab, value.
@@ -44,7 +44,7 @@ impl Topic {
     }
 }
 
-pub(super) enum Destination {
+pub(super) enum SinkDestination {
     Kafka { numbers: Box<Topic>, marks: Box<Topic> },
     KafkaAtLeastOnce(Box<Topic>),
     Postgres(Postgres),
@@ -54,7 +54,7 @@ pub(super) enum Destination {
     Nats(Service),
 }
 
-impl Destination {
+impl SinkDestination {
     pub(super) fn new(kind: &'static str) -> Self {
         match kind {
             "kafka" => Self::Kafka { numbers: Topic::new(), marks: Topic::new() },

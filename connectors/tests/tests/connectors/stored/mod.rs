@@ -19,7 +19,7 @@ use std::process::Command;
 use serde::{Deserialize, Serialize};
 use tidemill_test_servers::{Folder, Process, output, until};
 
-use self::destination::Destination;
+use self::destination::SinkDestination;
 use self::input::Input;
 use crate::{JOB, sorted};
 
@@ -79,7 +79,7 @@ fn restore_releases(case: ConnectorPair) {
 /// Restores a job against new servers. The destination must end up with each missing number once.
 fn restore(case: ConnectorPair, stored: &Path, snapshot: &Path, parallelism: u32) {
     let input = Input::for_restore(case.source, stored);
-    let mut destination = Destination::new(case.sink);
+    let mut destination = SinkDestination::new(case.sink);
     destination.load(&stored.join("destination"));
     let folder = Folder::default();
     let words = embedded_job(snapshot, parallelism, &folder, &input.words, &destination.words());

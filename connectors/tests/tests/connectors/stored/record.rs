@@ -9,7 +9,7 @@ use expect_test::expect;
 use serde_json::Value;
 use tidemill_test_servers::{Folder, output, until};
 
-use super::destination::Destination;
+use super::destination::SinkDestination;
 use super::input::Input;
 use super::{CASES, ConnectorPair, EMITTED, WRITTEN, copy, embedded_job, files, newest_checkpoint};
 use crate::cluster::Cluster;
@@ -42,7 +42,7 @@ fn stored_type_names_are_unchanged() {
 
 fn record(cluster: &mut Cluster, case: ConnectorPair, stored: &Path) {
     let input = Input::for_recording(case.source, stored);
-    let mut destination = Destination::new(case.sink);
+    let mut destination = SinkDestination::new(case.sink);
     destination.create();
     let folder = Folder::default();
     folder.write("limit", "0");

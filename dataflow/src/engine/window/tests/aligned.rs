@@ -33,7 +33,7 @@ fn panes_and_single_windows_agree_on_random_streams() {
             let (fired, refused) = oracle::play(&Windows::Aligned { size, slide, offset }, lateness, &steps);
             let expected = (sorted(fired), refused);
             let assigner = Assigner::sliding(size, slide, offset).unwrap();
-            for sharing in [PaneSharing::Panes, PaneSharing::Windows] {
+            for sharing in [PaneSharingMode::Panes, PaneSharingMode::Windows] {
                 let mut driver = Driver::new(WindowDefinition::new(assigner, None, lateness, sharing).unwrap());
                 let found = driver.play(&steps);
                 assert_eq!(found, expected, "{seed} {size} {slide} {offset} {lateness} {sharing:?}\n{steps:?}");
@@ -58,7 +58,7 @@ fn explicit_default_trigger_matches_the_implicit_one() {
 fn record_is_stored_in_exactly_one_pane() {
     let mut driver = Driver::of(Assigner::sliding(10_000, 10, 0).unwrap(), None, 0);
     for time in 0..1000 {
-        assert_eq!(driver.add(time, time), AddOutcome::Kept);
+        assert_eq!(driver.add(time, time), AddRecordOutcome::Kept);
     }
     assert_eq!((driver.effects.folds, driver.effects.merges, driver.effects.registrations), (1000, 0, 1));
     driver.watermark(9);
@@ -95,10 +95,10 @@ fn key_has_one_firing_and_one_cleanup_timer() {
 fn time_windows_reject_records_without_timestamps() {
     for assigner in [Assigner::tumbling(10, 0).unwrap(), Assigner::session(10).unwrap()] {
         let mut driver = Driver::of(assigner, None, 0);
-        assert_eq!(driver.add(7, i64::MIN), AddOutcome::NoTimestamp(7));
+        assert_eq!(driver.add(7, i64::MIN), AddRecordOutcome::NoTimestamp(7));
         assert!(driver.keys.is_empty());
     }
-    assert_eq!(Driver::of(Assigner::global(), None, 0).add(7, i64::MIN), AddOutcome::Kept);
+    assert_eq!(Driver::of(Assigner::global(), None, 0).add(7, i64::MIN), AddRecordOutcome::Kept);
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn windows_at_the_edges_of_time_fire_and_expire() {
     driver.watermark(i64::MAX);
     assert_eq!(driver.fired(), [(i64::MAX - 7, i64::MAX, vec![2, 3])]);
     assert!(driver.keys.is_empty());
-    assert_eq!(driver.add(4, i64::MAX), AddOutcome::Late(4));
+    assert_eq!(driver.add(4, i64::MAX), AddRecordOutcome::Late(4));
 
     let mut driver = Driver::of(Assigner::sliding(i64::MAX, i64::MAX / 2, 0).unwrap(), None, 0);
     driver.add(1, i64::MAX);
@@ -126,12 +126,12 @@ fn windows_at_the_edges_of_time_fire_and_expire() {
 fn session_windows_leave_tumbling_window_state_unchanged() {
     let mut tumbling = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     tumbling.add(1, 1);
-    let session = WindowDefinition::new(Assigner::session(10).unwrap(), None, 0, PaneSharing::Panes).unwrap();
+    let session = WindowDefinition::new(Assigner::session(10).unwrap(), None, 0, PaneSharingMode::Panes).unwrap();
     let keys = tumbling.keys.clone();
     assert!(!session.fits(&tumbling.keys));
     let now = tumbling.now;
     let mut effects = RecordedCallbacks::default();
-    assert_eq!(session.add(&mut tumbling.keys, 2, 2, now, &mut effects), AddOutcome::Foreign(2));
+    assert_eq!(session.add(&mut tumbling.keys, 2, 2, now, &mut effects), AddRecordOutcome::Foreign(2));
     session.on_timer(&mut tumbling.keys, TimeDomain::Event, 100, now, &mut effects);
     assert_eq!(tumbling.keys, keys);
     assert!(effects.timers.is_empty() && effects.fired.is_empty());
@@ -146,13 +146,18 @@ fn pane_fast_path_applies_if_no_contents_need_merging() {
         panes.add(1, 1);
         windowing.fits(&panes.keys)
     };
-    assert!(fast(10, 10, PaneSharing::Windows) && fast(5, 10, PaneSharing::Windows) && fast(10, 5, PaneSharing::Panes));
-    assert!(!fast(10, 5, PaneSharing::Windows));
+    assert!(
+        fast(10, 10, PaneSharingMode::Windows)
+            && fast(5, 10, PaneSharingMode::Windows)
+            && fast(10, 5, PaneSharingMode::Panes)
+    );
+    assert!(!fast(10, 5, PaneSharingMode::Windows));
 }
 
 #[test]
 fn window_callbacks_can_be_closures() {
-    let windowing = WindowDefinition::new(Assigner::sliding(10, 5, 0).unwrap(), None, 0, PaneSharing::Panes).unwrap();
+    let windowing =
+        WindowDefinition::new(Assigner::sliding(10, 5, 0).unwrap(), None, 0, PaneSharingMode::Panes).unwrap();
     let mut timers = RecordedCallbacks::default();
     let mut sums = Vec::new();
     let mut keys = KeyWindows::<i64>::default();
@@ -162,7 +167,7 @@ fn window_callbacks_can_be_closures() {
         merge: |sum: &mut i64, other: i64| *sum += other,
         emit: |window: TimeWindow, sum: FiredWindowContents<'_, i64>| sums.push((window.max_timestamp(), *sum.get())),
     };
-    let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
+    let now = WatermarkAndProcessingTime { watermark: i64::MIN, processing_time: 0 };
     for (value, time) in [(1, 2), (10, 7), (100, 12)] {
         windowing.add(&mut keys, value, time, now, &mut host);
     }

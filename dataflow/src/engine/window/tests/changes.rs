@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::*;
 
 fn tumbling_or_sliding(size: i64, slide: i64, offset: i64) -> WindowDefinition<i64> {
-    WindowDefinition::new(Assigner::sliding(size, slide, offset).unwrap(), None, 0, PaneSharing::Panes).unwrap()
+    WindowDefinition::new(Assigner::sliding(size, slide, offset).unwrap(), None, 0, PaneSharingMode::Panes).unwrap()
 }
 
 impl Driver {
@@ -82,7 +82,7 @@ fn resizing_merges_open_windows_into_new_ones_or_keeps_them() {
 #[test]
 fn unmergeable_contents_keep_their_old_windows() {
     let windowing =
-        |size| WindowDefinition::new(Assigner::tumbling(size, 0).unwrap(), None, 0, PaneSharing::Windows).unwrap();
+        |size| WindowDefinition::new(Assigner::tumbling(size, 0).unwrap(), None, 0, PaneSharingMode::Windows).unwrap();
     let mut driver = Driver::new(windowing(10));
     driver.add(1, 5);
     driver.add(2, 15);
@@ -96,7 +96,7 @@ fn unmergeable_contents_keep_their_old_windows() {
 #[test]
 fn windows_with_added_lateness_expire() {
     let windowing = |lateness| {
-        WindowDefinition::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, PaneSharing::Panes).unwrap()
+        WindowDefinition::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, PaneSharingMode::Panes).unwrap()
     };
     let mut driver = Driver::new(windowing(0));
     driver.add(1, 5);

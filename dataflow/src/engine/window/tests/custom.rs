@@ -140,7 +140,7 @@ fn a_trigger_that_cannot_merge_is_refused_for_sessions() {
             assigner,
             Some(AnyTrigger::Custom(Arc::new(NonMergingTrigger)).purging()),
             0,
-            PaneSharing::Panes,
+            PaneSharingMode::Panes,
         )
     };
     assert_eq!(

@@ -13,11 +13,11 @@ fn without_lateness_a_record_of_a_window_that_has_ended_is_late() {
     for mut driver in drivers(10, 10, 0) {
         driver.add(1, 3);
         driver.watermark(8);
-        assert_eq!(driver.add(2, 4), AddOutcome::Kept);
+        assert_eq!(driver.add(2, 4), AddRecordOutcome::Kept);
         driver.watermark(9);
         assert_eq!(driver.fired(), [(0, 10, vec![1, 2])]);
-        assert_eq!(driver.add(3, 9), AddOutcome::Late(3));
-        assert_eq!(driver.add(4, 10), AddOutcome::Kept);
+        assert_eq!(driver.add(3, 9), AddRecordOutcome::Late(3));
+        assert_eq!(driver.add(4, 10), AddRecordOutcome::Kept);
         assert_eq!(driver.fired(), []);
     }
 }
@@ -32,7 +32,7 @@ fn a_record_within_the_lateness_fires_the_whole_window_again() {
         driver.add(3, 5);
         assert_eq!(driver.fired(), [(0, 10, vec![1]), (0, 10, vec![1, 2]), (0, 10, vec![1, 2, 3])]);
         driver.watermark(14);
-        assert_eq!(driver.add(4, 5), AddOutcome::Late(4));
+        assert_eq!(driver.add(4, 5), AddRecordOutcome::Late(4));
         assert_eq!(driver.fired(), []);
         assert!(driver.keys.is_empty() && driver.effects.timers.is_empty());
     }
@@ -42,7 +42,7 @@ fn a_record_within_the_lateness_fires_the_whole_window_again() {
 fn the_first_record_of_a_window_fires_it_when_it_is_late_but_allowed() {
     for mut driver in drivers(10, 10, 5) {
         driver.watermark(12);
-        assert_eq!(driver.add(1, 3), AddOutcome::Kept);
+        assert_eq!(driver.add(1, 3), AddRecordOutcome::Kept);
         assert_eq!(driver.fired(), [(0, 10, vec![1])]);
         driver.add(2, 11);
         driver.watermark(14);
@@ -58,11 +58,11 @@ fn partly_late_record_is_added_to_its_unexpired_windows() {
         driver.add(1, 6);
         driver.watermark(9);
         assert_eq!(driver.fired(), [(0, 10, vec![1])]);
-        assert_eq!(driver.add(2, 7), AddOutcome::Kept);
+        assert_eq!(driver.add(2, 7), AddRecordOutcome::Kept);
         assert_eq!(driver.fired(), []);
         driver.watermark(14);
         assert_eq!(driver.fired(), [(5, 15, vec![1, 2])]);
-        assert_eq!(driver.add(3, 7), AddOutcome::Late(3));
+        assert_eq!(driver.add(3, 7), AddRecordOutcome::Late(3));
     }
 }
 
@@ -72,12 +72,12 @@ fn a_late_record_fires_each_of_its_windows_that_has_ended() {
         driver.add(1, 6);
         driver.watermark(18);
         assert_eq!(driver.fired(), [(0, 10, vec![1]), (5, 15, vec![1])]);
-        assert_eq!(driver.add(2, 7), AddOutcome::Late(2));
-        assert_eq!(driver.add(3, 12), AddOutcome::Kept);
+        assert_eq!(driver.add(2, 7), AddRecordOutcome::Late(2));
+        assert_eq!(driver.add(3, 12), AddRecordOutcome::Kept);
         assert_eq!(driver.fired(), []);
         driver.watermark(19);
         assert_eq!(driver.fired(), [(10, 20, vec![3])]);
-        assert_eq!(driver.add(4, 13), AddOutcome::Kept);
+        assert_eq!(driver.add(4, 13), AddRecordOutcome::Kept);
         assert_eq!(driver.fired(), [(10, 20, vec![3, 4])]);
         driver.watermark(i64::MAX);
         assert_eq!(driver.fired(), []);
@@ -90,11 +90,11 @@ fn a_window_of_endless_lateness_is_kept_to_the_end_of_time() {
     for mut driver in drivers(10, 10, i64::MAX) {
         driver.add(1, 3);
         driver.watermark(i64::MAX - 1);
-        assert_eq!(driver.add(2, 3), AddOutcome::Kept);
+        assert_eq!(driver.add(2, 3), AddRecordOutcome::Kept);
         assert_eq!(driver.fired(), [(0, 10, vec![1]), (0, 10, vec![1, 2])]);
         assert!(driver.effects.timers.is_empty());
         driver.watermark(i64::MAX);
-        assert_eq!(driver.add(3, 3), AddOutcome::Late(3));
+        assert_eq!(driver.add(3, 3), AddRecordOutcome::Late(3));
     }
 }
 
@@ -106,8 +106,8 @@ fn reset_watermark_revives_no_expired_window() {
         driver.watermark(9);
         assert_eq!(driver.fired(), [(-5, 5, vec![1]), (0, 10, vec![1, 2])]);
         driver.now.watermark = i64::MIN;
-        assert_eq!(driver.add(3, 4), AddOutcome::Late(3));
-        assert_eq!(driver.add(4, 8), AddOutcome::Kept);
+        assert_eq!(driver.add(3, 4), AddRecordOutcome::Late(3));
+        assert_eq!(driver.add(4, 8), AddRecordOutcome::Kept);
         driver.watermark(9);
         assert_eq!(driver.fired(), []);
         driver.watermark(14);
@@ -142,7 +142,7 @@ fn a_late_update_after_a_restart_is_emitted_at_once() {
 
 #[test]
 fn a_negative_lateness_is_refused() {
-    let windowing = WindowDefinition::<i64>::new(Assigner::global(), None, -1, PaneSharing::Panes);
+    let windowing = WindowDefinition::<i64>::new(Assigner::global(), None, -1, PaneSharingMode::Panes);
     let message = "invalid allowed lateness: -1; use zero or more";
     assert_eq!(windowing.unwrap_err().to_string(), message);
 }

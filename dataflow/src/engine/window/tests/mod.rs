@@ -36,7 +36,7 @@ struct RecordedCallbacks {
     registrations: usize,
 }
 
-impl TimerSink for RecordedCallbacks {
+impl TimerRegistrar for RecordedCallbacks {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         self.registrations += 1;
         self.timers.insert((domain, time));
@@ -71,25 +71,25 @@ impl WindowCallbacks<i64, Vec<i64>> for RecordedCallbacks {
 struct Driver {
     windowing: WindowDefinition<i64>,
     keys: KeyWindows<Vec<i64>>,
-    now: CurrentTimes,
+    now: WatermarkAndProcessingTime,
     effects: RecordedCallbacks,
 }
 
 impl Driver {
     fn new(windowing: WindowDefinition<i64>) -> Self {
-        let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
+        let now = WatermarkAndProcessingTime { watermark: i64::MIN, processing_time: 0 };
         Self { windowing, keys: KeyWindows::default(), now, effects: RecordedCallbacks::default() }
     }
 
     fn of(assigner: Assigner, trigger: Option<AnyTrigger<i64>>, lateness: i64) -> Self {
-        Self::new(WindowDefinition::new(assigner, trigger, lateness, PaneSharing::Panes).unwrap())
+        Self::new(WindowDefinition::new(assigner, trigger, lateness, PaneSharingMode::Panes).unwrap())
     }
 
-    fn add(&mut self, value: i64, time: i64) -> AddOutcome<i64> {
+    fn add(&mut self, value: i64, time: i64) -> AddRecordOutcome<i64> {
         self.add_with_gap(value, time, 0)
     }
 
-    fn add_with_gap(&mut self, value: i64, time: i64, gap: i64) -> AddOutcome<i64> {
+    fn add_with_gap(&mut self, value: i64, time: i64, gap: i64) -> AddRecordOutcome<i64> {
         let Self { windowing, keys, now, effects } = self;
         let added = windowing.add_with_gap(keys, value, time, gap, *now, effects);
         self.tidy_up();
@@ -132,13 +132,14 @@ impl Driver {
     }
 
     /// Replays a stream. Returns the fired windows and rejected records.
-    fn play(&mut self, steps: &[Step]) -> (Vec<FiredWindow>, Vec<AddOutcome<i64>>) {
+    fn play(&mut self, steps: &[Step]) -> (Vec<FiredWindow>, Vec<AddRecordOutcome<i64>>) {
         let mut refused = Vec::new();
         for step in steps {
             match *step {
                 Step::Record { value, time, gap } => {
-                    refused
-                        .extend(Some(self.add_with_gap(value, time, gap)).filter(|added| *added != AddOutcome::Kept));
+                    refused.extend(
+                        Some(self.add_with_gap(value, time, gap)).filter(|added| *added != AddRecordOutcome::Kept),
+                    );
                 }
                 Step::Watermark(time) => self.watermark(time),
             }

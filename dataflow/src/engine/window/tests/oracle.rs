@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{AddOutcome, FiredWindow, Step, TimeWindow};
+use super::{AddRecordOutcome, FiredWindow, Step, TimeWindow};
 
 pub(super) enum Windows {
     Aligned {
@@ -17,7 +17,7 @@ pub(super) enum Windows {
 }
 
 /// Returns the fired windows and rejected records under the default event-time trigger.
-pub(super) fn play(windows: &Windows, lateness: i64, steps: &[Step]) -> (Vec<FiredWindow>, Vec<AddOutcome<i64>>) {
+pub(super) fn play(windows: &Windows, lateness: i64, steps: &[Step]) -> (Vec<FiredWindow>, Vec<AddRecordOutcome<i64>>) {
     let mut kept: BTreeMap<TimeWindow, Vec<i64>> = BTreeMap::new();
     let mut fired = Vec::new();
     let mut refused = Vec::new();
@@ -33,9 +33,9 @@ pub(super) fn play(windows: &Windows, lateness: i64, steps: &[Step]) -> (Vec<Fir
                 };
                 let late = |window: &&TimeWindow| forgotten(**window, lateness) <= watermark;
                 if candidates.is_empty() {
-                    refused.push(AddOutcome::NoWindow(value));
+                    refused.push(AddRecordOutcome::NoWindow(value));
                 } else if candidates.iter().all(|window| late(&window)) {
-                    refused.push(AddOutcome::Late(value));
+                    refused.push(AddRecordOutcome::Late(value));
                 }
                 for window in candidates.iter().filter(|window| !late(window)) {
                     let values = kept.entry(*window).or_default();

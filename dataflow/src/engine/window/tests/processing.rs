@@ -12,15 +12,15 @@ fn processing_time_windows_have_no_late_records() {
         let mut driver = driver(Assigner::tumbling(10, 0).unwrap(), trigger);
         driver.watermark(1_000_000);
         driver.processing_time(13);
-        assert_eq!(driver.add(1, i64::MIN), AddOutcome::Kept);
+        assert_eq!(driver.add(1, i64::MIN), AddRecordOutcome::Kept);
         driver.processing_time(17);
-        assert_eq!(driver.add(2, 99), AddOutcome::Kept);
+        assert_eq!(driver.add(2, 99), AddRecordOutcome::Kept);
         driver.watermark(i64::MAX);
         assert_eq!(driver.fired(), []);
         driver.processing_time(19);
         assert_eq!(driver.fired(), [(10, 20, vec![1, 2])]);
         assert!(driver.keys.is_empty() && driver.effects.timers.is_empty());
-        assert_eq!(driver.add(3, 0), AddOutcome::Kept);
+        assert_eq!(driver.add(3, 0), AddRecordOutcome::Kept);
         driver.processing_time(20);
         assert_eq!(driver.fired(), [(10, 20, vec![3])]);
         assert!(driver.keys.is_empty() && driver.effects.timers.is_empty());

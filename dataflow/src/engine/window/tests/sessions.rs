@@ -30,7 +30,7 @@ fn sessions_agree_with_an_oracle_on_random_streams() {
 fn a_record_between_two_sessions_joins_them() {
     let mut driver = driver(10, 0);
     for (value, time) in [(1, 0), (2, 18), (3, 9)] {
-        assert_eq!(driver.add(value, time), AddOutcome::Kept);
+        assert_eq!(driver.add(value, time), AddRecordOutcome::Kept);
     }
     driver.watermark(26);
     assert_eq!(driver.fired(), []);
@@ -74,9 +74,9 @@ fn late_record_is_accepted_if_it_merges_into_a_live_session() {
     driver.add(1, 5);
     driver.add(2, 14);
     driver.watermark(20);
-    assert_eq!(driver.add(3, 8), AddOutcome::Kept);
-    assert_eq!(driver.add(4, -5), AddOutcome::Late(4));
-    assert_eq!(driver.add(5, -4), AddOutcome::Kept);
+    assert_eq!(driver.add(3, 8), AddRecordOutcome::Kept);
+    assert_eq!(driver.add(4, -5), AddRecordOutcome::Late(4));
+    assert_eq!(driver.add(5, -4), AddRecordOutcome::Kept);
     driver.watermark(23);
     assert_eq!(driver.fired(), [(-4, 24, vec![1, 2, 3, 5])]);
 }
@@ -104,10 +104,10 @@ fn fired_session_fires_again_when_extended_within_the_lateness() {
 fn non_positive_session_gaps_are_rejected() {
     let mut driver = Driver::of(Assigner::dynamic_session(), None, 0);
     for gap in [0, -1, i64::MIN] {
-        assert_eq!(driver.add_with_gap(1, 0, gap), AddOutcome::BadGap(1));
+        assert_eq!(driver.add_with_gap(1, 0, gap), AddRecordOutcome::BadGap(1));
     }
-    assert_eq!(driver.add_with_gap(1, 0, 1), AddOutcome::Kept);
-    assert_eq!(driver.add_with_gap(2, 1, i64::MAX), AddOutcome::Kept);
+    assert_eq!(driver.add_with_gap(1, 0, 1), AddRecordOutcome::Kept);
+    assert_eq!(driver.add_with_gap(2, 1, i64::MAX), AddRecordOutcome::Kept);
     driver.watermark(i64::MAX);
     assert_eq!(driver.fired(), [(0, 1, vec![1]), (1, i64::MAX, vec![2])]);
 }

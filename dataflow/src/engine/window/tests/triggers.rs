@@ -27,7 +27,7 @@ fn count_windows_partition_the_stream_into_equal_chunks() {
         let count = numbers.between(1, 9);
         let length = numbers.between(0, 60);
         let mut driver = Driver::new(WindowDefinition::count(u64::try_from(count).unwrap()).unwrap());
-        (0..length).for_each(|value| assert_eq!(driver.add(value, i64::MIN), AddOutcome::Kept));
+        (0..length).for_each(|value| assert_eq!(driver.add(value, i64::MIN), AddRecordOutcome::Kept));
         driver.watermark(i64::MAX);
         let all: Vec<_> = (0..length).collect();
         let expected: Vec<_> = all.chunks_exact(usize::try_from(count).unwrap()).map(<[i64]>::to_vec).collect();
@@ -43,7 +43,7 @@ fn sliding_count_window_contains_the_records_its_evictor_retains() {
         evictor: AnyEvictor<i64>,
         fired: Vec<Vec<i64>>,
     }
-    impl TimerSink for EvictingWindowCallbacks {
+    impl TimerRegistrar for EvictingWindowCallbacks {
         fn register(&mut self, _: TimeDomain, _: i64) {}
         fn delete(&mut self, _: TimeDomain, _: i64) {}
     }
@@ -63,12 +63,13 @@ fn sliding_count_window_contains_the_records_its_evictor_retains() {
     }
     for (size, slide) in [(5i64, 2i64), (2, 5), (3, 3), (4, 1)] {
         let trigger = Some(AnyTrigger::Count(slide.unsigned_abs()));
-        let windowing = WindowDefinition::new(Assigner::global(), trigger, 0, PaneSharing::Windows).unwrap();
-        let evictor = AnyEvictor::count(usize::try_from(size).unwrap(), Order::Before).unwrap();
+        let windowing = WindowDefinition::new(Assigner::global(), trigger, 0, PaneSharingMode::Windows).unwrap();
+        let evictor = AnyEvictor::count(usize::try_from(size).unwrap(), EvictionPhase::Before).unwrap();
         let mut keeper = EvictingWindowCallbacks { evictor, fired: Vec::new() };
         let mut keys = KeyWindows::default();
-        let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
-        (0..30).for_each(|value| assert_eq!(windowing.add(&mut keys, value, 0, now, &mut keeper), AddOutcome::Kept));
+        let now = WatermarkAndProcessingTime { watermark: i64::MIN, processing_time: 0 };
+        (0..30)
+            .for_each(|value| assert_eq!(windowing.add(&mut keys, value, 0, now, &mut keeper), AddRecordOutcome::Kept));
         let ends = (1..=30).filter(|end| end % slide == 0);
         let expected: Vec<Vec<_>> = ends.map(|end| ((end - size).max(0)..end).collect()).collect();
         assert_eq!(keeper.fired, expected, "{size} {slide}");
@@ -78,7 +79,7 @@ fn sliding_count_window_contains_the_records_its_evictor_retains() {
 #[test]
 fn count_trigger_fires_at_the_count_and_not_the_window_end() {
     let mut driver = with(tumbling(), AnyTrigger::Count(2), 0);
-    (0..5).for_each(|value| assert_eq!(driver.add(value, value), AddOutcome::Kept));
+    (0..5).for_each(|value| assert_eq!(driver.add(value, value), AddRecordOutcome::Kept));
     assert_eq!(values(&mut driver), [vec![0, 1], vec![0, 1, 2, 3]]);
     driver.watermark(9);
     assert_eq!(values(&mut driver), [[0; 0]; 0]);
@@ -123,7 +124,7 @@ fn purged_count_window_deletes_its_timer() {
 fn window_sets_one_timer_and_its_final_firing_copies_nothing() {
     for (lateness, given) in [(0, 1), (5, 0)] {
         let mut driver = with(tumbling(), AnyTrigger::EventTime, lateness);
-        (0..10).for_each(|value| assert_eq!(driver.add(value, value), AddOutcome::Kept));
+        (0..10).for_each(|value| assert_eq!(driver.add(value, value), AddRecordOutcome::Kept));
         assert_eq!(driver.effects.registrations, 1);
         driver.watermark(9);
         assert_eq!((driver.effects.fired.len(), driver.effects.given), (1, given));
@@ -201,7 +202,7 @@ fn merging_into_an_ended_session_keeps_the_next_trigger_time() {
 #[test]
 fn delta_trigger_fires_beyond_its_threshold() {
     let mut driver = with(Assigner::global(), delta(10.0).purging(), 0);
-    [0, 10, 11, 5, 1, 0, 30].into_iter().for_each(|value| assert_eq!(driver.add(value, 0), AddOutcome::Kept));
+    [0, 10, 11, 5, 1, 0, 30].into_iter().for_each(|value| assert_eq!(driver.add(value, 0), AddRecordOutcome::Kept));
     assert_eq!(values(&mut driver), [vec![0, 10, 11], vec![0, 1, 5], vec![30]]);
     assert!(!driver.keys.is_empty());
 }
@@ -214,7 +215,7 @@ fn the_global_window_never_fires_by_itself() {
     driver.processing_time(i64::MAX);
     assert_eq!(driver.fired(), []);
     assert!(driver.effects.registrations == 0 && !driver.keys.is_empty());
-    assert_eq!(driver.add(2, 5), AddOutcome::Kept);
+    assert_eq!(driver.add(2, 5), AddRecordOutcome::Kept);
 }
 
 #[test]
@@ -231,7 +232,7 @@ fn the_global_window_can_fire_at_the_end_of_time() {
 #[test]
 fn invalid_triggers_are_refused() {
     let refusal = |assigner, trigger| {
-        WindowDefinition::new(assigner, Some(trigger), 0, PaneSharing::Panes).unwrap_err().to_string()
+        WindowDefinition::new(assigner, Some(trigger), 0, PaneSharingMode::Panes).unwrap_err().to_string()
     };
     let global = Assigner::global();
     let table = [

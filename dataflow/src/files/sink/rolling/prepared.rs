@@ -38,7 +38,7 @@ pub(crate) struct PreparedPart {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PublishPoint {
+pub(crate) enum PublishPhase {
     /// While the job runs: on checkpoint completion or on restore.
     Running,
     /// During finalization, which may be repeated.
@@ -55,7 +55,7 @@ impl PreparedPart {
 impl RollingOutput {
     /// Publishes prepared parts, appending a number if a name is taken. Skips parts that are already published, so any
     /// executor may repeat the call.
-    pub(crate) fn publish(&self, job: JobId, parts: &[PreparedPart], occasion: PublishPoint) -> Result<(), Error> {
+    pub(crate) fn publish(&self, job: JobId, parts: &[PreparedPart], occasion: PublishPhase) -> Result<(), Error> {
         FailPoint::SinkCommitPre.hit();
         parts.iter().try_for_each(|part| self.publish_part(job, part, occasion))?;
         let synced = match parts.first().map(|part| (&part.folder, sync_folder(&part.folder))) {
@@ -68,7 +68,7 @@ impl RollingOutput {
         synced
     }
 
-    fn publish_part(&self, job: JobId, part: &PreparedPart, occasion: PublishPoint) -> Result<(), Error> {
+    fn publish_part(&self, job: JobId, part: &PreparedPart, occasion: PublishPhase) -> Result<(), Error> {
         let hidden = part.folder.join(&part.hidden);
         let further = (1u64..).map(|number| part.folder.join(format!("{}-{number}", part.name)));
         for path in iter::once(part.place()).chain(further) {
@@ -83,7 +83,7 @@ impl RollingOutput {
     }
 
     /// Checks a part whose hidden file is missing. The part counts as published if this is its folder.
-    fn check_published(&self, job: JobId, part: &PreparedPart, occasion: PublishPoint) -> Result<(), Error> {
+    fn check_published(&self, job: JobId, part: &PreparedPart, occasion: PublishPhase) -> Result<(), Error> {
         let path = part.place();
         let is_here = fs::symlink_metadata(&path).is_ok();
         let of_this_job = part.hidden.contains(&self.infix(job));
@@ -92,7 +92,7 @@ impl RollingOutput {
             _ if !of_this_job => true,
             Some(mark) => mark == part.mark,
             // Finalization removes the mark last. Either it is being repeated, or the folder was never here.
-            None => occasion == PublishPoint::End && is_here,
+            None => occasion == PublishPhase::End && is_here,
         };
         if !published {
             return Err(Error::OtherFolder { path });

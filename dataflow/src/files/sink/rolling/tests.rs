@@ -6,7 +6,7 @@ use expect_test::expect;
 
 use super::*;
 use crate::files::sink::durable::record;
-use crate::files::sink::owner::{OutputOwnership, StagingLocation};
+use crate::files::sink::owner::{OutputLock, StagingLocation};
 use crate::id::OutputIndex;
 use crate::known_bug;
 
@@ -32,7 +32,7 @@ fn output(folder: &Path, interval: Duration) -> RollingOutput {
 
 /// Publishes the state's parts as finalization does.
 fn commit(output: &RollingOutput, job: JobId, state: &PartsState) -> Result<(), Error> {
-    state.prepared.iter().try_for_each(|parts| output.publish(job, parts, PublishPoint::End))
+    state.prepared.iter().try_for_each(|parts| output.publish(job, parts, PublishPhase::End))
 }
 
 fn parts(output: &RollingOutput, attempt: u32) -> RollingPartWriter {
@@ -289,7 +289,7 @@ fn dead_processes_parts_are_removed_by_the_next_writer() {
     fs::write(folder.path().join("part-0-0"), "complete").unwrap();
     fs::write(output(5).owner(job(1)), &system).unwrap();
     fs::write(output(5).owner(job(2)), "another system").unwrap();
-    let claims = [0, 1].map(|index| OutputOwnership::new(&output(index), job(4)).unwrap());
+    let claims = [0, 1].map(|index| OutputLock::new(&output(index), job(4)).unwrap());
     assert_eq!(output(0).owners().len(), 3);
     drop(claims);
     let mut names = output(0).names().unwrap();

@@ -55,8 +55,8 @@ impl StagedPart {
     }
 
     /// Returns a filter for appending another part without repeating the heading.
-    pub(in crate::files::sink) fn further_text(&self) -> FurtherText {
-        FurtherText { is_in_heading: self.has_heading && self.length > 0, is_quoted: false }
+    pub(in crate::files::sink) fn further_text(&self) -> HeaderLineSkipper {
+        HeaderLineSkipper { is_in_heading: self.has_heading && self.length > 0, is_quoted: false }
     }
 
     /// Appends text.
@@ -103,12 +103,12 @@ impl StagedPart {
 }
 
 /// Skips the first line of a text that arrives in pieces. Quoted newlines do not end the line.
-pub(in crate::files::sink) struct FurtherText {
+pub(in crate::files::sink) struct HeaderLineSkipper {
     is_in_heading: bool,
     is_quoted: bool,
 }
 
-impl FurtherText {
+impl HeaderLineSkipper {
     /// Returns the next piece without any heading bytes.
     pub(in crate::files::sink) fn of<'a>(&mut self, piece: &'a [u8]) -> &'a [u8] {
         for (index, byte) in piece.iter().enumerate() {

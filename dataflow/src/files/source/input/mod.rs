@@ -26,7 +26,7 @@ pub fn encoding(name: &str) -> Option<&'static Encoding> {
 }
 
 /// An open file's text, starting at `position`.
-pub(super) struct Input {
+pub(super) struct OpenTextFile {
     pub(super) text: Box<dyn Read + Send>,
     /// Offset of `text`: the requested offset, or 0 if the input cannot seek.
     pub(super) position: u64,
@@ -37,23 +37,23 @@ pub(super) struct Input {
 }
 
 /// Opens a file's text, seeking to `from` if possible.
-pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>, from: u64) -> io::Result<Input> {
+pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>, from: u64) -> io::Result<OpenTextFile> {
     let encoding = encoding.filter(|encoding| *encoding != UTF_8);
     if !fs::metadata(path)?.is_file() {
         if from > 0 {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, pipe::GONE));
         }
         let text = Box::new(pipe::open(path, encoding)?);
-        return Ok(Input { text, position: 0, is_stream: true, has_old_line_ends: None });
+        return Ok(OpenTextFile { text, position: 0, is_stream: true, has_old_line_ends: None });
     }
     let mut file = File::open(path)?;
     let head = head(&file)?;
     if TextFileEncoding::of(&head)? == TextFileEncoding::Plain && encoding.is_none() {
         file.seek(SeekFrom::Start(from))?;
         let has_old_line_ends = Some(has_old_line_ends(&head));
-        return Ok(Input { text: Box::new(file), position: from, is_stream: false, has_old_line_ends });
+        return Ok(OpenTextFile { text: Box::new(file), position: from, is_stream: false, has_old_line_ends });
     }
-    Ok(Input { text: decode(file, encoding)?, position: 0, is_stream: true, has_old_line_ends: None })
+    Ok(OpenTextFile { text: decode(file, encoding)?, position: 0, is_stream: true, has_old_line_ends: None })
 }
 
 /// Returns whether a file needs no decoding, and so can be read from any offset.

@@ -24,14 +24,14 @@ pub(super) const GONE: &str = "the input is a pipe, which cannot be read again; 
 static OPENED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
 
 /// A non-blocking reader of a pipe's text. Returns `WouldBlock` when no text is available.
-pub(super) struct Pipe {
+pub(super) struct PipeReader {
     /// An empty piece marks the end.
     pieces: Receiver<io::Result<Vec<u8>>>,
     piece: io::Cursor<Vec<u8>>,
     has_ended: bool,
 }
 
-pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Result<Pipe> {
+pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Result<PipeReader> {
     let metadata = fs::metadata(path)?;
     if metadata.is_dir() {
         return Err(io::Error::new(io::ErrorKind::IsADirectory, "the path is a folder"));
@@ -50,7 +50,7 @@ pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Resu
         // Sending fails only if the task has ended.
         read.err().map(|error| sender.send(Err(error)));
     })?;
-    Ok(Pipe { pieces, piece: io::Cursor::default(), has_ended: false })
+    Ok(PipeReader { pieces, piece: io::Cursor::default(), has_ended: false })
 }
 
 fn pass(mut text: impl Read, pieces: &Sender<io::Result<Vec<u8>>>) -> io::Result<()> {
@@ -69,7 +69,7 @@ fn pass(mut text: impl Read, pieces: &Sender<io::Result<Vec<u8>>>) -> io::Result
     }
 }
 
-impl Read for Pipe {
+impl Read for PipeReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         loop {
             let count = self.piece.read(into)?;

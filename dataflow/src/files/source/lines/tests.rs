@@ -6,7 +6,7 @@ use std::fs;
 const PLAIN: LineOptions = LineOptions { encoding: None, bytes_max: 100, quoting: None };
 
 fn all(path: &Path, range: Range<u64>, manner: LineOptions) -> Vec<String> {
-    let mut lines = Lines::open(path, range, manner).unwrap();
+    let mut lines = LineReader::open(path, range, manner).unwrap();
     let next = || match lines.next_line().unwrap() {
         Line::Complete(line) => Some(String::from_utf8(line.text.to_owned()).unwrap()),
         Line::TooLong(line) => Some(format!("{} is too long", String::from_utf8_lossy(line.text))),
@@ -45,7 +45,7 @@ fn reading_resumes_at_its_position() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
     fs::write(&path, "one\ntwo\nthree\n").unwrap();
-    let mut first = Lines::open(&path, 0..14, PLAIN).unwrap();
+    let mut first = LineReader::open(&path, 0..14, PLAIN).unwrap();
     first.next_line().unwrap();
     let Line::Complete(second) = first.next_line().unwrap() else { panic!("it has a second line") };
     assert_eq!((second.text, second.position, second.number), (b"two".as_slice(), 4, Some(2)));
@@ -67,10 +67,10 @@ fn line_after_an_oversized_line_is_read_intact() {
 fn unclosed_quote_does_not_affect_other_records() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
-    let manner = LineOptions { quoting: Some(Quoting { delimiter: ',' }), ..PLAIN };
+    let manner = LineOptions { quoting: Some(QuotingRules { delimiter: ',' }), ..PLAIN };
     fs::write(&path, "\"a\r\nb\",1\r\n\"open,2\n\"c\",3\nd\n\"open").unwrap();
     assert_eq!(all(&path, 0..31, manner), ["\"a\r\nb\",1", "\"open,2", "\"c\",3", "d", "\"open"]);
-    let mut lines = Lines::open(&path, 0..31, manner).unwrap();
+    let mut lines = LineReader::open(&path, 0..31, manner).unwrap();
     lines.next_line().unwrap();
     assert!(matches!(lines.next_line().unwrap(), Line::Complete(line) if line.number == Some(3)));
     // The search for a closing quote is bounded.
@@ -84,7 +84,7 @@ fn a_file_that_got_shorter_is_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
     fs::write(&path, "one\n").unwrap();
-    let mut lines = Lines::open(&path, 0..100, PLAIN).unwrap();
+    let mut lines = LineReader::open(&path, 0..100, PLAIN).unwrap();
     lines.next_line().unwrap();
     assert!(lines.next_line().unwrap_err().to_string().contains("the file ends at byte 4"));
 }

@@ -10,7 +10,7 @@ use std::io;
 use super::FileSplit;
 use crate::engine::split;
 use crate::files::source::input;
-use crate::files::source::lines::{Line, LineOptions, Lines};
+use crate::files::source::lines::{Line, LineOptions, LineReader};
 use crate::files::source::named_files::{FilePosition, FoundFile};
 
 /// The splits not yet emitted.
@@ -18,7 +18,7 @@ pub(super) struct SplitPlanner {
     splits: VecDeque<FileSplit>,
     manner: LineOptions,
     /// A scanner for the file being cut, positioned at the next split.
-    ahead: Option<Lines>,
+    ahead: Option<LineReader>,
 }
 
 impl SplitPlanner {
@@ -85,7 +85,7 @@ impl SplitPlanner {
     fn cut(&mut self, mut split: FileSplit) -> io::Result<FileSplit> {
         let mut ahead = match self.ahead.take() {
             Some(ahead) => ahead,
-            None => Lines::open(&split.path, split.range.start..u64::MAX, self.manner)?,
+            None => LineReader::open(&split.path, split.range.start..u64::MAX, self.manner)?,
         };
         while ahead.position() < split.range.end && !matches!(ahead.next_line()?, Line::End | Line::Awaited) {}
         split.range.end = split.range.end.max(ahead.position());
@@ -113,10 +113,10 @@ mod tests {
 
     use super::*;
     use crate::files::source::listing::list;
-    use crate::format::Quoting;
+    use crate::format::QuotingRules;
 
     const QUOTED: LineOptions =
-        LineOptions { encoding: None, bytes_max: 1 << 20, quoting: Some(Quoting { delimiter: ',' }) };
+        LineOptions { encoding: None, bytes_max: 1 << 20, quoting: Some(QuotingRules { delimiter: ',' }) };
 
     fn plan(path: &Path, from: Option<FilePosition>) -> SplitPlanner {
         SplitPlanner::new(list(&[path.to_owned()], false, &mut Default::default()).unwrap(), 4, QUOTED, from).unwrap()

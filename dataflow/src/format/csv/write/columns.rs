@@ -41,14 +41,14 @@ impl FieldPath {
 
 /// The header's column names, against which each record is checked.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Columns {
+pub(super) struct HeaderColumns {
     pub(super) names: Vec<String>,
     /// Fields seen so far in the current record.
     count: usize,
     place: FieldPath,
 }
 
-impl Columns {
+impl HeaderColumns {
     pub(super) fn of(record: &impl Serialize) -> Result<Self, Error> {
         let mut fields = FlatteningSerializer(ColumnNamer(Self::default()));
         record.serialize(&mut fields)?;
@@ -100,7 +100,7 @@ fn other(found: Option<&str>, wanted: Option<&String>) -> Error {
     ))
 }
 
-struct ColumnNamer(Columns);
+struct ColumnNamer(HeaderColumns);
 
 impl Row for ColumnNamer {
     fn text(&mut self, _text: &[u8]) -> Result<(), Error> {

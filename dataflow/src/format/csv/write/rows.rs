@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::columns::Columns;
+use super::columns::HeaderColumns;
 use crate::codec;
 use crate::format::Format;
 use crate::format::flatten::{Error, FlatteningSerializer, Row};
@@ -33,7 +33,7 @@ pub struct CsvStyle {
 pub struct CsvRows {
     style: CsvStyle,
     /// The header's columns. `None` without a header, or before it is built.
-    columns: Option<Columns>,
+    columns: Option<HeaderColumns>,
 }
 
 impl CsvRows {
@@ -60,8 +60,10 @@ impl<T: Serialize + DeserializeOwned> Format<T> for CsvRows {
         }
         // For an empty file, derive the columns from an example record.
         let columns = match first {
-            Some(first) => Columns::of(first),
-            None => codec::example::<T>().map_or_else(|| Ok(Columns::default()), |record| Columns::of(&record)),
+            Some(first) => HeaderColumns::of(first),
+            None => {
+                codec::example::<T>().map_or_else(|| Ok(HeaderColumns::default()), |record| HeaderColumns::of(&record))
+            }
         };
         let columns = columns.map_err(|Error(message)| message)?;
         if !columns.names.is_empty() {
@@ -96,7 +98,7 @@ fn end(text: &mut Vec<u8>, start: usize) {
 struct QuotedFieldWriter<'a> {
     text: &'a mut Vec<u8>,
     style: CsvStyle,
-    columns: Option<&'a mut Columns>,
+    columns: Option<&'a mut HeaderColumns>,
     is_first: bool,
 }
 
