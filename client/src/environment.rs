@@ -17,14 +17,14 @@ use uuid::Uuid;
 
 use crate::arguments::Arguments;
 use crate::error::Error;
-use crate::job_handle::{AwaitedResults, PreparedJob};
+use crate::job_handle::{JobResultCache, PreparedJob};
 use crate::notice::{dropped_checkpoints, losses, unconfirmed_input, unseen_output};
 use crate::result::{JobExecutionResult, ResultWithRecords};
 use crate::role::{ProgramRole, is_second_environment};
 use crate::submission::{JobOutcome, Submission};
 use crate::{EnvironmentBuilder, JobHandle, Secret, cluster_defaults, embedded, role, savepoint, submission};
 
-struct JobDraft {
+struct JobUnderConstruction {
     role: ProgramRole,
     builder: FlowBuilder,
     runtime_mode: RuntimeMode,
@@ -32,7 +32,7 @@ struct JobDraft {
     ignores_watermarks: bool,
     /// The results of the `execute` calls so far.
     results: Vec<JobResult>,
-    awaited: AwaitedResults,
+    awaited: JobResultCache,
 }
 
 struct EnvironmentInner {
@@ -44,7 +44,7 @@ struct EnvironmentInner {
     /// `pipeline.max-parallelism`.
     key_groups: Option<u32>,
     counters: Counters,
-    state: Mutex<JobDraft>,
+    state: Mutex<JobUnderConstruction>,
 }
 
 /// The context in which a program creates streams and executes jobs.
@@ -182,13 +182,13 @@ impl Environment {
         let builder = FlowBuilder::new(counters.clone());
         let runtime_mode = settings.runtime_mode;
         let ignores_watermarks = configuration.get(&EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS);
-        let state = JobDraft {
+        let state = JobUnderConstruction {
             role,
             builder,
             runtime_mode,
             ignores_watermarks,
             results: Vec::new(),
-            awaited: AwaitedResults::default(),
+            awaited: JobResultCache::default(),
         };
         Ok(Self {
             inner: Arc::new(EnvironmentInner {
@@ -220,7 +220,7 @@ impl Environment {
         Secret::named(name, &self.state().role)
     }
 
-    fn state(&self) -> MutexGuard<'_, JobDraft> {
+    fn state(&self) -> MutexGuard<'_, JobUnderConstruction> {
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -24,9 +24,9 @@ const THREAD: &str = "tidemill-handle";
 
 /// The results that handles have returned, by the index of their job. Executors of later jobs get them too.
 #[derive(Clone, Default)]
-pub(crate) struct AwaitedResults(Arc<Mutex<BTreeMap<u32, JobResult>>>);
+pub(crate) struct JobResultCache(Arc<Mutex<BTreeMap<u32, JobResult>>>);
 
-impl AwaitedResults {
+impl JobResultCache {
     fn insert(&self, index: u32, result: JobResult) {
         // A runtime of zero marks a job whose result the client did not get.
         let result = JobResult { net_runtime: result.net_runtime.max(Duration::from_millis(1)), ..result };
@@ -57,7 +57,7 @@ pub struct JobHandle {
     name: String,
     execute_index: u32,
     place: JobLocation,
-    awaited: AwaitedResults,
+    awaited: JobResultCache,
 }
 
 enum JobLocation {
@@ -128,7 +128,7 @@ impl JobHandle {
         name: &str,
         execute_index: u32,
         job: PreparedJob,
-        awaited: AwaitedResults,
+        awaited: JobResultCache,
     ) -> Result<Self, Error> {
         let (id, place) = match job {
             PreparedJob::Embedded(spec, flow) => (spec.id, JobLocation::Embedded(EmbeddedJob::start(*spec, flow)?)),

@@ -11,7 +11,7 @@ use crate::host::Role;
 use crate::shim::{ControlFileField, ShimControlFile};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Bug {
+pub enum InjectedBug {
     /// Requires servers built with the feature `mutants`.
     Server(Mutant),
     /// Injected by the preloaded library.
@@ -86,7 +86,7 @@ impl DiskBug {
     }
 }
 
-impl Bug {
+impl InjectedBug {
     /// Returns the missing capability, or `None` if this machine can inject the bug.
     pub fn missing(self) -> Option<String> {
         match self {
@@ -96,7 +96,7 @@ impl Bug {
     }
 }
 
-impl fmt::Display for Bug {
+impl fmt::Display for InjectedBug {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Server(mutant) => mutant.fmt(f),
@@ -105,7 +105,7 @@ impl fmt::Display for Bug {
     }
 }
 
-impl FromStr for Bug {
+impl FromStr for InjectedBug {
     type Err = <Mutant as FromStr>::Err;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {

@@ -40,7 +40,7 @@ impl HistoryRecorder {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CoordinatorChoice {
+pub enum CoordinatorSelectionMode {
     /// Uses one coordinator until a call fails, then moves to the next.
     Roaming,
     /// Always uses this coordinator, even while it is isolated.
@@ -62,16 +62,16 @@ pub struct Client {
     number: u64,
     recorder: HistoryRecorder,
     coordinators: Vec<(Host, OnceClient)>,
-    preference: CoordinatorChoice,
+    preference: CoordinatorSelectionMode,
     current: usize,
 }
 
 impl Client {
-    pub fn new(recorder: HistoryRecorder, cluster: &Cluster, preference: CoordinatorChoice) -> Self {
+    pub fn new(recorder: HistoryRecorder, cluster: &Cluster, preference: CoordinatorSelectionMode) -> Self {
         let once = |address| cluster.token.iter().fold(OnceClient::new(address, CALL_TIMEOUT), OnceClient::with_token);
         let coordinators: Vec<(Host, OnceClient)> =
             cluster.addresses().into_iter().map(|(host, address)| (host, once(address))).collect();
-        let pinned = |(host, _): &(Host, OnceClient)| preference == CoordinatorChoice::Pinned(*host);
+        let pinned = |(host, _): &(Host, OnceClient)| preference == CoordinatorSelectionMode::Pinned(*host);
         let current = coordinators.iter().position(pinned).unwrap_or(0);
         Self { number: recorder.fresh_client(), recorder, coordinators, preference, current }
     }
@@ -98,7 +98,7 @@ impl Client {
             // The call may still take effect, so its logical process cannot be reused.
             self.number = self.recorder.fresh_client();
         }
-        if !answered && self.preference == CoordinatorChoice::Roaming {
+        if !answered && self.preference == CoordinatorSelectionMode::Roaming {
             self.current = (self.current + 1) % self.coordinators.len();
         }
         answered

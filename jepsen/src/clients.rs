@@ -10,19 +10,19 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use crate::topo::NetworkAccess;
+use crate::topo::NetworkNamespaceChoice;
 
 const THREADS: usize = 2;
 const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The runtime on the clients' host.
 #[derive(Debug)]
-pub struct Clients {
+pub struct ClientRuntime {
     runtime: Runtime,
 }
 
-impl Clients {
-    pub fn start(entrance: &NetworkAccess) -> anyhow::Result<Self> {
+impl ClientRuntime {
+    pub fn start(entrance: &NetworkNamespaceChoice) -> anyhow::Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         builder.worker_threads(THREADS).thread_name("jepsen-client").enable_all();
         let runtime = entrance.within(|| builder.build().context("start the clients' runtime"))?;

@@ -11,14 +11,14 @@ use tidemill_model::id::JobId;
 use tidemill_model::mutant;
 
 use crate::binaries::Binaries;
-use crate::clients::{Clients, http_get};
+use crate::clients::{ClientRuntime, http_get};
 use crate::clock;
 use crate::disk::Disk;
 use crate::host::{CLIENT_PORT, HTTP_PORTS, Host, RAFT_PORT, Role};
 use crate::process::cgroup::Cgroup;
 use crate::process::{Process, Program};
 use crate::topo::Net;
-pub use access::Access;
+pub use access::AuthenticationMode;
 pub use disks::{Controls, Disks};
 pub use jobs::runs;
 
@@ -63,8 +63,8 @@ pub struct ClusterSpec {
     pub hosts: Vec<Host>,
     /// The coordinator's host that is no member at first; `None` if all are.
     pub spare: Option<Host>,
-    pub access: Access,
-    pub containment: ProcessTracking,
+    pub access: AuthenticationMode,
+    pub containment: ProcessTrackingMode,
     /// Whether hosts get disks of their own and the preloaded library, where the machine allows.
     pub disk_faults: bool,
     pub binaries: Binaries,
@@ -75,7 +75,7 @@ pub struct Cluster {
     /// First, so that the processes end before their disks and network are removed.
     processes: BTreeMap<Host, Process>,
     pub net: Box<dyn Net>,
-    pub clients: Clients,
+    pub clients: ClientRuntime,
     /// Per-host disks for power-loss faults.
     pub disks: Disks,
     /// Shared disk for checkpoints and sequence output, or the reason why it is unavailable.
@@ -92,7 +92,7 @@ pub struct Cluster {
     pub coordinator_options: Vec<String>,
     /// The job that was submitted last, if any, and the client that polls it.
     job: Option<(JobId, Arc<JobClient>)>,
-    access: Access,
+    access: AuthenticationMode,
     run: String,
     binaries: Binaries,
     folders: Folders,
@@ -102,7 +102,7 @@ pub struct Cluster {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ProcessTracking {
+pub enum ProcessTrackingMode {
     Cgroups,
     ProcessIds,
 }
@@ -111,9 +111,9 @@ impl Cluster {
     /// Prepares the hosts without starting any server.
     pub fn new(plan: ClusterSpec, folders: Folders) -> anyhow::Result<Self> {
         let ClusterSpec { run, net, hosts, spare, access, containment, disk_faults, binaries } = plan;
-        let clients = Clients::start(&net.entrance(Host::client()))?;
+        let clients = ClientRuntime::start(&net.entrance(Host::client()))?;
         let mut cgroups = BTreeMap::new();
-        if containment == ProcessTracking::Cgroups {
+        if containment == ProcessTrackingMode::Cgroups {
             for host in &hosts {
                 cgroups.insert(*host, Cgroup::create(&run, &host.to_string())?);
             }

@@ -7,10 +7,10 @@ use anyhow::{Context, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::binaries::Binaries;
-use crate::bug::Bug;
+use crate::bug::InjectedBug;
 use crate::check::verdict::{Totals, Verdict};
 use crate::clean;
-use crate::cluster::{Access, ClusterSpec, ProcessTracking};
+use crate::cluster::{AuthenticationMode, ClusterSpec, ProcessTrackingMode};
 use crate::lock::Lock;
 use crate::mutants;
 use crate::process::cgroup;
@@ -47,7 +47,7 @@ enum Command {
         schedule: PathBuf,
         /// Known bug to inject, as for `run`.
         #[arg(long)]
-        mutant: Option<Bug>,
+        mutant: Option<InjectedBug>,
         #[command(flatten)]
         placement: RunLocationArguments,
     },
@@ -60,7 +60,7 @@ enum Command {
         tries: u32,
         /// Known bug to inject, as for `run`.
         #[arg(long)]
-        mutant: Option<Bug>,
+        mutant: Option<InjectedBug>,
         #[command(flatten)]
         placement: RunLocationArguments,
     },
@@ -112,7 +112,7 @@ struct RunArguments {
     secured: bool,
     /// Known bug to inject: `unsynced-log`, `unsynced-identity`, or a bug of servers built with the feature `mutants`.
     #[arg(long)]
-    mutant: Option<Bug>,
+    mutant: Option<InjectedBug>,
     #[command(flatten)]
     placement: RunLocationArguments,
 }
@@ -121,8 +121,8 @@ struct RunArguments {
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct RunLocationArguments {
     /// The network between hosts.
-    #[arg(long, value_enum, default_value_t = NetKind::Auto)]
-    net: NetKind,
+    #[arg(long, value_enum, default_value_t = NetworkBackend::Auto)]
+    net: NetworkBackend,
     /// The run's folder. Defaults to a new folder in the temporary directory.
     #[arg(long)]
     out: Option<PathBuf>,
@@ -146,7 +146,7 @@ enum Suite {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum NetKind {
+enum NetworkBackend {
     /// `veth` if available, otherwise `proxy`.
     Auto,
     /// Network namespaces of the kernel; needs root.
@@ -224,25 +224,25 @@ fn doctor() -> u8 {
 pub(crate) fn run_schedule(
     schedule: &Schedule,
     placement: &RunLocationArguments,
-    bug: Option<Bug>,
+    bug: Option<InjectedBug>,
 ) -> anyhow::Result<Verdicts> {
     let (mutant, bug) = match bug {
         None => (None, None),
-        Some(Bug::Server(mutant)) => (Some(mutant), None),
-        Some(Bug::Disk(bug)) => (None, Some(bug)),
+        Some(InjectedBug::Server(mutant)) => (Some(mutant), None),
+        Some(InjectedBug::Disk(bug)) => (None, Some(bug)),
     };
     let binaries = Binaries { mutant, ..Binaries::find()? };
     let lock = Lock::fresh()?;
     let path = lock.new_folder(placement.out.as_deref(), &schedule.suite)?;
     let folder = RunDir::new(&path);
-    let containment = if caps::has("cgroup") { ProcessTracking::Cgroups } else { ProcessTracking::ProcessIds };
+    let containment = if caps::has("cgroup") { ProcessTrackingMode::Cgroups } else { ProcessTrackingMode::ProcessIds };
     let net = network(placement.net, &lock, schedule)?;
     folder.begin(schedule, &environment(schedule, &path, net.name(), containment))?;
     println!("suite {} seed {} in {}", schedule.suite, schedule.seed, path.display());
     let access = match (schedule.secured, net.name()) {
-        (true, _) => Access::Tls,
-        (false, "proxy") => Access::OwnUser,
-        (false, _) => Access::Open,
+        (true, _) => AuthenticationMode::Tls,
+        (false, "proxy") => AuthenticationMode::OwnUser,
+        (false, _) => AuthenticationMode::Open,
     };
     let (run, hosts, spare) = (lock.run().to_owned(), run::hosts(schedule), schedule.spare());
     let plan = ClusterSpec { run, net, hosts, spare, access, containment, disk_faults: true, binaries };
@@ -263,20 +263,22 @@ pub(crate) fn run_schedule(
 }
 
 /// Builds the requested network. `Auto` prefers veth and falls back to proxies.
-fn network(kind: NetKind, lock: &Lock, schedule: &Schedule) -> anyhow::Result<Box<dyn Net>> {
+fn network(kind: NetworkBackend, lock: &Lock, schedule: &Schedule) -> anyhow::Result<Box<dyn Net>> {
     let hosts = run::hosts(schedule);
     match (kind, caps::lacks_veth()) {
-        (NetKind::Veth, Some(missing)) => bail!("cannot build the veth network: {missing}"),
-        (NetKind::Auto | NetKind::Veth, None) => Ok(Box::new(VethNet::build(lock.run(), lock.subnet(), &hosts)?)),
-        (NetKind::Auto, Some(missing)) => {
+        (NetworkBackend::Veth, Some(missing)) => bail!("cannot build the veth network: {missing}"),
+        (NetworkBackend::Auto | NetworkBackend::Veth, None) => {
+            Ok(Box::new(VethNet::build(lock.run(), lock.subnet(), &hosts)?))
+        }
+        (NetworkBackend::Auto, Some(missing)) => {
             println!("SKIPPED({missing}): proxies instead of a network of the kernel");
             Ok(Box::new(ProxyNet::build(lock.subnet(), &hosts)?))
         }
-        (NetKind::Proxy, _) => Ok(Box::new(ProxyNet::build(lock.subnet(), &hosts)?)),
+        (NetworkBackend::Proxy, _) => Ok(Box::new(ProxyNet::build(lock.subnet(), &hosts)?)),
     }
 }
 
-fn environment(schedule: &Schedule, path: &Path, net: &str, containment: ProcessTracking) -> Environment {
+fn environment(schedule: &Schedule, path: &Path, net: &str, containment: ProcessTrackingMode) -> Environment {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
     let commit = crate::topo::command::run("git", &["rev-parse", "HEAD"], "").unwrap_or_default();
     let missing = caps::all().iter().filter_map(|capability| caps::lacks(capability.name));

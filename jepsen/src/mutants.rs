@@ -3,7 +3,7 @@
 use anyhow::bail;
 use tidemill_model::mutant::Mutant;
 
-use crate::bug::{Bug, DiskBug};
+use crate::bug::{DiskBug, InjectedBug};
 use crate::check::verdict::{Finding, Totals, Verdict};
 use crate::commands::{RunLocationArguments, run_schedule};
 use crate::schedule::{self, Schedule, sequence};
@@ -15,26 +15,46 @@ const TRIES: u64 = 3;
 const NOTHING_PROVEN: u8 = 2;
 
 struct MutantCase {
-    bug: Bug,
+    bug: InjectedBug,
     schedule: fn(u64) -> Schedule,
     checker: &'static str,
 }
 
 /// The negative control of every smoke run.
 const UNSYNCED_LOG: MutantCase =
-    MutantCase { bug: Bug::Disk(DiskBug::UnsyncedLog), schedule: schedule::lose_power_of_all, checker: "K3" };
+    MutantCase { bug: InjectedBug::Disk(DiskBug::UnsyncedLog), schedule: schedule::lose_power_of_all, checker: "K3" };
 
 const MATRIX: [MutantCase; 9] = [
-    MutantCase { bug: Bug::Server(Mutant::RestartsAtTakeover), schedule: schedule::kill_once, checker: "D1" },
-    MutantCase { bug: Bug::Server(Mutant::ReadsWithoutQuorum), schedule: schedule::pause_often, checker: "K1" },
+    MutantCase { bug: InjectedBug::Server(Mutant::RestartsAtTakeover), schedule: schedule::kill_once, checker: "D1" },
+    MutantCase { bug: InjectedBug::Server(Mutant::ReadsWithoutQuorum), schedule: schedule::pause_often, checker: "K1" },
     UNSYNCED_LOG,
-    MutantCase { bug: Bug::Disk(DiskBug::UnsyncedIdentity), schedule: schedule::lose_power_of_follower, checker: "P1" },
-    MutantCase { bug: Bug::Server(Mutant::SourceOffsetOffByOne), schedule: sequence::kill_executors, checker: "X1" },
-    MutantCase { bug: Bug::Server(Mutant::SinkCommitsAtBarrier), schedule: sequence::kill_executors, checker: "X1" },
-    MutantCase { bug: Bug::Server(Mutant::RenameWithoutSync), schedule: sequence::lose_power_of_store, checker: "X1" },
-    MutantCase { bug: Bug::Server(Mutant::RestoresSecondNewest), schedule: sequence::kill_executors, checker: "C3" },
     MutantCase {
-        bug: Bug::Server(Mutant::CheckpointCounterInMemory),
+        bug: InjectedBug::Disk(DiskBug::UnsyncedIdentity),
+        schedule: schedule::lose_power_of_follower,
+        checker: "P1",
+    },
+    MutantCase {
+        bug: InjectedBug::Server(Mutant::SourceOffsetOffByOne),
+        schedule: sequence::kill_executors,
+        checker: "X1",
+    },
+    MutantCase {
+        bug: InjectedBug::Server(Mutant::SinkCommitsAtBarrier),
+        schedule: sequence::kill_executors,
+        checker: "X1",
+    },
+    MutantCase {
+        bug: InjectedBug::Server(Mutant::RenameWithoutSync),
+        schedule: sequence::lose_power_of_store,
+        checker: "X1",
+    },
+    MutantCase {
+        bug: InjectedBug::Server(Mutant::RestoresSecondNewest),
+        schedule: sequence::kill_executors,
+        checker: "C3",
+    },
+    MutantCase {
+        bug: InjectedBug::Server(Mutant::CheckpointCounterInMemory),
         schedule: sequence::kill_leader_and_executors,
         checker: "C1",
     },

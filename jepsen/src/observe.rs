@@ -21,11 +21,11 @@ const PROCESS_PACE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Default)]
 pub struct SampleCollector {
-    looks: Arc<Mutex<ObservedSamples>>,
+    looks: Arc<Mutex<ClusterSamples>>,
 }
 
 #[derive(Debug, Default)]
-struct ObservedSamples {
+struct ClusterSamples {
     statuses: Vec<StatusSample>,
     jobs: Vec<JobSample>,
     executors: Vec<ExecutorsSample>,
@@ -33,7 +33,7 @@ struct ObservedSamples {
 }
 
 impl SampleCollector {
-    fn with<T>(&self, change: impl FnOnce(&mut ObservedSamples) -> T) -> T {
+    fn with<T>(&self, change: impl FnOnce(&mut ClusterSamples) -> T) -> T {
         change(&mut self.looks.lock().unwrap_or_else(PoisonError::into_inner))
     }
 

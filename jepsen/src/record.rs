@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
 use crate::process::procfs::ProcessKey;
-use crate::schedule::{Fault, MinimumCounts, PhaseJob};
+use crate::schedule::{Fault, MinimumEventCounts, PhaseJobKind};
 use crate::sequence::record::SequenceRecord;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,8 +15,8 @@ pub struct PhaseTimes {
     pub name: String,
     pub from: u64,
     pub to: u64,
-    pub minimum: MinimumCounts,
-    pub work: PhaseJob,
+    pub minimum: MinimumEventCounts,
+    pub work: PhaseJobKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use anyhow::Context;
 use tidemill_model::id::JobId;
 
 use crate::bug::DiskBug;
-use crate::client::{Client, CoordinatorChoice, HistoryRecorder, Request};
+use crate::client::{Client, CoordinatorSelectionMode, HistoryRecorder, Request};
 use crate::clock;
 use crate::cluster::{Cluster, ClusterSpec, Folders, SLOTS};
 use crate::history::CallKind;
@@ -17,7 +17,7 @@ use crate::nemesis;
 use crate::observe::{self, ProcessSampler, SampleCollector};
 use crate::process::{self, procfs};
 use crate::record::{PhaseTimes, Run};
-use crate::schedule::{ExpectedEnd, Fault, Phase, PhaseJob, Schedule};
+use crate::schedule::{ExpectedJobOutcome, Fault, Phase, PhaseJobKind, Schedule};
 use crate::seed::RandomStream;
 use crate::sequence::conduct::SequenceDriver;
 use crate::workload::{WorkloadControl, metadata, registers};
@@ -103,18 +103,18 @@ impl PhaseRunner {
         let jobs = metadata::SharedCurrentJob::default();
         let mut workers = Vec::new();
         for number in 0..REGISTER_WORKERS {
-            let client = client(CoordinatorChoice::Roaming);
+            let client = client(CoordinatorSelectionMode::Roaming);
             let chance = chance("registers", number);
             workers.push(cluster.clients.spawn(registers::run(client, stage.clone(), keys.clone(), chance, PACE)));
         }
         for number in 0..JOB_WORKERS {
-            let client = client(CoordinatorChoice::Roaming);
+            let client = client(CoordinatorSelectionMode::Roaming);
             let chance = chance("jobs", number);
             workers.push(cluster.clients.spawn(metadata::run(client, stage.clone(), jobs.clone(), chance, PACE)));
         }
         // One worker is pinned to each coordinator, so isolated coordinators still receive calls.
         for host in cluster.addresses().into_keys() {
-            let client = client(CoordinatorChoice::Pinned(host));
+            let client = client(CoordinatorSelectionMode::Pinned(host));
             let chance = chance("pinned", u64::from(host.number));
             let worker = registers::run(client, stage.clone(), keys.clone(), chance, PINNED_PACE);
             workers.push(cluster.clients.spawn(worker));
@@ -159,8 +159,8 @@ impl PhaseRunner {
         let from = clock::now();
         self.stage.enter(&phase.name);
         match phase.work {
-            PhaseJob::Stream => self.break_things(cluster, phase, run)?,
-            PhaseJob::Sequence(form) => self.sequence(cluster, phase, form, run)?,
+            PhaseJobKind::Stream => self.break_things(cluster, phase, run)?,
+            PhaseJobKind::Sequence(form) => self.sequence(cluster, phase, form, run)?,
         }
         let name = phase.name.clone();
         let to = clock::now();
@@ -190,7 +190,7 @@ impl PhaseRunner {
         &mut self,
         cluster: &mut Cluster,
         phase: &Phase,
-        form: ExpectedEnd,
+        form: ExpectedJobOutcome,
         run: &mut Run,
     ) -> anyhow::Result<()> {
         self.end_stream(cluster, run)?;
@@ -224,7 +224,7 @@ impl PhaseRunner {
                 keys.push(read);
             }
         }
-        let mut client = Client::new(self.recorder.clone(), cluster, CoordinatorChoice::Roaming);
+        let mut client = Client::new(self.recorder.clone(), cluster, CoordinatorSelectionMode::Roaming);
         cluster.clients.run(async move {
             for (phase, key, kind) in keys {
                 let request = match kind {

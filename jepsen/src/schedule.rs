@@ -70,17 +70,17 @@ impl Entry {
 /// The job that runs during a phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum PhaseJob {
+pub enum PhaseJobKind {
     /// The streaming job, which faults must not disturb.
     #[default]
     Stream,
     /// A job whose output is checked record by record. The streaming job has ended by then.
-    Sequence(ExpectedEnd),
+    Sequence(ExpectedJobOutcome),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum ExpectedEnd {
+pub enum ExpectedJobOutcome {
     /// The job consumes all its input.
     Finished,
     /// The job stops at a savepoint. A second job resumes with more subtasks and finishes.
@@ -93,7 +93,7 @@ pub enum ExpectedEnd {
 
 /// Event counts below which a phase is inconclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct MinimumCounts {
+pub struct MinimumEventCounts {
     pub leader_changes: u32,
     pub checkpoints: u32,
     /// Number of starts from a checkpoint.
@@ -109,9 +109,9 @@ pub struct Phase {
     pub time_ms: u64,
     /// Non-overlapping faults in time order.
     pub faults: Vec<Entry>,
-    pub minimum: MinimumCounts,
+    pub minimum: MinimumEventCounts,
     #[serde(default)]
-    pub work: PhaseJob,
+    pub work: PhaseJobKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -156,8 +156,8 @@ fn fault(chance: &mut RandomStream, at_ms: u64, fault: Fault, target: Target, fo
 }
 
 fn phase(name: &str, time_ms: u64, leader_changes: u32, faults: Vec<Entry>) -> Phase {
-    let minimum = MinimumCounts { leader_changes, ..MinimumCounts::default() };
-    Phase { name: name.to_owned(), time_ms, faults, minimum, work: PhaseJob::Stream }
+    let minimum = MinimumEventCounts { leader_changes, ..MinimumEventCounts::default() };
+    Phase { name: name.to_owned(), time_ms, faults, minimum, work: PhaseJobKind::Stream }
 }
 
 /// Builds the continuous integration suite: each leader fault once, with the default timers.
@@ -238,7 +238,7 @@ mod tests {
             }
             let end = phase.faults.last().map_or(0, |entry| entry.at_ms + entry.for_ms);
             // Sequence phases need no margin, because the harness waits for the job to recover.
-            let recovery = if phase.work == PhaseJob::Stream { 3_000 } else { 0 };
+            let recovery = if phase.work == PhaseJobKind::Stream { 3_000 } else { 0 };
             assert!(end + recovery < phase.time_ms, "{}: no time to recover", phase.name);
         }
     }

@@ -4,18 +4,23 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 
-use crate::bug::Bug;
+use crate::bug::InjectedBug;
 use crate::check::plane::BASELINE;
 use crate::check::verdict::Verdict;
 use crate::commands::{RunLocationArguments, run_schedule};
 use crate::rundir::{RunDir, Verdicts};
-use crate::schedule::{Entry, MinimumCounts, Phase, Schedule};
+use crate::schedule::{Entry, MinimumEventCounts, Phase, Schedule};
 
 /// Limit on the idle time before and after a remaining fault.
 const GAP_MS: u64 = 4_000;
 
 /// Runs ever smaller parts of a stored run's schedule, and stores the smallest that fails as `shrunk.json`.
-pub(crate) fn shrink(run: &Path, tries: u32, bug: Option<Bug>, placement: &RunLocationArguments) -> anyhow::Result<u8> {
+pub(crate) fn shrink(
+    run: &Path,
+    tries: u32,
+    bug: Option<InjectedBug>,
+    placement: &RunLocationArguments,
+) -> anyhow::Result<u8> {
     let folder = RunDir::new(run);
     let schedule: Schedule = folder.read("schedule.json")?;
     let checker = violated(&folder.read("result.json")?).next().map(str::to_owned);
@@ -90,7 +95,7 @@ fn with_faults(schedule: &Schedule, kept: &[(usize, Entry)]) -> Schedule {
         is_needed.then(|| Phase {
             time_ms: new_end + GAP_MS,
             faults,
-            minimum: MinimumCounts::default(),
+            minimum: MinimumEventCounts::default(),
             ..phase.clone()
         })
     };

@@ -104,11 +104,11 @@ impl TestCluster {
         SubmittedProgram::start(command).await
     }
 
-    /// Submits the `sequence` job of `tidemill-test-job`. The second half of its input waits for [`GatedJob::go_on`],
-    /// and the last few records for [`GatedJob::release`].
+    /// Submits the `sequence` job of `tidemill-test-job`. Its second half waits for [`ManuallyEndedJob::go_on`],
+    /// and the last few records for [`ManuallyEndedJob::release`].
     ///
     /// The job therefore cannot finish before the test has observed it, even on a slow machine.
-    pub async fn submit_held(&self, program: &Path, output: &str, numbers: GatedJobInput) -> Result<GatedJob> {
+    pub async fn submit_held(&self, program: &Path, output: &str, numbers: GatedJobInput) -> Result<ManuallyEndedJob> {
         let gate = self.path(&format!("{output}.gate"));
         let output = self.path(output);
         let GatedJobInput { count, rate, parallelism } = numbers;
@@ -116,7 +116,7 @@ impl TestCluster {
         let texts = (output.to_str().context("a UTF-8 path")?, gate.to_str().context("a UTF-8 path")?);
         let arguments = ["sequence", &count, &rate, texts.0, texts.1, "-p", &parallelism];
         let submitted = self.submit(program, &arguments).await?;
-        Ok(GatedJob { job: submitted.job, output, gate, submitted })
+        Ok(ManuallyEndedJob { job: submitted.job, output, gate, submitted })
     }
 
     pub fn set_fail_point(&self, process: ProcessName, point: &str, action: &str) -> Result<()> {
@@ -189,14 +189,14 @@ pub struct GatedJobInput {
 }
 
 /// A job that does not end before it is released.
-pub struct GatedJob {
+pub struct ManuallyEndedJob {
     pub job: JobId,
     pub output: PathBuf,
     gate: PathBuf,
     submitted: SubmittedProgram,
 }
 
-impl GatedJob {
+impl ManuallyEndedJob {
     /// Returns the client's process id.
     pub fn process_id(&self) -> u32 {
         self.submitted.process_id()

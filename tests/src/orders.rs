@@ -90,7 +90,7 @@ pub fn sums_of_windows(lines: &[String]) -> BTreeMap<&str, u64> {
 
 /// Program versions for state evolution tests.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-pub enum Version {
+pub enum ProgramVersion {
     /// The original program.
     First,
     /// Compatible, extended state types.
@@ -232,15 +232,15 @@ const FIRST_MS: i64 = 15_000;
 /// Runs the job, throttled by `pace` until the release file exists.
 pub fn run(
     env: &Environment,
-    version: Version,
+    version: ProgramVersion,
     input: &Path,
     pace: ThrottleDelays,
     places: (PathBuf, PathBuf),
 ) -> Result<()> {
     match version {
-        Version::First => run_counting::<Seen>(env, input, pace, places, version),
-        Version::Grown | Version::Wide => run_counting::<SeenOrders>(env, input, pace, places, version),
-        Version::Other => run_counting::<Unrelated>(env, input, pace, places, version),
+        ProgramVersion::First => run_counting::<Seen>(env, input, pace, places, version),
+        ProgramVersion::Grown | ProgramVersion::Wide => run_counting::<SeenOrders>(env, input, pace, places, version),
+        ProgramVersion::Other => run_counting::<Unrelated>(env, input, pace, places, version),
     }
 }
 
@@ -249,9 +249,9 @@ fn run_counting<C: Count>(
     input: &Path,
     pace: ThrottleDelays,
     (output, release): (PathBuf, PathBuf),
-    version: Version,
+    version: ProgramVersion,
 ) -> Result<()> {
-    let is_wide = matches!(version, Version::Wide);
+    let is_wide = matches!(version, ProgramVersion::Wide);
     let time_to_live = is_wide.then(|| TimeToLive::new(Duration::from_secs(24 * 60 * 60)));
     let window = Duration::from_secs(if is_wide { 2 } else { 1 });
     let mut lines_released = false;

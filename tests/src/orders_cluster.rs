@@ -59,7 +59,7 @@ impl OrdersCluster {
         Self { pace, ..self }
     }
 
-    /// Sets the program's [`Version`](orders::Version).
+    /// Sets the program's [`ProgramVersion`](orders::ProgramVersion).
     #[must_use]
     pub fn with(self, version: &'static str) -> Self {
         Self { version, ..self }

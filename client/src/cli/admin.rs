@@ -78,7 +78,7 @@ pub(super) struct RestoreCommand {
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) client: String,
     #[command(flatten)]
-    decisions: RecoveryChoices,
+    decisions: JobRecoveryArguments,
 }
 
 /// Arguments of `admin recover`.
@@ -91,12 +91,12 @@ pub(super) struct RecoverCommand {
     #[arg(long)]
     pub(super) force_new_cluster: bool,
     #[command(flatten)]
-    decisions: RecoveryChoices,
+    decisions: JobRecoveryArguments,
 }
 
 /// The operator's decisions in `admin restore` and `admin recover`.
 #[derive(Debug, Args)]
-struct RecoveryChoices {
+struct JobRecoveryArguments {
     /// Do not start this job again; may be given several times.
     #[arg(long, value_name = "JOB_ID")]
     abandon: Vec<String>,
@@ -152,8 +152,8 @@ pub(super) fn recover(command: RecoverCommand) -> Result<ExitCode, Error> {
     run_coordinator(arguments, command.decisions)
 }
 
-fn run_coordinator(mut arguments: Vec<OsString>, decisions: RecoveryChoices) -> Result<ExitCode, Error> {
-    let RecoveryChoices { abandon, resume, confirm } = decisions;
+fn run_coordinator(mut arguments: Vec<OsString>, decisions: JobRecoveryArguments) -> Result<ExitCode, Error> {
+    let JobRecoveryArguments { abandon, resume, confirm } = decisions;
     for (flag, values) in [("--abandon", abandon), ("--resume", resume), ("--confirm", Vec::from_iter(confirm))] {
         arguments.extend(values.into_iter().flat_map(|value| [flag.into(), value.into()]));
     }

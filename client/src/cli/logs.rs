@@ -106,7 +106,7 @@ type LogName = (TaskManagerName, AttemptNumber, LogStream);
 
 /// What `--follow` has printed.
 #[derive(Default)]
-struct FollowPosition {
+struct LogFollowState {
     /// The next offset of each log.
     offsets: BTreeMap<LogName, u64>,
     /// The log of the last text, and whether that text ended its line.
@@ -116,7 +116,7 @@ struct FollowPosition {
     unavailable: BTreeMap<TaskManagerName, u32>,
 }
 
-impl FollowPosition {
+impl LogFollowState {
     /// Prints what is new. Returns `false` if the reader has closed the pipe.
     async fn round(&mut self, client: &JobClient, job: JobId, command: &LogsCommand) -> Result<bool, Error> {
         let JobLogs { logs, mut unavailable } = client.list_logs(job).await?;
@@ -167,7 +167,7 @@ impl FollowPosition {
 }
 
 async fn follow(client: &JobClient, job: JobId, command: &LogsCommand) -> Result<ExitCode, Error> {
-    let mut followed = FollowPosition::default();
+    let mut followed = LogFollowState::default();
     let mut has_ended = false;
     loop {
         // Executors write their last lines just after the job's end, so one more round follows it.

@@ -11,16 +11,16 @@ use tokio::sync::watch;
 const EXIT_SIGNAL: i32 = 128;
 
 /// The process-wide signal watcher. Handlers are never uninstalled, so it must also exit the program between jobs.
-static WATCH: LazyLock<Arc<SignalWatch>> = LazyLock::new(SignalWatch::start);
+static WATCH: LazyLock<Arc<InterruptSignalState>> = LazyLock::new(InterruptSignalState::start);
 
 #[derive(Debug)]
-struct SignalWatch {
+struct InterruptSignalState {
     /// The received signal; `None`: not interrupted.
     signal: watch::Sender<Option<i32>>,
     running: Mutex<usize>,
 }
 
-impl SignalWatch {
+impl InterruptSignalState {
     fn start() -> Arc<Self> {
         let watch = Arc::new(Self { signal: watch::Sender::new(None), running: Mutex::new(0) });
         let kinds = unhandled();

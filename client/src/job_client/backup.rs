@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 use tidemill_model::id::ClusterId;
 use tidemill_proto::{convert, pb};
 
-use super::connections::Stub;
-use super::leader_search::EligibleCoordinators;
+use super::connections::CoordinatorStub;
+use super::leader_search::CallRouting;
 use super::{Error, JobClient};
 
 /// Length of the file's trailer, a digest of the preceding bytes.
@@ -49,8 +49,8 @@ impl JobClient {
             let exists = "the file exists, and may be the only good backup; name another file, or delete it first";
             return Err(Error::File { path: path.display().to_string(), reason: exists.to_owned() });
         }
-        let call = |mut stub: Stub| async move { stub.backup(pb::BackupRequest {}).await };
-        let mut stream = self.ask(EligibleCoordinators::Reader, None, call).await?.into_inner();
+        let call = |mut stub: CoordinatorStub| async move { stub.backup(pb::BackupRequest {}).await };
+        let mut stream = self.ask(CallRouting::Reader, None, call).await?.into_inner();
         let mut file = PartialFile::create(path).map_err(|error| unwritable(path, &error))?;
         let mut info = pb::BackupInfo::default();
         loop {

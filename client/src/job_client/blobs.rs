@@ -10,9 +10,9 @@ use sha2::{Digest, Sha256};
 use tidemill_model::id::BlobId;
 use tidemill_proto::{convert, pb};
 
-use super::connections::Stub;
+use super::connections::CoordinatorStub;
 use super::known_hashes::{FileHashCache, FileIdentity};
-use super::leader_search::EligibleCoordinators;
+use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, Error, JobClient};
 
 /// Chunk size: well below the message limit, but large enough to amortize per-message overhead.
@@ -69,13 +69,14 @@ impl JobClient {
     ///
     /// [`Error::NotFound`] when no coordinator has the blob.
     pub async fn get_blob(&self, id: BlobId) -> Result<Bytes, Error> {
-        let call = |stub: Stub| download(stub, id);
-        self.ask(EligibleCoordinators::Anyone, None, call).await
+        let call = |stub: CoordinatorStub| download(stub, id);
+        self.ask(CallRouting::Anyone, None, call).await
     }
 
     async fn has_blob(&self, id: BlobId) -> Result<bool, Error> {
-        let call = |mut stub: Stub| async move { stub.has_blob(pb::BlobId { id: convert::blob_bytes(id) }).await };
-        Ok(self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().exists)
+        let call =
+            |mut stub: CoordinatorStub| async move { stub.has_blob(pb::BlobId { id: convert::blob_bytes(id) }).await };
+        Ok(self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().exists)
     }
 
     async fn put(&self, id: BlobId, source: BlobSource) -> Result<BlobId, Error> {
@@ -86,44 +87,44 @@ impl JobClient {
         if let BlobSource::File(path) = &source {
             File::open(path).map_err(|error| unreadable(path, &error))?;
         }
-        let call = |mut stub: Stub| {
-            let chunks = stream::iter(UploadChunks::new(id, source.clone()));
+        let call = |mut stub: CoordinatorStub| {
+            let chunks = stream::iter(UploadChunkIterator::new(id, source.clone()));
             async move { stub.put_blob(chunks).await }
         };
-        self.ask(EligibleCoordinators::Upload, None, call).await?;
+        self.ask(CallRouting::Upload, None, call).await?;
         Ok(id)
     }
 }
 
 /// Chunks of an upload; the first carries the id. A read error truncates the upload, which then fails the hash check.
-struct UploadChunks {
+struct UploadChunkIterator {
     id: Option<BlobId>,
-    rest: RemainingBytes,
+    rest: UploadReader,
 }
 
-enum RemainingBytes {
+enum UploadReader {
     Memory(Bytes),
     File(Option<File>),
 }
 
-impl UploadChunks {
+impl UploadChunkIterator {
     fn new(id: BlobId, source: BlobSource) -> Self {
         let rest = match source {
-            BlobSource::Memory(bytes) => RemainingBytes::Memory(bytes),
-            BlobSource::File(path) => RemainingBytes::File(File::open(path).ok()),
+            BlobSource::Memory(bytes) => UploadReader::Memory(bytes),
+            BlobSource::File(path) => UploadReader::File(File::open(path).ok()),
         };
         Self { id: Some(id), rest }
     }
 }
 
-impl Iterator for UploadChunks {
+impl Iterator for UploadChunkIterator {
     type Item = pb::BlobChunk;
 
     fn next(&mut self) -> Option<pb::BlobChunk> {
         let data = match &mut self.rest {
-            RemainingBytes::Memory(bytes) => bytes.split_to(bytes.len().min(CHUNK_BYTES)),
-            RemainingBytes::File(None) => Bytes::new(),
-            RemainingBytes::File(Some(file)) => {
+            UploadReader::Memory(bytes) => bytes.split_to(bytes.len().min(CHUNK_BYTES)),
+            UploadReader::File(None) => Bytes::new(),
+            UploadReader::File(Some(file)) => {
                 let mut chunk = Vec::with_capacity(CHUNK_BYTES);
                 let limit = u64::try_from(CHUNK_BYTES).expect("usize fits u64");
                 match Read::take(file, limit).read_to_end(&mut chunk) {
@@ -140,7 +141,7 @@ impl Iterator for UploadChunks {
     }
 }
 
-async fn download(mut stub: Stub, id: BlobId) -> Result<Bytes, tonic::Status> {
+async fn download(mut stub: CoordinatorStub, id: BlobId) -> Result<Bytes, tonic::Status> {
     let mut chunks = stub.get_blob(pb::BlobId { id: convert::blob_bytes(id) }).await?.into_inner();
     let mut bytes = Vec::new();
     while let Some(chunk) = chunks.message().await? {

@@ -4,8 +4,8 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use tidemill_model::id::ClusterId;
 use tidemill_proto::{convert, pb};
 
-use super::connections::{CallFailureKind, Stub};
-use super::leader_search::{EligibleCoordinators, LeaderSearch, RetryableFailure};
+use super::connections::{CallFailureKind, CoordinatorStub};
+use super::leader_search::{CallRouting, LeaderSearch, RetryableFailure};
 use super::{ANSWER_TIMEOUT, ATTACH_PAUSE_MAX, ClusterStatus, Error, JobClient, pause};
 use crate::clock;
 
@@ -98,8 +98,8 @@ impl JobClient {
         let search = LeaderSearch::new(first, None, 0);
         let request =
             pb::InitClusterRequest { coordinators: u32::try_from(self.coordinators.len()).unwrap_or(u32::MAX) };
-        let call = |mut stub: Stub| async move { stub.init_cluster(request).await };
-        let answer = self.search(search, EligibleCoordinators::Anyone, None, call).await?.into_inner();
+        let call = |mut stub: CoordinatorStub| async move { stub.init_cluster(request).await };
+        let answer = self.search(search, CallRouting::Anyone, None, call).await?.into_inner();
         convert::cluster_id(&answer.cluster_id, "InitClusterResponse.cluster_id")
             .map_err(|error| self.malformed(&error))
     }
@@ -123,8 +123,9 @@ impl JobClient {
     }
 
     async fn status_at(&self, address: &str, forwarded: bool) -> Result<ClusterStatus, Error> {
-        let call = |mut stub: Stub| async move { stub.cluster_status(pb::ClusterStatusRequest::default()).await };
-        match self.try_one(EligibleCoordinators::Leader, (address, forwarded), Some(ANSWER_TIMEOUT), &call).await {
+        let call =
+            |mut stub: CoordinatorStub| async move { stub.cluster_status(pb::ClusterStatusRequest::default()).await };
+        match self.try_one(CallRouting::Leader, (address, forwarded), Some(ANSWER_TIMEOUT), &call).await {
             Ok(answer) => ClusterStatus::try_from(answer.into_inner()).map_err(|error| self.malformed(&error)),
             Err(CallFailureKind::Final(error)) => Err(error),
             Err(CallFailureKind::Next(refusal)) => {

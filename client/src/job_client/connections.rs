@@ -15,7 +15,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use super::error::Error;
-use super::leader_search::{EligibleCoordinators, RetryableFailure};
+use super::leader_search::{CallRouting, RetryableFailure};
 
 /// Long enough for a live host, but short enough that a dead host does not stall the leader search.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -29,14 +29,14 @@ const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(crate) type Transport = InterceptedService<Channel, MetadataInterceptor>;
 
 /// A client of one coordinator. It dereferences to the `Client` service.
-pub(crate) struct Stub {
+pub(crate) struct CoordinatorStub {
     client: ClientClient<Transport>,
     /// For the port's other services.
     #[cfg(feature = "cli")]
     pub(super) transport: Transport,
 }
 
-impl Deref for Stub {
+impl Deref for CoordinatorStub {
     type Target = ClientClient<Transport>;
 
     fn deref(&self) -> &Self::Target {
@@ -44,7 +44,7 @@ impl Deref for Stub {
     }
 }
 
-impl DerefMut for Stub {
+impl DerefMut for CoordinatorStub {
     fn deref_mut(&mut self) -> &mut Self::Target {
         &mut self.client
     }
@@ -114,7 +114,7 @@ impl Connections {
     }
 
     /// Returns a stub for `address`, which connects on the first call.
-    pub(crate) fn stub(&self, address: &str, route: CallOptions) -> Result<Stub, RetryableFailure> {
+    pub(crate) fn stub(&self, address: &str, route: CallOptions) -> Result<CoordinatorStub, RetryableFailure> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = channels.get(address).filter(|_| !route.upload) {
             return Ok(self.stub_over(channel.clone(), route));
@@ -140,12 +140,12 @@ impl Connections {
         endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true).connect_lazy()
     }
 
-    fn stub_over(&self, channel: Channel, route: CallOptions) -> Stub {
+    fn stub_over(&self, channel: Channel, route: CallOptions) -> CoordinatorStub {
         let transport = InterceptedService::new(
             channel,
             MetadataInterceptor { forwarded: route.forwarded, ..self.metadata.clone() },
         );
-        Stub {
+        CoordinatorStub {
             #[cfg(feature = "cli")]
             transport: transport.clone(),
             client: ClientClient::new(transport)
@@ -156,7 +156,7 @@ impl Connections {
 }
 
 /// Classifies a failed call. A status without Tidemill's error detail comes from the transport.
-pub(crate) fn judge(audience: EligibleCoordinators, coordinator: &str, status: &tonic::Status) -> CallFailureKind {
+pub(crate) fn judge(audience: CallRouting, coordinator: &str, status: &tonic::Status) -> CallFailureKind {
     let message = status.message().to_owned();
     let Some(detail) = convert::error_detail(status) else {
         return judge_transport(coordinator, status);
@@ -170,18 +170,16 @@ pub(crate) fn judge(audience: EligibleCoordinators, coordinator: &str, status: &
         }
         pb::ErrorKind::NotInitialized => CallFailureKind::Next(RetryableFailure::NotInitialized),
         pb::ErrorKind::NotFound => match audience {
-            EligibleCoordinators::Leader | EligibleCoordinators::Upload | EligibleCoordinators::Reader => {
+            CallRouting::Leader | CallRouting::Upload | CallRouting::Reader => {
                 CallFailureKind::Final(Error::NotFound(message))
             }
-            EligibleCoordinators::Anyone => CallFailureKind::Next(RetryableFailure::NotFound(message)),
+            CallRouting::Anyone => CallFailureKind::Next(RetryableFailure::NotFound(message)),
         },
         pb::ErrorKind::Internal | pb::ErrorKind::Unspecified => match audience {
-            EligibleCoordinators::Leader | EligibleCoordinators::Upload => {
+            CallRouting::Leader | CallRouting::Upload => {
                 CallFailureKind::Final(Error::Internal { coordinator: coordinator.to_owned(), message })
             }
-            EligibleCoordinators::Reader | EligibleCoordinators::Anyone => {
-                CallFailureKind::Next(RetryableFailure::Unreachable(message))
-            }
+            CallRouting::Reader | CallRouting::Anyone => CallFailureKind::Next(RetryableFailure::Unreachable(message)),
         },
     }
 }

@@ -16,7 +16,7 @@ const REDIRECTS_PER_ROUND: u32 = 3;
 
 /// Coordinators that can serve a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EligibleCoordinators {
+pub(crate) enum CallRouting {
     /// Only the leader.
     Leader,
     /// Only the leader, and the request may be large.

@@ -7,9 +7,9 @@ use tidemill_model::log::{JobLog, LogPlace};
 use tidemill_proto::{convert, pb};
 
 use super::JobClient;
-use super::connections::Stub;
+use super::connections::CoordinatorStub;
 use super::error::Error;
-use super::leader_search::EligibleCoordinators;
+use super::leader_search::CallRouting;
 
 /// Response timeout, which includes the leader's bounded wait for task managers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,11 +65,11 @@ impl JobClient {
         // During an upgrade, a follower may not implement this call and so cannot redirect to the leader.
         let status = self.leader_status().await?;
         self.remember_leader(status.leader().map(|leader| leader.client_address.clone()));
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = pb::ListLogsRequest { job_id: convert::uuid_bytes(job.0) };
             async move { stub.list_logs(request).await }
         };
-        let answer = self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
+        let answer = self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
         let mut found = JobLogs { logs: Vec::new(), unavailable: Vec::new() };
         for pb::TaskManagerLogs { task_manager, logs, unavailable } in answer.task_managers {
             let task_manager = TaskManagerName(task_manager);
@@ -120,7 +120,7 @@ impl JobClient {
         let mut missing_bytes = from;
         let mut text = Vec::new();
         while offset < end {
-            let call = |mut stub: Stub| {
+            let call = |mut stub: CoordinatorStub| {
                 let request = pb::ReadLogRequest {
                     job_id: convert::uuid_bytes(job.0),
                     task_manager: kept.task_manager.0.clone(),
@@ -128,7 +128,7 @@ impl JobClient {
                 };
                 async move { stub.read_log(request).await }
             };
-            let piece = self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
+            let piece = self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
             if piece.data.is_empty() {
                 break;
             }

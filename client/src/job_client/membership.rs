@@ -6,9 +6,9 @@ use tidemill_proto::pb;
 use tidemill_proto::pb::membership_change::Change;
 
 use super::JobClient;
-use super::connections::Stub;
+use super::connections::CoordinatorStub;
 use super::error::Error;
-use super::leader_search::EligibleCoordinators;
+use super::leader_search::CallRouting;
 use super::{ClusterStatus, NodeStatus};
 
 /// Status of a coordinator, as reported by the leader and by the coordinator itself.
@@ -67,10 +67,9 @@ impl JobClient {
     pub(crate) async fn processes(&self, status: &ClusterStatus) -> Option<pb::ListProcessesResponse> {
         let forwarded = self.forwarded.load(std::sync::atomic::Ordering::Relaxed);
         let members = status.leader().into_iter().chain(&status.nodes).map(|node| node.client_address.clone());
-        let call = |mut stub: Stub| async move { stub.list_processes(pb::ListProcessesRequest {}).await };
+        let call = |mut stub: CoordinatorStub| async move { stub.list_processes(pb::ListProcessesRequest {}).await };
         for address in if forwarded { self.coordinators.clone() } else { members.collect() } {
-            let answer =
-                self.try_one(EligibleCoordinators::Leader, (&address, forwarded), Some(super::ANSWER_TIMEOUT), &call);
+            let answer = self.try_one(CallRouting::Leader, (&address, forwarded), Some(super::ANSWER_TIMEOUT), &call);
             if let Ok(answer) = answer.await {
                 return Some(answer.into_inner());
             }
@@ -126,12 +125,12 @@ impl JobClient {
 
     async fn change_membership(&self, change: Change) -> Result<MembershipChanged, Error> {
         let request = pb::MembershipChange { change: Some(change) };
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
             async move { stub.change_membership(request).await }
         };
         // No timeout: a new member may take long to catch up. The leader aborts if it makes no progress.
-        let changed = self.ask(EligibleCoordinators::Leader, None, call).await?.into_inner();
+        let changed = self.ask(CallRouting::Leader, None, call).await?.into_inner();
         let nodes = changed.nodes.into_iter().map(NodeStatus::from).collect();
         Ok(MembershipChanged { node: NodeId(changed.node_id), name: changed.name, nodes })
     }

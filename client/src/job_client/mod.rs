@@ -41,10 +41,10 @@ use tidemill_proto::{convert, pb};
 pub use tidemill_security::Token;
 
 pub use self::backup::BackupSummary;
-use self::connections::{CallFailureKind, CallOptions, Connections, Stub, judge};
+use self::connections::{CallFailureKind, CallOptions, Connections, CoordinatorStub, judge};
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
-use self::leader_search::{EligibleCoordinators, LeaderSearch, RetryableFailure, SearchStep};
+use self::leader_search::{CallRouting, LeaderSearch, RetryableFailure, SearchStep};
 pub use self::logs::{JobLogs, KeptLog, LogText};
 pub use self::membership::{MemberStatus, MembershipChanged};
 pub use self::once::{Answered, CallError, ChaosAnswer, ChaosOperation, OnceClient};
@@ -137,11 +137,11 @@ impl JobClient {
     /// [`Error::Refused`] when the spec is invalid, or the id is taken by another spec.
     pub async fn submit_job(&self, spec: &JobSpec) -> Result<bool, Error> {
         let spec = pb::JobSpec::from(spec.clone());
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = pb::SubmitJobRequest { spec: Some(spec.clone()) };
             async move { stub.submit_job(request).await }
         };
-        Ok(self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().created)
+        Ok(self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().created)
     }
 
     /// Submits a job unless the key has one. Returns the key's job, with its status if it has ended.
@@ -156,11 +156,11 @@ impl JobClient {
             key: key.to_owned(),
             digest: digest.to_vec().into(),
         };
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
             async move { stub.submit_keyed_job(request).await }
         };
-        let answer = self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
+        let answer = self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
         let job = convert::job_id(&answer.job_id, "SubmitKeyedJobResponse.job_id");
         Ok((job.map_err(|error| self.malformed(&error))?, answer.ended))
     }
@@ -189,8 +189,8 @@ impl JobClient {
     ///
     /// [`Error::NotFound`] when there is no such job.
     pub async fn cancel_job(&self, job: JobId) -> Result<(), Error> {
-        let call = |mut stub: Stub| async move { stub.cancel_job(job_request(job)).await };
-        self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?;
+        let call = |mut stub: CoordinatorStub| async move { stub.cancel_job(job_request(job)).await };
+        self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?;
         Ok(())
     }
 
@@ -216,8 +216,8 @@ impl JobClient {
         let mut last: Option<JobDetails> = None;
         let mut heard = clock::now();
         loop {
-            let call = |mut stub: Stub| async move { stub.watch_job(read_request(job)).await };
-            let mut stream = match self.ask(EligibleCoordinators::Reader, Some(ANSWER_TIMEOUT), call).await {
+            let call = |mut stub: CoordinatorStub| async move { stub.watch_job(read_request(job)).await };
+            let mut stream = match self.ask(CallRouting::Reader, Some(ANSWER_TIMEOUT), call).await {
                 Ok(answer) => answer.into_inner(),
                 Err(error) if error.retryable() && clock::now() < heard + WATCH_TIMEOUT => continue,
                 Err(error) => return Err(error),
@@ -234,14 +234,9 @@ impl JobClient {
     }
 
     /// Retries `call` across coordinators until it succeeds, fails permanently or times out.
-    async fn ask<T, F, A>(
-        &self,
-        audience: EligibleCoordinators,
-        answer_timeout: Option<Duration>,
-        call: F,
-    ) -> Result<T, Error>
+    async fn ask<T, F, A>(&self, audience: CallRouting, answer_timeout: Option<Duration>, call: F) -> Result<T, Error>
     where
-        F: Fn(Stub) -> A,
+        F: Fn(CoordinatorStub) -> A,
         A: Future<Output = Result<T, tonic::Status>>,
     {
         let start = fastrand::usize(0..self.coordinators.len().max(1));
@@ -253,12 +248,12 @@ impl JobClient {
     async fn search<T, F, A>(
         &self,
         mut search: LeaderSearch,
-        audience: EligibleCoordinators,
+        audience: CallRouting,
         answer_timeout: Option<Duration>,
         call: F,
     ) -> Result<T, Error>
     where
-        F: Fn(Stub) -> A,
+        F: Fn(CoordinatorStub) -> A,
         A: Future<Output = Result<T, tonic::Status>>,
     {
         let deadline = clock::now() + self.timeout;
@@ -276,10 +271,10 @@ impl JobClient {
                     self.forwarded.fetch_or(search.forwarded, Ordering::Relaxed);
                     match audience {
                         // Remembering a follower is harmless: it redirects leader-only calls.
-                        EligibleCoordinators::Leader | EligibleCoordinators::Upload | EligibleCoordinators::Reader => {
+                        CallRouting::Leader | CallRouting::Upload | CallRouting::Reader => {
                             self.remember_leader(Some(address))
                         }
-                        EligibleCoordinators::Anyone => {}
+                        CallRouting::Anyone => {}
                     }
                     return Ok(value);
                 }
@@ -291,18 +286,18 @@ impl JobClient {
 
     async fn try_one<T, F, A>(
         &self,
-        audience: EligibleCoordinators,
+        audience: CallRouting,
         (address, forwarded): (&str, bool),
         answer_timeout: Option<Duration>,
         call: &F,
     ) -> Result<T, CallFailureKind>
     where
-        F: Fn(Stub) -> A,
+        F: Fn(CoordinatorStub) -> A,
         A: Future<Output = Result<T, tonic::Status>>,
     {
         let stub = self
             .connections
-            .stub(address, CallOptions { forwarded, upload: audience == EligibleCoordinators::Upload })
+            .stub(address, CallOptions { forwarded, upload: audience == CallRouting::Upload })
             .map_err(CallFailureKind::Next)?;
         let answer = match answer_timeout {
             None => call(stub).await,
@@ -324,7 +319,7 @@ impl JobClient {
             Ok(None) => Ok(None),
             Err(status) => {
                 let leader = self.remembered_leader().unwrap_or_default();
-                match judge(EligibleCoordinators::Leader, &leader, &status) {
+                match judge(CallRouting::Leader, &leader, &status) {
                     CallFailureKind::Final(error) => Err(error),
                     CallFailureKind::Next(RetryableFailure::NotLeader { leader }) => {
                         self.remember_leader(leader);

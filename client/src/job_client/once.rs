@@ -8,7 +8,7 @@ use tidemill_model::id::JobId;
 use tidemill_model::job::JobSpec;
 use tidemill_proto::{convert, pb};
 
-use super::connections::{Connections, Stub};
+use super::connections::{Connections, CoordinatorStub};
 use super::leader_search::RetryableFailure;
 use super::{JobDetails, JobSummary, job_request, read_request};
 
@@ -177,7 +177,7 @@ impl OnceClient {
         Ok(Answered { log_index: answer.log_index, value })
     }
 
-    async fn call<T, A>(&self, call: impl FnOnce(Stub) -> A) -> Result<T, CallError>
+    async fn call<T, A>(&self, call: impl FnOnce(CoordinatorStub) -> A) -> Result<T, CallError>
     where
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tidemill_model::id::{JobId, NodeId};
 use tidemill_proto::{convert, pb};
 
-use super::connections::Stub;
+use super::connections::CoordinatorStub;
 use super::error::Error;
-use super::leader_search::EligibleCoordinators;
+use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, JobClient};
 use super::{JobDetails, JobSummary};
 
@@ -47,10 +47,10 @@ impl FromStr for Consistency {
 }
 
 impl Consistency {
-    pub(super) fn audience(self) -> EligibleCoordinators {
+    pub(super) fn audience(self) -> CallRouting {
         match self {
-            Self::Linearizable | Self::Lease => EligibleCoordinators::Reader,
-            Self::Stale => EligibleCoordinators::Anyone,
+            Self::Linearizable | Self::Lease => CallRouting::Reader,
+            Self::Stale => CallRouting::Anyone,
         }
     }
 
@@ -108,7 +108,7 @@ impl JobClient {
     pub async fn read_job(&self, job: JobId, consistency: Consistency) -> Result<Read<JobDetails>, Error> {
         let request =
             pb::ReadJobRequest { id: convert::uuid_bytes(job.0), consistency: consistency.wire(), with_figures: true };
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
             async move { stub.get_job(request).await }
         };
@@ -125,7 +125,7 @@ impl JobClient {
     /// When no coordinator can answer.
     pub async fn read_jobs(&self, consistency: Consistency) -> Result<Read<Vec<JobSummary>>, Error> {
         let request = pb::ListJobsRequest { consistency: consistency.wire() };
-        let call = |mut stub: Stub| async move { stub.list_jobs(request).await };
+        let call = |mut stub: CoordinatorStub| async move { stub.list_jobs(request).await };
         let answer = self.ask(consistency.audience(), Some(ANSWER_TIMEOUT), call).await?.into_inner();
         let jobs: Result<_, _> = answer.jobs.into_iter().map(JobSummary::try_from).collect();
         let value = jobs.map_err(|error| self.malformed(&error))?;

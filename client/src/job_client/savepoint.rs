@@ -12,7 +12,7 @@ use tidemill_model::time::Timestamp;
 use tidemill_proto::{convert, pb};
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
-use super::{ANSWER_TIMEOUT, Consistency, EligibleCoordinators, Error, JobClient, JobDetails, Stub};
+use super::{ANSWER_TIMEOUT, CallRouting, Consistency, CoordinatorStub, Error, JobClient, JobDetails};
 
 /// Maximum polling interval while waiting for a savepoint.
 const LOOK: Duration = Duration::from_millis(50);
@@ -126,7 +126,7 @@ impl JobClient {
         let checkpoint = checkpoint.map(|checkpoint| checkpoint.0);
         let request = pb::ReadSavepointRequest { job_id: convert::uuid_bytes(job.0), checkpoint };
         let audience = Consistency::Linearizable.audience();
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
             async move { stub.get_savepoint(request).await }
         };
@@ -157,11 +157,11 @@ impl JobClient {
         let taken = loop {
             // Resend on every poll, because a leader change loses the request. Resending a fulfilled request has no
             // effect.
-            let call = |mut stub: Stub| {
+            let call = |mut stub: CoordinatorStub| {
                 let request = request.clone();
                 async move { stub.trigger_savepoint(request).await }
             };
-            self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?;
+            self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?;
             super::pause(LOOK).await;
             let newest = self.get_savepoint(job).await?;
             if newest.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.checkpoint > before) {
@@ -185,11 +185,11 @@ impl JobClient {
             StopMode::Drain => pb::stop_job_request::Mode::Drain,
         };
         let request = pb::StopJobRequest { job_id: convert::uuid_bytes(job.0), mode: mode.into() };
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
             async move { stub.stop_job(request).await }
         };
-        self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?;
+        self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?;
         Ok(())
     }
 

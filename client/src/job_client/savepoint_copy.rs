@@ -8,7 +8,7 @@ use tidemill_storage::CheckpointStorage;
 use uuid::Uuid;
 
 use super::{
-    ANSWER_TIMEOUT, EligibleCoordinators, Error, JobClient, JobSavepoint, SavepointError, Stub, TakenSavepoint,
+    ANSWER_TIMEOUT, CallRouting, CoordinatorStub, Error, JobClient, JobSavepoint, SavepointError, TakenSavepoint,
 };
 
 /// Lease duration. Allows for a paused client or a search for a new leader.
@@ -68,10 +68,10 @@ impl JobClient {
             copy_id: convert::uuid_bytes(copy),
             keep_ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         };
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
             async move { stub.keep_savepoint(request).await }
         };
-        self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
+        self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
 }

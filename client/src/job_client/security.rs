@@ -8,8 +8,8 @@ use tidemill_proto::pb::security_client::SecurityClient;
 use tidemill_proto::{convert, pb};
 use tidemill_security::{Token, clock, digest};
 
-use super::connections::{Stub, Transport};
-use super::leader_search::EligibleCoordinators;
+use super::connections::{CoordinatorStub, Transport};
+use super::leader_search::CallRouting;
 use super::{Error, JobClient};
 
 /// The leader's view of the cluster's security. `security.proto` describes the fields.
@@ -66,8 +66,8 @@ impl JobClient {
     where
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let call = |stub: Stub| call(SecurityClient::new(stub.transport), request.clone());
-        Ok(self.ask(EligibleCoordinators::Leader, None, call).await?.into_inner())
+        let call = |stub: CoordinatorStub| call(SecurityClient::new(stub.transport), request.clone());
+        Ok(self.ask(CallRouting::Leader, None, call).await?.into_inner())
     }
 
     pub(crate) async fn security_status(&self) -> Result<SecurityStatus, Error> {

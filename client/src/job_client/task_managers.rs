@@ -4,9 +4,9 @@ use tidemill_model::id::{TaskManagerId, TaskManagerName};
 use tidemill_proto::{convert, pb};
 
 use super::TaskManagerStatus;
-use super::connections::Stub;
+use super::connections::CoordinatorStub;
 use super::error::Error;
-use super::leader_search::EligibleCoordinators;
+use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, JobClient};
 
 /// The task manager whose drain status was set.
@@ -56,11 +56,11 @@ impl JobClient {
     }
 
     async fn set_draining(&self, task_manager: &str, draining: bool) -> Result<DrainingSet, Error> {
-        let call = |mut stub: Stub| {
+        let call = |mut stub: CoordinatorStub| {
             let request = pb::SetDrainingRequest { task_manager: task_manager.to_owned(), draining };
             async move { stub.set_draining(request).await }
         };
-        let set = self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
+        let set = self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
         let id = convert::task_manager_id(&set.id, "DrainingSet.id").map_err(|error| self.malformed(&error))?;
         Ok(DrainingSet { id, name: TaskManagerName(set.name) })
     }

@@ -241,7 +241,7 @@ where
         F: FnMut(P::Out) -> T + Clone + Send + Sync + 'static,
         G: FnMut(Q::Out) -> T + Clone + Send + Sync + 'static,
     {
-        self.process(CoMap { left, right }).name("Co-Map")
+        self.process(CoMapAdapter { left, right }).name("Co-Map")
     }
 
     /// Applies a function to the records of both streams, with access to keyed state, timers and side outputs.
@@ -333,12 +333,12 @@ pub(super) type TwoInputs<P, S, Q, U, F> = KeyedProcess<Either<<P as Pipe>::Out,
 
 /// Adapts two map functions to `KeyedCoProcessFunction`.
 #[derive(Clone)]
-struct CoMap<F, G> {
+struct CoMapAdapter<F, G> {
     left: F,
     right: G,
 }
 
-impl<K, L, R, T, F, G> KeyedCoProcessFunction<K, L, R> for CoMap<F, G>
+impl<K, L, R, T, F, G> KeyedCoProcessFunction<K, L, R> for CoMapAdapter<F, G>
 where
     K: Key,
     T: Data,

@@ -20,7 +20,7 @@ type Split<A, B> = Either<<A as Source>::Split, <B as Source>::Split>;
 
 /// The numbers of a subtask's unfinished splits of each source, in the order of their turns.
 #[derive(Default)]
-struct SplitQueues {
+struct PendingSplitQueues {
     queues: [VecDeque<u64>; 2],
     opened: u64,
     /// The number of splits that have had their turn.
@@ -32,11 +32,11 @@ struct SplitQueues {
 pub struct Sequence<A, B> {
     first: A,
     second: B,
-    turns: Arc<Mutex<SplitQueues>>,
+    turns: Arc<Mutex<PendingSplitQueues>>,
 }
 
 impl<A, B> Sequence<A, B> {
-    fn turns(&self) -> MutexGuard<'_, SplitQueues> {
+    fn turns(&self) -> MutexGuard<'_, PendingSplitQueues> {
         self.turns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

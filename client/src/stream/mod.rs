@@ -76,7 +76,7 @@ pub use window::{
 };
 pub use with_state::{StateFunction, StatefulStream, WithState};
 
-pub(crate) use test::LastOperator;
+pub(crate) use test::SinkUpstreamOperator;
 
 /// A stream of records of type `P::Out`.
 ///

@@ -10,7 +10,7 @@ use super::DataStream;
 use crate::environment::Environment;
 
 /// The last operator before a test sink, retained for attaching side outputs.
-pub(crate) struct LastOperator {
+pub(crate) struct SinkUpstreamOperator {
     vertex: VertexIndex,
     operator: OperatorIndex,
 }
@@ -29,8 +29,12 @@ impl Environment {
     }
 
     /// Returns a side output of the operator at `end`.
-    pub(crate) fn side_output_at<T: Data>(&self, end: &LastOperator, tag: &OutputTag<T>) -> DataStream<Input<T>> {
-        let LastOperator { vertex, operator } = *end;
+    pub(crate) fn side_output_at<T: Data>(
+        &self,
+        end: &SinkUpstreamOperator,
+        tag: &OutputTag<T>,
+    ) -> DataStream<Input<T>> {
+        let SinkUpstreamOperator { vertex, operator } = *end;
         DataStream { environment: self.clone(), pipe: Input::<T>::new(), vertex, operator }.side_output(tag)
     }
 }
@@ -41,7 +45,7 @@ impl<P: Pipe> DataStream<P> {
     }
 
     /// Ends the stream in a sink that records events for a test.
-    pub(crate) fn observe(self, sink: TestOutputSink<P::Out>) -> LastOperator {
+    pub(crate) fn observe(self, sink: TestOutputSink<P::Out>) -> SinkUpstreamOperator {
         let Self { environment, pipe, vertex, operator } = self;
         environment.build(|builder| {
             let types = vec![std::any::type_name::<P::Out>().to_owned()];
@@ -49,6 +53,6 @@ impl<P: Pipe> DataStream<P> {
             builder.mark_needs_time(sink_operator);
             builder.end_in_sink(vertex, pipe, sink);
         });
-        LastOperator { vertex, operator }
+        SinkUpstreamOperator { vertex, operator }
     }
 }

@@ -9,7 +9,7 @@ use super::DataStream;
 use crate::{Collector, Counter, Data, OutputTag, Pipe, ProcessContext, ProcessFunction, UserError, permanent};
 
 #[derive(Clone)]
-enum OnError<T> {
+enum MapErrorPolicy<T> {
     Fail,
     Skip(Counter),
     Divert(OutputTag<(T, String)>),
@@ -19,7 +19,7 @@ enum OnError<T> {
 #[derive(Clone)]
 pub struct TryMap<T, F> {
     function: F,
-    on_error: OnError<T>,
+    on_error: MapErrorPolicy<T>,
 }
 
 impl<T: Data, U: Data, E: Display, F> ProcessFunction<T> for TryMap<T, F>
@@ -37,9 +37,9 @@ where
     ) -> Result<(), UserError> {
         match ((self.function)(&record), &self.on_error) {
             (Ok(mapped), _) => out.emit(mapped),
-            (Err(_), OnError::Skip(counter)) => counter.add(1),
-            (Err(error), OnError::Divert(tag)) => context.output(tag, (record, format!("{error:#}"))),
-            (Err(error), OnError::Fail) => {
+            (Err(_), MapErrorPolicy::Skip(counter)) => counter.add(1),
+            (Err(error), MapErrorPolicy::Divert(tag)) => context.output(tag, (record, format!("{error:#}"))),
+            (Err(error), MapErrorPolicy::Fail) => {
                 let advice = "skip_errors or divert_errors lets the job go on";
                 return Err(permanent(format!("cannot map the record {}: {error:#}; {advice}", record_text(&record))));
             }
@@ -68,7 +68,7 @@ impl<P: Pipe> DataStream<P> {
     where
         F: FnMut(&P::Out) -> Result<U, E> + Clone + Send + Sync + 'static,
     {
-        self.fork("Try Map", TryMap { function, on_error: OnError::Fail })
+        self.fork("Try Map", TryMap { function, on_error: MapErrorPolicy::Fail })
     }
 }
 
@@ -85,13 +85,13 @@ impl<P: Pipe, F> DataStream<Process<P, TryMap<P::Out, F>>> {
     /// # }
     /// ```
     pub fn skip_errors(mut self, counter: Counter) -> Self {
-        self.pipe.function_mut().on_error = OnError::Skip(counter);
+        self.pipe.function_mut().on_error = MapErrorPolicy::Skip(counter);
         self
     }
 
     /// Sends the records for which [`try_map`](Self::try_map) fails to a side output, each with its error's text.
     pub fn divert_errors(mut self, tag: &OutputTag<(P::Out, String)>) -> Self {
-        self.pipe.function_mut().on_error = OnError::Divert(tag.clone());
+        self.pipe.function_mut().on_error = MapErrorPolicy::Divert(tag.clone());
         self
     }
 }

@@ -3,7 +3,7 @@
 use tidemill_dataflow::record::Data;
 
 use super::{TestEvent, TestInput, TestJob, TestOutput, TestStream};
-use crate::stream::{DataStream, LastOperator};
+use crate::stream::{DataStream, SinkUpstreamOperator};
 use crate::{Error, OutputTag, Pipe, RuntimeMode};
 
 /// A test harness for an operator or pipeline with one input and one output.
@@ -50,7 +50,7 @@ use crate::{Error, OutputTag, Pipe, RuntimeMode};
 pub struct TestHarness<T, U> {
     job: TestJob,
     input: TestInput<T>,
-    end: LastOperator,
+    end: SinkUpstreamOperator,
     output: TestOutput<U>,
 }
 

@@ -9,7 +9,7 @@ use tidemill_dataflow::record::ControlElement;
 use tidemill_dataflow::support::counter::Counters;
 
 use super::TestOutput;
-use crate::stream::{DataStream, LastOperator};
+use crate::stream::{DataStream, SinkUpstreamOperator};
 use crate::{Data, Environment, Error, Pipe, RuntimeMode, savepoint, submission};
 
 /// A stream of test input.
@@ -204,7 +204,7 @@ impl TestJob {
         self.end(stream).1
     }
 
-    pub(super) fn end<P: Pipe>(&mut self, stream: DataStream<P>) -> (LastOperator, TestOutput<P::Out>) {
+    pub(super) fn end<P: Pipe>(&mut self, stream: DataStream<P>) -> (SinkUpstreamOperator, TestOutput<P::Out>) {
         let (sink, observations) = self.bench().output(stream.end_parallelism());
         (stream.observe(sink), TestOutput { observations })
     }

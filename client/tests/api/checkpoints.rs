@@ -8,13 +8,13 @@ use tempfile::TempDir;
 use tidemill::{Environment, Error};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum JobEnding {
+enum JobEndMode {
     AfterAllNumbers,
     ByPanic,
 }
 
 /// Runs a job that counts many keys, with a checkpoint every few milliseconds.
-fn run(folder: &Path, end: JobEnding, settings: &[&str]) -> Result<(), Error> {
+fn run(folder: &Path, end: JobEndMode, settings: &[&str]) -> Result<(), Error> {
     let directory = format!("execution.checkpointing.dir=file://{}", folder.display());
     let usual = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=5 ms"];
     let settings = settings.iter().copied().chain(usual).chain([directory.as_str()]);
@@ -22,9 +22,9 @@ fn run(folder: &Path, end: JobEnding, settings: &[&str]) -> Result<(), Error> {
     let folder = folder.to_owned();
     let mut described = BTreeSet::new();
     let numbers = match end {
-        JobEnding::AfterAllNumbers => 40_000,
+        JobEndMode::AfterAllNumbers => 40_000,
         // The input must outlast the checkpoints, however slow they are.
-        JobEnding::ByPanic => u64::MAX,
+        JobEndMode::ByPanic => u64::MAX,
     };
     env.generate_sequence(0..numbers, Some(100_000))
         .uid("numbers")
@@ -34,7 +34,7 @@ fn run(folder: &Path, end: JobEnding, settings: &[&str]) -> Result<(), Error> {
         .sum(|(_, count)| count)
         .uid("counts")
         .for_each(move |(key, _)| {
-            if key == 0 && end == JobEnding::ByPanic {
+            if key == 0 && end == JobEndMode::ByPanic {
                 // Each checkpoint completes after its metadata is written and before the next checkpoint's metadata is
                 // written.
                 described.extend(files(&folder).into_iter().filter(|file| file.ends_with("_metadata")));
@@ -57,7 +57,7 @@ fn a_job_that_has_finished_leaves_no_file_of_a_checkpoint() {
     let folder = TempDir::new().unwrap();
     run(
         folder.path(),
-        JobEnding::AfterAllNumbers,
+        JobEndMode::AfterAllNumbers,
         &["execution.checkpointing.externalized-checkpoint-retention=retain-on-cancellation"],
     )
     .unwrap();
@@ -70,12 +70,12 @@ fn failed_job_retains_its_newest_checkpoint_unless_disabled() {
     let [always, unless_cancelled] = ["retain", "delete"].map(|what| format!("{retain}={what}-on-cancellation"));
     for kept in [&[][..], &[always.as_str()], &[unless_cancelled.as_str()]] {
         let folder = TempDir::new().unwrap();
-        run(folder.path(), JobEnding::ByPanic, kept).unwrap_err();
+        run(folder.path(), JobEndMode::ByPanic, kept).unwrap_err();
         assert!(!files(folder.path()).is_empty(), "{kept:?}");
     }
     let folder = TempDir::new().unwrap();
     let nothing = format!("{retain}=no-externalized-checkpoints");
-    run(folder.path(), JobEnding::ByPanic, &["execution.checkpointing.num-retained=3", &nothing]).unwrap_err();
+    run(folder.path(), JobEndMode::ByPanic, &["execution.checkpointing.num-retained=3", &nothing]).unwrap_err();
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
@@ -83,7 +83,7 @@ fn failed_job_retains_its_newest_checkpoint_unless_disabled() {
 fn unusable_checkpoint_folder_fails_the_submission() {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join("file"), "").unwrap();
-    let error = run(&folder.path().join("file/checkpoints"), JobEnding::AfterAllNumbers, &[]).unwrap_err().to_string();
+    let error = run(&folder.path().join("file/checkpoints"), JobEndMode::AfterAllNumbers, &[]).unwrap_err().to_string();
     assert!(
         error.contains("submit job") && error.contains("file/checkpoints") && error.contains("make the folder"),
         "{error}"

@@ -113,9 +113,9 @@ fn an_aggregate_before_a_window_is_refused_in_batch_mode() {
 }
 
 #[derive(Clone)]
-pub(crate) struct TimerPerRecord;
+pub(crate) struct WatermarkPerRecordGenerator;
 
-impl tidemill::WatermarkGenerator<Row> for TimerPerRecord {
+impl tidemill::WatermarkGenerator<Row> for WatermarkPerRecordGenerator {
     fn on_record(&mut self, _: &Row, time: i64) -> Option<i64> {
         Some(time)
     }
@@ -130,7 +130,8 @@ fn records_of_unread_side_outputs_are_counted() {
     let env = environment("streaming", 1);
     let rows = env.from_collection(vec![(500, 1), (0, 1), (700, -1)]);
     let rows = rows.try_map(|row| u8::try_from(row.1).map(|_| *row)).divert_errors(&OutputTag::new("bad"));
-    let rows = rows.assign_timestamps_and_watermarks(WatermarkStrategy::new(|row: &Row| row.0, TimerPerRecord));
+    let rows =
+        rows.assign_timestamps_and_watermarks(WatermarkStrategy::new(|row: &Row| row.0, WatermarkPerRecordGenerator));
     let counts = rows.window_all(Windows::tumbling(ms(100))).late_output(&OutputTag::new("late")).count();
     counts.side_output(&OutputTag::<Row>::new("Late")).discard();
     counts.discard();

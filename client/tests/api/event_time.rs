@@ -19,9 +19,9 @@ const MINUTE: i64 = 60_000;
 
 /// Emits reminders 10, 30 and 60 minutes after an order. Each timer registers the next.
 #[derive(Clone)]
-struct ReminderTimers;
+struct ReminderFunction;
 
-impl KeyedProcessFunction<i64, i64> for ReminderTimers {
+impl KeyedProcessFunction<i64, i64> for ReminderFunction {
     type Out = i64;
 
     fn process(
@@ -65,7 +65,7 @@ fn chained_timers_stop_at_the_last_event_time() {
         let orders =
             env.generate_sequence(0..ORDERS as u64, rate).map(|number| i64::try_from(number).unwrap() * MINUTE);
         let orders = orders.assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(|time: &i64| *time));
-        let reminders = orders.key_by(|time| *time).process(ReminderTimers).collect();
+        let reminders = orders.key_by(|time| *time).process(ReminderFunction).collect();
         let result = env.execute("reminders").unwrap();
         let reminders = result.collected(&reminders).unwrap();
         let counts = expected.map(|(age, _)| (age, reminders.iter().filter(|other| **other == age).count()));

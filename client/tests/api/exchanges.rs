@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidemill::{Environment, WatermarkStrategy, Windows};
 
-use crate::recovery::FailOnce;
+use crate::recovery::FailOnceFunction;
 use crate::rows::{environment, ms};
 
 /// More channels than one word of a gate's bits has.
@@ -46,7 +46,7 @@ fn the_last_records_arrive_without_watermarks() {
 /// Counts numbers through two wide exchanges. Returns false if the input ended before the failure.
 fn fails_and_recovers(is_unaligned: bool, rate: u64) -> bool {
     let folder = tempfile::tempdir().unwrap();
-    let fail_once = FailOnce { checkpoints: folder.path().to_owned(), has_failed: Arc::default() };
+    let fail_once = FailOnceFunction { checkpoints: folder.path().to_owned(), has_failed: Arc::default() };
     let builder = Environment::builder()
         .parallelism(20)
         .option("execution.runtime-mode", "streaming")
@@ -75,7 +75,7 @@ fn a_failure_loses_and_repeats_nothing() {
 fn thousands_of_subtasks_checkpoint_and_restart() {
     let fails_once = |rate: u64| {
         let folder = tempfile::tempdir().unwrap();
-        let fail_once = FailOnce { checkpoints: folder.path().to_owned(), has_failed: Arc::default() };
+        let fail_once = FailOnceFunction { checkpoints: folder.path().to_owned(), has_failed: Arc::default() };
         let builder = Environment::builder().checkpoints(ms(200), folder.path().to_str().unwrap()).parallelism(2_000);
         let builder =
             builder.option("execution.runtime-mode", "streaming").option("restart-strategy.type", "fixed-delay");

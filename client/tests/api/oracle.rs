@@ -26,9 +26,9 @@ impl SplitMix64 {
     }
 }
 
-struct ReproCommandGuard<'a>(&'a str, u64);
+struct SeedPrintingPanicGuard<'a>(&'a str, u64);
 
-impl Drop for ReproCommandGuard<'_> {
+impl Drop for SeedPrintingPanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("REPRODUCE WITH: SEED={} cargo test -p tidemill --test oracle {}", self.1, self.0);
@@ -40,7 +40,7 @@ impl Drop for ReproCommandGuard<'_> {
 fn with_seeds(name: &str, test: impl Fn(&mut SplitMix64, &Environment, RuntimeMode)) {
     let given = std::env::var("SEED").ok().map(|seed| seed.parse().expect("SEED is a number"));
     for seed in given.map_or(0..SEEDS, |seed| seed..seed + 1) {
-        let _reproduction = ReproCommandGuard(name, seed);
+        let _reproduction = SeedPrintingPanicGuard(name, seed);
         let parallelism = (1 + seed % 4).to_string();
         let env = Environment::with_arguments(["-p", &parallelism]).unwrap();
         let mode = if seed / 4 % 2 == 0 { RuntimeMode::Streaming } else { RuntimeMode::Batch };

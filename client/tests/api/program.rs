@@ -21,9 +21,9 @@ const OUTPUT_VARIABLE: &str = "TIDEMILL_TEST_CHILD_OUTPUT";
 const ENDED_BY_ITSELF: i32 = 7;
 
 #[derive(Clone)]
-struct FailOnce;
+struct FailOnceFunction;
 
-impl ProcessFunction<u64> for FailOnce {
+impl ProcessFunction<u64> for FailOnceFunction {
     type Out = u64;
 
     fn process(&mut self, number: u64, _: &mut ProcessContext<'_>, out: &mut Collector<u64>) -> Result<(), UserError> {
@@ -59,7 +59,7 @@ fn child_process_entry_point() {
             long().write_as_text(output);
             env.execute("numbers").unwrap();
         }
-        "fails once" => drop(env.generate_sequence(0..3, None).process(FailOnce).write_as_text(output)),
+        "fails once" => drop(env.generate_sequence(0..3, None).process(FailOnceFunction).write_as_text(output)),
         _ => drop(env.generate_sequence(0..3, None).write_as_text(output)),
     }
     env.execute("numbers").unwrap();

@@ -19,12 +19,12 @@ const KEYS: u64 = 7;
 
 /// Forwards records, and fails once after a checkpoint file appears.
 #[derive(Clone)]
-pub(crate) struct FailOnce {
+pub(crate) struct FailOnceFunction {
     pub(crate) checkpoints: PathBuf,
     pub(crate) has_failed: Arc<AtomicBool>,
 }
 
-impl FailOnce {
+impl FailOnceFunction {
     fn is_time(&self) -> bool {
         let entries =
             |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -33,7 +33,7 @@ impl FailOnce {
     }
 }
 
-impl<T: Data> ProcessFunction<T> for FailOnce {
+impl<T: Data> ProcessFunction<T> for FailOnceFunction {
     type Out = T;
 
     fn process(&mut self, record: T, _: &mut ProcessContext<'_>, out: &mut Collector<T>) -> Result<(), UserError> {
@@ -66,7 +66,7 @@ fn rate(env: &Environment) -> u64 {
 
 /// Runs a checkpointed job at parallelism 1 and 3, with one failure each.
 #[track_caller]
-fn run(job: impl Fn(&Environment, FailOnce)) {
+fn run(job: impl Fn(&Environment, FailOnceFunction)) {
     for parallelism in ["1", "3"] {
         let fails_at = |rate: &str| {
             let folder = TempDir::new().unwrap();
@@ -74,7 +74,7 @@ fn run(job: impl Fn(&Environment, FailOnce)) {
             let mode = "execution.runtime-mode=streaming";
             let interval = "execution.checkpointing.interval=10 ms";
             let arguments = ["-p", parallelism, "-D", mode, "-D", interval, "-D", &directory, rate];
-            let fail_once = FailOnce { checkpoints: folder.path().to_owned(), has_failed: Arc::default() };
+            let fail_once = FailOnceFunction { checkpoints: folder.path().to_owned(), has_failed: Arc::default() };
             job(&Environment::with_arguments(arguments).unwrap(), fail_once.clone());
             fail_once.has_failed.load(Ordering::Relaxed)
         };
@@ -85,7 +85,7 @@ fn run(job: impl Fn(&Environment, FailOnce)) {
 /// Runs the job from `build` and checks its output, ignoring order.
 #[track_caller]
 fn check<T: Data + Debug + Ord>(
-    build: impl Fn(&Environment, FailOnce) -> Collected<T>,
+    build: impl Fn(&Environment, FailOnceFunction) -> Collected<T>,
     expected: impl IntoIterator<Item = T>,
 ) {
     let mut expected: Vec<T> = expected.into_iter().collect();
@@ -215,13 +215,13 @@ fn counts_recover() {
 
 /// Forwards the main stream, and fails on a duplicate broadcast record.
 #[derive(Clone)]
-struct DuplicateBroadcastCheck;
+struct RejectDuplicateBroadcasts;
 
 fn insert(number: u64, seen: &mut BTreeSet<u64>) -> Result<(), UserError> {
     if seen.insert(number) { Ok(()) } else { Err(format!("number {number} comes again").into()) }
 }
 
-impl BroadcastProcessFunction<u64, u64> for DuplicateBroadcastCheck {
+impl BroadcastProcessFunction<u64, u64> for RejectDuplicateBroadcasts {
     type State = BTreeSet<u64>;
     type Out = u64;
 
@@ -256,7 +256,7 @@ impl BroadcastProcessFunction<u64, u64> for DuplicateBroadcastCheck {
     }
 }
 
-impl KeyedBroadcastProcessFunction<u64, u64, u64> for DuplicateBroadcastCheck {
+impl KeyedBroadcastProcessFunction<u64, u64, u64> for RejectDuplicateBroadcasts {
     type State = BTreeSet<u64>;
     type Out = u64;
 
@@ -286,7 +286,7 @@ impl KeyedBroadcastProcessFunction<u64, u64, u64> for DuplicateBroadcastCheck {
 fn broadcast_state_recovers() {
     check(
         |env, fail_once| {
-            let seen = numbers(env, "left").connect_broadcast(numbers(env, "right")).process(DuplicateBroadcastCheck);
+            let seen = numbers(env, "left").connect_broadcast(numbers(env, "right")).process(RejectDuplicateBroadcasts);
             seen.uid("seen").process(fail_once).uid("fails").collect()
         },
         0..COUNT,
@@ -294,7 +294,7 @@ fn broadcast_state_recovers() {
     check(
         |env, fail_once| {
             let keyed = numbers(env, "left").key_by(|number| number % KEYS);
-            let seen = keyed.connect_broadcast(numbers(env, "right")).process(DuplicateBroadcastCheck);
+            let seen = keyed.connect_broadcast(numbers(env, "right")).process(RejectDuplicateBroadcasts);
             seen.uid("seen").process(fail_once).uid("fails").collect()
         },
         0..COUNT,

@@ -92,9 +92,9 @@ fn fold_restores_between_tumbling_and_sliding_windows() {
 }
 
 #[derive(Clone)]
-struct ShowWatermark;
+struct EmitWatermarkFunction;
 
-impl ProcessFunction<Row> for ShowWatermark {
+impl ProcessFunction<Row> for EmitWatermarkFunction {
     type Out = i64;
 
     fn process(&mut self, _: Row, context: &mut ProcessContext<'_>, out: &mut Collector<i64>) -> Result<(), UserError> {
@@ -107,7 +107,7 @@ impl ProcessFunction<Row> for ShowWatermark {
 fn quiet_input_regains_its_watermark_after_a_restore() {
     let mut job = TestHarness::new(|rows: TestStream<Row>| {
         let (quiet, busy) = rows.branch(|row| row.0 == 1000);
-        timed(quiet).union(timed(busy)).process(ShowWatermark)
+        timed(quiet).union(timed(busy)).process(EmitWatermarkFunction)
     })
     .unwrap();
     job.push_all([((1000, 1), None), ((100, 1), None)]).unwrap();
@@ -256,7 +256,7 @@ fn backfill_from_overlapping_files_has_no_late_records() {
     let rows = env.read_csv::<Row>(folders[0].path()).followed_by(env.read_csv(folders[1].path()));
     let rows = rows.assign_timestamps_and_watermarks(WatermarkStrategy::new(
         |row: &Row| row.0,
-        crate::ends_of_input::TimerPerRecord,
+        crate::ends_of_input::WatermarkPerRecordGenerator,
     ));
     let sums = sliding(rows.boxed(), 50, 50, 0).collect();
     let sums = env.execute("history").unwrap().collected(&sums).unwrap();

@@ -52,7 +52,7 @@ type KeyContents = (u64, u64, Vec<u64>, Vec<(u64, u64)>, u64, String);
 
 /// Tracks a key's numbers in every kind of state, and emits the contents at the end of input.
 #[derive(Clone, Default)]
-struct AllStateKinds {
+struct AllStateKindsFunction {
     count: ValueState<u64>,
     last_three: ListState<u64>,
     digits: MapState<u64, u64>,
@@ -61,7 +61,7 @@ struct AllStateKinds {
     expiring: bool,
 }
 
-impl KeyedProcessFunction<u64, u64> for AllStateKinds {
+impl KeyedProcessFunction<u64, u64> for AllStateKindsFunction {
     type Out = KeyContents;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -152,7 +152,7 @@ fn every_kind_of_state<const KEYS: u64>(settings: &[&str]) {
     for (parallelism, expiring) in [(1, false), (2, true), (3, false), (3, true)] {
         let env = environment_with(parallelism, "streaming", settings);
         let numbers = env.generate_sequence(0..COUNT, None).key_by(|number| number % KEYS);
-        let known = numbers.process(AllStateKinds { expiring, ..AllStateKinds::default() }).collect();
+        let known = numbers.process(AllStateKindsFunction { expiring, ..AllStateKindsFunction::default() }).collect();
         let result = env.execute("all").unwrap();
         assert_eq!(folders_of(result.job_id()), Vec::<PathBuf>::new());
         let mut known = result.collected(&known).unwrap();
@@ -183,9 +183,9 @@ fn folders_of(job: JobId) -> Vec<PathBuf> {
 #[test]
 fn duplicate_state_name_fails_the_job() {
     #[derive(Clone)]
-    struct DuplicateStateName;
+    struct DuplicateStateNameFunction;
 
-    impl KeyedProcessFunction<u64, u64> for DuplicateStateName {
+    impl KeyedProcessFunction<u64, u64> for DuplicateStateNameFunction {
         type Out = u64;
 
         fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -200,7 +200,11 @@ fn duplicate_state_name_fails_the_job() {
     }
 
     let env = environment(1, "batch");
-    env.generate_sequence(0..1, None).key_by(|number| *number).process(DuplicateStateName).name("Twice").discard();
+    env.generate_sequence(0..1, None)
+        .key_by(|number| *number)
+        .process(DuplicateStateNameFunction)
+        .name("Twice")
+        .discard();
     let failure = failure(env.execute("twice"));
     assert_eq!(failure.operator.as_deref(), Some("Twice"));
     assert!(failure.message.contains("register state \"same\""), "{}", failure.message);
@@ -208,11 +212,11 @@ fn duplicate_state_name_fails_the_job() {
 
 /// Emits the complete broadcast state once per subtask. Sends main-stream records to a side output.
 #[derive(Clone)]
-struct BroadcastStateDump {
+struct DumpBroadcastStateFunction {
     seen: OutputTag<u64>,
 }
 
-impl BroadcastProcessFunction<u64, u64> for BroadcastStateDump {
+impl BroadcastProcessFunction<u64, u64> for DumpBroadcastStateFunction {
     type State = BTreeSet<u64>;
     type Out = Vec<u64>;
 
@@ -257,7 +261,7 @@ fn each_subtask_sees_all_broadcast_records() {
         let rules = env.generate_sequence(0..2_000, None).set_parallelism(other);
         let seen = OutputTag::new("seen");
         let numbers = env.generate_sequence(0..10_000, None);
-        let echo = numbers.connect_broadcast(rules).process(BroadcastStateDump { seen: seen.clone() });
+        let echo = numbers.connect_broadcast(rules).process(DumpBroadcastStateFunction { seen: seen.clone() });
         let seen = echo.side_output(&seen).collect();
         let states = echo.collect();
         let result = env.execute("echo").unwrap();

@@ -43,9 +43,9 @@ fn mark(watermark: i64) -> Event {
 }
 
 #[derive(Clone)]
-struct RecordWatermarks;
+struct PerRecordWatermarks;
 
-impl WatermarkGenerator<Event> for RecordWatermarks {
+impl WatermarkGenerator<Event> for PerRecordWatermarks {
     fn on_record(&mut self, record: &Event, _time: i64) -> Option<i64> {
         record.watermark
     }
@@ -57,7 +57,7 @@ impl WatermarkGenerator<Event> for RecordWatermarks {
 
 /// Streams the events in order, with their timestamps and watermarks.
 fn timed(env: &Environment, events: &[Event]) -> DataStream<impl Pipe<Out = Event> + use<>> {
-    let strategy = WatermarkStrategy::new(|event: &Event| event.time, RecordWatermarks);
+    let strategy = WatermarkStrategy::new(|event: &Event| event.time, PerRecordWatermarks);
     env.from_collection(events.to_vec()).set_parallelism(1).assign_timestamps_and_watermarks(strategy)
 }
 
@@ -67,11 +67,11 @@ fn untimed(env: &Environment, events: &[Event]) -> DataStream<impl Pipe<Out = Ev
 
 /// Emits each window's bounds and values, except for the key used by `mark`.
 #[derive(Clone)]
-struct ListWindowValues;
+struct WindowValuesFunction;
 
 type FiredWindow = (u64, i64, i64, Vec<u64>);
 
-impl ProcessWindowFunction<u64, Event> for ListWindowValues {
+impl ProcessWindowFunction<u64, Event> for WindowValuesFunction {
     type Out = FiredWindow;
 
     fn process(
@@ -120,7 +120,7 @@ fn tumbling_windows_fire_at_the_watermark_despite_disorder() {
     let env = environment(2);
     let events = [event(1, 7, 1), event(1, 2, 2), event(1, 12, 3), mark(9), event(1, 11, 4), event(2, 15, 5)];
     let fired =
-        timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10))).process(ListWindowValues);
+        timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10))).process(WindowValuesFunction);
     let fired = fired.collect();
     let mut fired = env.execute("tumbling").unwrap().collected(&fired).unwrap();
     fired.sort();
@@ -132,7 +132,7 @@ fn an_offset_moves_windows() {
     let env = environment(1);
     let events = [event(1, 2, 1), event(1, 3, 2), event(1, 12, 3), event(1, 13, 4)];
     let windows = Windows::tumbling(ms(10)).offset(ms(3));
-    let fired = timed(&env, &events).key_by(|event| event.key).window(windows).process(ListWindowValues).collect();
+    let fired = timed(&env, &events).key_by(|event| event.key).window(windows).process(WindowValuesFunction).collect();
     let fired = env.execute("offset").unwrap().collected(&fired).unwrap();
     assert_eq!(fired, [(1, -7, 3, vec![1]), (1, 3, 13, vec![2, 3]), (1, 13, 23, vec![4])]);
 }
@@ -184,7 +184,7 @@ fn session_gap_may_be_computed_per_record() {
     let env = environment(1);
     let events = [event(1, 0, 10), event(1, 8, 2), event(1, 11, 1)];
     let windows = Windows::dynamic_session(|event: &Event| ms(event.value));
-    let fired = timed(&env, &events).key_by(|event| event.key).window(windows).process(ListWindowValues).collect();
+    let fired = timed(&env, &events).key_by(|event| event.key).window(windows).process(WindowValuesFunction).collect();
     let fired = env.execute("dynamic").unwrap().collected(&fired).unwrap();
     assert_eq!(fired, [(1, 0, 10, vec![10, 2]), (1, 11, 12, vec![1])]);
 }
@@ -196,7 +196,7 @@ fn count_windows_need_no_time_and_drop_the_remainder() {
     let stream = untimed(&env, &events).share();
     let pairs = stream.stream().key_by(|event| event.key).count_window(2).reduce(|sum, event| sum.value += event.value);
     let pairs = pairs.map(|event| event.value).collect();
-    let sliding = stream.stream().key_by(|event| event.key).count_window_sliding(3, 2).process(ListWindowValues);
+    let sliding = stream.stream().key_by(|event| event.key).count_window_sliding(3, 2).process(WindowValuesFunction);
     let sliding = sliding.map(|fired| fired.3).collect();
     let result = env.execute("counts").unwrap();
     let mut pairs = result.collected(&pairs).unwrap();
@@ -214,8 +214,8 @@ fn global_window_fires_only_by_trigger_and_obeys_its_evictor() {
     let stream = timed(&env, &events).share();
     let never = stream.stream().key_by(|event| event.key).window(Windows::global()).count().collect();
     let all = || stream.stream().key_by(|event| event.key).window(Windows::global()).trigger(Trigger::count(2));
-    let recent = all().evictor(Evictor::time(ms(2))).process(ListWindowValues).map(|fired| fired.3).collect();
-    let after = all().evictor(Evictor::count(1).after()).process(ListWindowValues).map(|fired| fired.3).collect();
+    let recent = all().evictor(Evictor::time(ms(2))).process(WindowValuesFunction).map(|fired| fired.3).collect();
+    let after = all().evictor(Evictor::count(1).after()).process(WindowValuesFunction).map(|fired| fired.3).collect();
     let result = env.execute("global").unwrap();
     assert_eq!(result.collected(&never).unwrap(), []);
     assert_eq!(result.collected(&recent).unwrap(), [vec![1, 2], vec![3, 4]]);
@@ -269,7 +269,7 @@ fn custom_trigger_gets_its_timers_until_the_window_expires() {
     let events = [event(0, 10, 1), mark(99), event(0, 110, 2), event(0, 120, 3), mark(250), event(0, 320, 4)];
     let windows = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(400)));
     let counts =
-        windows.trigger(Trigger::custom(RepeatingTrigger)).process(ListWindowValues).map(|fired| fired.3).collect();
+        windows.trigger(Trigger::custom(RepeatingTrigger)).process(WindowValuesFunction).map(|fired| fired.3).collect();
     let counts = env.execute("again").unwrap().collected(&counts).unwrap();
     // Fires at 100 and 200. The end of input also fires the timer at 300.
     assert_eq!(counts, [vec![1, 2, 3], vec![1, 2, 3], vec![1, 2, 3, 4]]);
@@ -320,7 +320,7 @@ fn window_results_are_timestamped_at_the_window_end() {
     let small = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10)));
     let small = small.sum(|event| &mut event.value);
     let large = small.key_by(|event| event.key).window(Windows::tumbling(ms(20)));
-    let large = large.process(ListWindowValues).collect();
+    let large = large.process(WindowValuesFunction).collect();
     let mut large = env.execute("windows of windows").unwrap().collected(&large).unwrap();
     large.sort();
     let expected = [(0, 0), (0, 20), (1, 0), (1, 20)].map(|(key, start)| (key, start, start + 20, vec![5, 5]));

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand};
 use tidemill_coordinator::runtime::raft::Member;
-use tidemill_coordinator::runtime::server::{Coordinator, CoordinatorSettings, JobRecoveryChoices, RecoveryPlan};
+use tidemill_coordinator::runtime::server::{Coordinator, CoordinatorSettings, JobRecoveryArguments, RecoveryPlan};
 use tidemill_model::config::Scope;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -55,7 +55,7 @@ enum OfflineCommand {
         #[arg(long, value_name = "TEXT")]
         confirm: Option<String>,
         #[command(flatten)]
-        jobs: JobRecoveryChoices,
+        jobs: JobRecoveryArguments,
     },
     /// Create a new cluster from one surviving coordinator after permanent loss of the quorum.
     Recover {
@@ -69,7 +69,7 @@ enum OfflineCommand {
         #[arg(long, value_name = "TEXT")]
         confirm: Option<String>,
         #[command(flatten)]
-        jobs: JobRecoveryChoices,
+        jobs: JobRecoveryArguments,
     },
 }
 

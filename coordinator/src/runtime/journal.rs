@@ -59,7 +59,7 @@ pub struct JobJournal {
 
 /// A completed step in a job's life, for traces.
 #[derive(Debug, Clone)]
-pub struct JobSpan {
+pub struct JobTraceSpan {
     pub job: JobId,
     pub job_name: String,
     /// The leadership that has decided the step.
@@ -76,7 +76,7 @@ struct JournalState {
     jobs: BTreeMap<JobId, JobJournal>,
     leader_started: Option<Timestamp>,
     /// `None` unless traces are exported.
-    steps: Option<mpsc::Sender<JobSpan>>,
+    steps: Option<mpsc::Sender<JobTraceSpan>>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -106,7 +106,7 @@ impl Journal {
     }
 
     /// Subscribes to later steps. Steps beyond `capacity` are dropped.
-    pub fn steps(&self, capacity: usize) -> mpsc::Receiver<JobSpan> {
+    pub fn steps(&self, capacity: usize) -> mpsc::Receiver<JobTraceSpan> {
         let (sender, receiver) = mpsc::channel(capacity);
         self.entries().steps = Some(sender);
         receiver
@@ -139,7 +139,7 @@ impl Journal {
         {
             let failure = if let JobStatus::Failed(cause) = &job.status { Some(cause.to_string()) } else { None };
             let (job, job_name) = (job.spec.id, job.spec.name.clone());
-            drop(steps.try_send(JobSpan {
+            drop(steps.try_send(JobTraceSpan {
                 job,
                 job_name,
                 epoch: state.epoch,

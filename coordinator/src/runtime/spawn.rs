@@ -48,15 +48,15 @@ pub async fn vital_task_panicked() -> &'static str {
 
 /// A task that is aborted on drop.
 #[derive(Debug)]
-pub struct OwnedTask(JoinHandle<()>);
+pub struct AbortOnDropTask(JoinHandle<()>);
 
-impl OwnedTask {
+impl AbortOnDropTask {
     pub fn spawn(name: &'static str, future: impl Future<Output = ()> + Send + 'static) -> Self {
         Self(spawn(name, future))
     }
 }
 
-impl Drop for OwnedTask {
+impl Drop for AbortOnDropTask {
     fn drop(&mut self) {
         self.0.abort();
     }

@@ -282,7 +282,7 @@ async fn the_chaos_api_writes_swaps_appends_and_reads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn chaos_api_is_disabled_by_default() {
     let mut cluster = Cluster::of(1);
-    cluster.chaos_api = tidemill_coordinator::runtime::server::ChaosApi::Closed;
+    cluster.chaos_api = tidemill_coordinator::runtime::server::ChaosApiMode::Closed;
     cluster.run_all().await;
     cluster.init(0).await.expect("it answers");
     let status = eventually("the leader's refusal", async || {

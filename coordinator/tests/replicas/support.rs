@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tidemill_coordinator::runtime::leader::LeaderSettings;
 use tidemill_coordinator::runtime::raft::{RaftLog, RaftSettings};
 use tidemill_coordinator::runtime::replicated_log::{Leadership, ReplicatedLog};
-use tidemill_coordinator::runtime::server::{ChaosApi, Coordinator, CoordinatorSettings};
+use tidemill_coordinator::runtime::server::{ChaosApiMode, Coordinator, CoordinatorSettings};
 use tidemill_model::id::{ClusterId, JobId, JobVertexId};
 use tidemill_model::job::{JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{JobGraph, JobVertex, OperatorDescriptor, SlotSharingGroup};
@@ -39,7 +39,7 @@ pub(crate) struct Cluster {
     pub(crate) places: Vec<NodeFixture>,
     pub(crate) running: BTreeMap<usize, Coordinator>,
     pub(crate) snapshot_every: u64,
-    pub(crate) chaos_api: ChaosApi,
+    pub(crate) chaos_api: ChaosApiMode,
     /// The factor for Raft's intervals and timeouts.
     pub(crate) slowdown: u32,
 }
@@ -115,7 +115,7 @@ impl NodeFixture {
             leader: LeaderSettings::default(),
             blob_size_max: 4 << 20,
             message_size_max: 2 << 20,
-            chaos_api: ChaosApi::Open,
+            chaos_api: ChaosApiMode::Open,
             security: tidemill_security::Settings::default(),
             job_defaults: Vec::new(),
             certificate_lifetime: Duration::from_secs(3600),
@@ -127,7 +127,7 @@ impl Cluster {
     /// Creates `count` places without starting their coordinators.
     pub(crate) fn of(count: usize) -> Self {
         let places = (1..=count).map(|index| NodeFixture::new(&format!("c{index}"))).collect();
-        Self { places, running: BTreeMap::new(), snapshot_every: 10_000, chaos_api: ChaosApi::Open, slowdown: 1 }
+        Self { places, running: BTreeMap::new(), snapshot_every: 10_000, chaos_api: ChaosApiMode::Open, slowdown: 1 }
     }
 
     pub(crate) async fn start(count: usize) -> (Self, ClusterId) {

@@ -57,7 +57,7 @@ enum Job {
     },
     /// Writes up to 600 numbers per second, and 120 per checkpoint, to a folder.
     Planted {
-        mistake: InjectedMistake,
+        mistake: InjectedJobBug,
         output: PathBuf,
         /// Number of records. Unbounded by default.
         #[arg(long)]
@@ -66,7 +66,7 @@ enum Job {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum InjectedMistake {
+enum InjectedJobBug {
     None,
     /// A count is kept in a closure.
     Closure,
@@ -129,8 +129,8 @@ fn sequence(env: &Environment, source: Sequence, output: &Path) -> anyhow::Resul
     Ok(())
 }
 
-fn planted(env: &Environment, mistake: InjectedMistake, records: Option<u64>, output: PathBuf) -> anyhow::Result<()> {
-    let (folder, forgetful) = (output.join(".source"), mistake == InjectedMistake::Source);
+fn planted(env: &Environment, mistake: InjectedJobBug, records: Option<u64>, output: PathBuf) -> anyhow::Result<()> {
+    let (folder, forgetful) = (output.join(".source"), mistake == InjectedJobBug::Source);
     let numbers = env
         .from_source(Sequence {
             records,
@@ -145,13 +145,13 @@ fn planted(env: &Environment, mistake: InjectedMistake, records: Option<u64>, ou
     let value = move |number: ChecksummedNumber| {
         count += 1;
         match mistake {
-            InjectedMistake::Closure => count,
-            InjectedMistake::Clock => clock::wall(),
-            InjectedMistake::None | InjectedMistake::Sink | InjectedMistake::Source => number.id,
+            InjectedJobBug::Closure => count,
+            InjectedJobBug::Clock => clock::wall(),
+            InjectedJobBug::None | InjectedJobBug::Sink | InjectedJobBug::Source => number.id,
         }
     };
     let values = numbers.rebalance().map(value).set_parallelism(1);
-    if mistake == InjectedMistake::Sink {
+    if mistake == InjectedJobBug::Sink {
         values.for_each(move |value| {
             let file = OpenOptions::new().create(true).append(true).open(output.join("lines"));
             file.and_then(|mut file| file.write_all(format!("{value}\n").as_bytes())).expect("the folder is writable");

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::models::{Job, Register};
 use super::verdict::Verdict;
-use super::wgl::{self, Linearizability, Model, Operation};
+use super::wgl::{self, LinearizabilityVerdict, Model, Operation};
 use crate::history::{Answer, CallKind, Op, Outcome};
 
 /// Limit on search steps per key, about ten seconds.
@@ -33,9 +33,11 @@ pub fn check(history: &[Op], phase: &str) -> Verdict {
 fn judge<M: Model<Input = CallKind, Output = Answer>>(model: &M, key: &str, part: &Part) -> Option<Verdict> {
     let operations: Vec<_> = part.iter().map(|(_, operation)| operation.clone()).collect();
     match wgl::check(model, &operations, STEPS_MAX) {
-        Linearizability::Linearizable => None,
-        Linearizability::Exhausted => Some(Verdict::unknown(format!("{key}: no order found in {STEPS_MAX} steps"))),
-        Linearizability::Not { longest, stuck } => {
+        LinearizabilityVerdict::Linearizable => None,
+        LinearizabilityVerdict::Exhausted => {
+            Some(Verdict::unknown(format!("{key}: no order found in {STEPS_MAX} steps")))
+        }
+        LinearizabilityVerdict::Not { longest, stuck } => {
             let shown: Vec<&Op> = longest.iter().rev().take(CONTEXT).rev().map(|&index| &part[index].0).collect();
             let stuck = &part[stuck].0;
             let between = (shown.first().map_or(stuck.call, |op| op.call.min(stuck.call)), stuck.latest());

@@ -21,7 +21,7 @@ pub mod wgl;
 pub mod workers;
 
 use crate::record::Run;
-use crate::schedule::{ExpectedEnd, PhaseJob};
+use crate::schedule::{ExpectedJobOutcome, PhaseJobKind};
 use verdict::{Finding, Verdict};
 
 /// Phase name for findings about the whole run.
@@ -77,12 +77,12 @@ pub fn all(run: &Run) -> Vec<Finding> {
             say("W1", name, workers::check(run, name));
         }
         match phase.work {
-            PhaseJob::Stream => {
+            PhaseJobKind::Stream => {
                 say("D1", name, plane::undisturbed(run, phase));
                 say("D2", name, plane::output_goes_on(run, phase));
                 say("D3", name, plane::rate_goes_on(run, phase));
             }
-            PhaseJob::Sequence(_) => sequence(run, name, &mut say),
+            PhaseJobKind::Sequence(_) => sequence(run, name, &mut say),
         }
         say("V1", name, vacuity::phase(run, phase));
     }
@@ -106,7 +106,7 @@ fn sequence(run: &Run, phase: &str, say: &mut impl FnMut(&str, &str, Verdict)) {
     say("C1", phase, checkpoints::ids(record, &run.events));
     say("C2", phase, checkpoints::newest(record));
     say("C3", phase, checkpoints::restores(record, &run.events));
-    if record.form == ExpectedEnd::Damaged {
+    if record.form == ExpectedJobOutcome::Damaged {
         // C4 does not apply, because no reader resumes.
         say("C5", phase, retained::loud(record, &run.events));
     } else {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::verdict::Verdict;
-use crate::schedule::ExpectedEnd;
+use crate::schedule::ExpectedJobOutcome;
 use crate::sequence::record::SequenceRecord;
 use crate::sequence::{ChecksummedNumber, KeyCount, id_of, place_of};
 
@@ -33,7 +33,7 @@ fn ends(record: &SequenceRecord) -> Option<Findings> {
         let finished = job.wanted != "FINISHED" || job.words.contains("program: exit code 0");
         job.ended.as_deref() == Some(job.wanted.as_str()) && finished
     };
-    let wanted = if record.form == ExpectedEnd::Suspended { 2 } else { 1 };
+    let wanted = if record.form == ExpectedJobOutcome::Suspended { 2 } else { 1 };
     if record.jobs.len() < wanted {
         let words: Vec<String> = record.jobs.iter().map(|job| job.words.clone()).collect();
         return Some((format!("{} of {wanted} jobs were run", record.jobs.len()), words));
@@ -92,7 +92,7 @@ fn content(record: &SequenceRecord) -> Option<Findings> {
 /// Returns the numbers that only one sink may have. No sink can finish an interrupted commit from a damaged checkpoint,
 /// so they are those in each subtask's newest file.
 fn half_committed(record: &SequenceRecord) -> BTreeSet<u64> {
-    if record.form != ExpectedEnd::Damaged {
+    if record.form != ExpectedJobOutcome::Damaged {
         return BTreeSet::new();
     }
     let numbers = newest_lines(&record.numbers).filter_map(ChecksummedNumber::parse).map(|number| number.id);
@@ -125,8 +125,8 @@ fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Optio
         *end = (*end).max(offset + 1);
     }
     let expected: Box<dyn Iterator<Item = u64>> = match record.form {
-        ExpectedEnd::Finished | ExpectedEnd::Suspended => Box::new(0..record.records),
-        ExpectedEnd::Canceled | ExpectedEnd::Damaged => {
+        ExpectedJobOutcome::Finished | ExpectedJobOutcome::Suspended => Box::new(0..record.records),
+        ExpectedJobOutcome::Canceled | ExpectedJobOutcome::Damaged => {
             let splits = record.splits;
             Box::new(
                 ends.into_iter().flat_map(move |(split, end)| (0..end).map(move |offset| id_of(split, offset, splits))),

@@ -10,7 +10,7 @@ use super::lead;
 use super::timeline::Timeline;
 use super::verdict::Verdict;
 use crate::clock::nanos;
-use crate::schedule::ExpectedEnd;
+use crate::schedule::ExpectedJobOutcome;
 use crate::sequence::record::{CheckpointSample, SequenceRecord};
 
 /// Maximum lifetime of an unreferenced checkpoint file while the job runs under one leader.
@@ -86,7 +86,7 @@ pub fn nothing_left(record: &SequenceRecord, events: &[EventRecord]) -> Verdict 
         return Verdict::invalid(why, record.left.clone(), (0, 0));
     }
     // The savepoint of a suspended job is also retained until it is copied.
-    let most = record.retained_max + usize::from(record.form == ExpectedEnd::Suspended);
+    let most = record.retained_max + usize::from(record.form == ExpectedJobOutcome::Suspended);
     if let Some(look) = record.checkpoint_looks.iter().find(|look| look.retained.len() > most) {
         let why = format!("{} checkpoints of job {} were retained, {most} at most", look.retained.len(), look.job);
         return Verdict::invalid(why, Vec::new(), (look.from, look.to));

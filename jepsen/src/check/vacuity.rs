@@ -7,7 +7,7 @@ use super::timeline::Timeline;
 use super::verdict::Verdict;
 use crate::clock::nanos;
 use crate::record::{FaultEvidence, PhaseTimes, Run};
-use crate::schedule::{MinimumCounts, PhaseJob};
+use crate::schedule::{MinimumEventCounts, PhaseJobKind};
 
 /// Required answers per kind of operation in a run of at least 100 seconds.
 const OK_PER_OP: u64 = 20;
@@ -37,7 +37,7 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
         checkpoints += timeline.completed.len();
         restores += timeline.restores();
     }
-    let MinimumCounts { leader_changes, checkpoints: checkpoints_min, restores: restores_min } = phase.minimum;
+    let MinimumEventCounts { leader_changes, checkpoints: checkpoints_min, restores: restores_min } = phase.minimum;
     let counted = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     for (count, least, what) in [
         (changes, leader_changes, "leader changes"),
@@ -55,8 +55,8 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
         ));
     }
     let of_jobs = match phase.work {
-        PhaseJob::Stream => String::new(),
-        PhaseJob::Sequence(_) => format!("{checkpoints} checkpoints, {restores} restores, "),
+        PhaseJobKind::Stream => String::new(),
+        PhaseJobKind::Sequence(_) => format!("{checkpoints} checkpoints, {restores} restores, "),
     };
     Verdict::valid(format!("{fired} faults fired, {changes} leader changes, {of_jobs}{answered} answers"))
 }

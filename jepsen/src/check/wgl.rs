@@ -31,7 +31,7 @@ pub struct Operation<I, O> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Linearizability {
+pub enum LinearizabilityVerdict {
     Linearizable,
     Not {
         /// Longest linearizable prefix, as operation indices.
@@ -43,12 +43,12 @@ pub enum Linearizability {
 }
 
 /// Searches for an order of the operations that the model allows and real time permits, in at most `steps` steps.
-pub fn check<M: Model>(model: &M, operations: &[Operation<M::Input, M::Output>], steps: u64) -> Linearizability {
-    Search::new(model, operations).run(steps)
+pub fn check<M: Model>(model: &M, operations: &[Operation<M::Input, M::Output>], steps: u64) -> LinearizabilityVerdict {
+    LinearizationSearch::new(model, operations).run(steps)
 }
 
 /// Call and return events in a doubly linked list over indices, so that backtracking can remove and reinsert them.
-struct CallReturnList {
+struct CallReturnLinkedList {
     /// Operation index, and whether the entry is its return.
     entries: Vec<(usize, bool)>,
     next: Vec<usize>,
@@ -60,7 +60,7 @@ struct CallReturnList {
 /// Index of the sentinel entry.
 const HEAD: usize = 0;
 
-impl CallReturnList {
+impl CallReturnLinkedList {
     fn new(intervals: &[(u64, u64)]) -> Self {
         let mut events: Vec<(u64, bool, usize)> = Vec::with_capacity(intervals.len() * 2);
         for (operation, &(call, latest)) in intervals.iter().enumerate() {
@@ -119,10 +119,10 @@ impl CallReturnList {
     }
 }
 
-struct Search<'a, M: Model> {
+struct LinearizationSearch<'a, M: Model> {
     model: &'a M,
     operations: &'a [Operation<M::Input, M::Output>],
-    timeline: CallReturnList,
+    timeline: CallReturnLinkedList,
     /// Number of operations with a known end that are not yet linearized.
     open: usize,
     done: Vec<u64>,
@@ -132,13 +132,13 @@ struct Search<'a, M: Model> {
     stuck: usize,
 }
 
-impl<'a, M: Model> Search<'a, M> {
+impl<'a, M: Model> LinearizationSearch<'a, M> {
     fn new(model: &'a M, operations: &'a [Operation<M::Input, M::Output>]) -> Self {
         let intervals: Vec<(u64, u64)> = operations.iter().map(|op| (op.call, op.latest)).collect();
         Self {
             model,
             operations,
-            timeline: CallReturnList::new(&intervals),
+            timeline: CallReturnLinkedList::new(&intervals),
             open: operations.iter().filter(|op| op.latest != u64::MAX).count(),
             done: vec![0; operations.len().div_ceil(64)],
             seen: HashSet::new(),
@@ -148,19 +148,19 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
-    fn run(mut self, steps: u64) -> Linearizability {
+    fn run(mut self, steps: u64) -> LinearizabilityVerdict {
         let mut state = self.model.init();
         let mut entry = self.timeline.next[HEAD];
         for _ in 0..steps {
             if self.open == 0 {
-                return Linearizability::Linearizable;
+                return LinearizabilityVerdict::Linearizable;
             }
             let (operation, is_end) = self.timeline.entries[entry];
             if is_end {
                 // The operation returns before it could be linearized, so backtrack.
                 self.note_stuck(operation);
                 let Some((last, before)) = self.stack.pop() else {
-                    return Linearizability::Not { longest: self.longest, stuck: self.stuck };
+                    return LinearizabilityVerdict::Not { longest: self.longest, stuck: self.stuck };
                 };
                 state = before;
                 self.mark(last, false);
@@ -174,7 +174,7 @@ impl<'a, M: Model> Search<'a, M> {
                 entry = self.timeline.next[entry];
             }
         }
-        Linearizability::Exhausted
+        LinearizabilityVerdict::Exhausted
     }
 
     /// Linearizes the operation and returns the next state; `None` if the model rejects it or the configuration was

@@ -13,7 +13,7 @@ use crate::process::{Process, Program, ended};
 
 /// The callers that servers admit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Access {
+pub enum AuthenticationMode {
     /// Every caller. Only for a network that no other user can enter.
     Open,
     /// The servers' own user. Only for loopback addresses.
@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     pub(super) fn prepare_keys(&mut self) -> anyhow::Result<()> {
-        if self.access == Access::Tls {
+        if self.access == AuthenticationMode::Tls {
             let addresses = self.addresses().into_values().collect::<Vec<_>>().join(",");
             self.ask(&["security", "prepare", &self.keys().display().to_string(), "--coordinators", &addresses])?;
             self.token = Some(Token::read(&self.keys().join("admin.token"))?);
@@ -42,7 +42,7 @@ impl Cluster {
 
     /// Gives a coordinator with an empty folder a new join token, if the cluster is secured.
     pub fn invite(&mut self, host: Host) -> anyhow::Result<()> {
-        if self.access != Access::Tls {
+        if self.access != AuthenticationMode::Tls {
             return Ok(());
         }
         let (token, path) = (self.ask(&["security", "join-token", "coordinator"])?, self.join_file(host));
@@ -54,9 +54,9 @@ impl Cluster {
         let prepared = if host.role == Role::Coordinator { "coordinator.join" } else { "taskmanager.join" };
         let file = Some(self.join_file(host)).filter(|own| own.exists()).unwrap_or_else(|| self.keys().join(prepared));
         match self.access {
-            Access::Open => vec!["--insecure".to_owned()],
-            Access::OwnUser => Vec::new(),
-            Access::Tls => vec!["-D".to_owned(), format!("security.join-file={}", file.display())],
+            AuthenticationMode::Open => vec!["--insecure".to_owned()],
+            AuthenticationMode::OwnUser => Vec::new(),
+            AuthenticationMode::Tls => vec!["-D".to_owned(), format!("security.join-file={}", file.display())],
         }
     }
 

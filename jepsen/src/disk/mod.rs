@@ -34,11 +34,11 @@ const LOOP_DEVICES: &str = "/sys/block";
 pub struct Disk {
     image: PathBuf,
     mount: PathBuf,
-    state: State,
+    state: MountState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum MountState {
     Mounted,
     /// Mounted but without power; disk I/O fails.
     Dead,
@@ -59,7 +59,7 @@ impl Disk {
         drop(file);
         fs::create_dir_all(&mount).with_context(|| format!("make {}", mount.display()))?;
         run("mkfs.ext4", &["-q".as_ref(), "-F".as_ref(), image.as_os_str()], "")?;
-        let mut disk = Self { image, mount, state: State::Unmounted };
+        let mut disk = Self { image, mount, state: MountState::Unmounted };
         disk.mount()?;
         Ok(disk)
     }
@@ -74,7 +74,7 @@ impl Disk {
         let canary = self.mount.join(CANARY);
         fs::write(&canary, [1; CANARY_BYTES]).with_context(|| format!("write {}", canary.display()))?;
         power::cut(&self.mount).with_context(|| format!("cut the power of {}", self.mount.display()))?;
-        self.state = State::Dead;
+        self.state = MountState::Dead;
         if works(&self.mount).is_ok() {
             bail!("cannot simulate power loss on {}: the disk is still writable", self.mount.display());
         }
@@ -83,9 +83,9 @@ impl Disk {
 
     /// Unmounts the file system after its processes have exited.
     pub fn unmount(&mut self) -> anyhow::Result<()> {
-        if self.state != State::Unmounted {
+        if self.state != MountState::Unmounted {
             patiently(|| unmount(&self.mount))?;
-            self.state = State::Unmounted;
+            self.state = MountState::Unmounted;
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl Disk {
             }
             Ok(())
         })?;
-        self.state = State::Mounted;
+        self.state = MountState::Mounted;
         Ok(())
     }
 

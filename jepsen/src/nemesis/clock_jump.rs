@@ -5,11 +5,11 @@ use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::shim::ControlFileField;
 
-pub(super) struct ClockJump {
+pub(super) struct ClockJumpNemesis {
     pub(super) milliseconds: i64,
 }
 
-impl Nemesis for ClockJump {
+impl Nemesis for ClockJumpNemesis {
     fn missing(&self, cluster: &Cluster) -> Option<String> {
         cluster.controls.as_ref().err().cloned()
     }

@@ -10,7 +10,7 @@ use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::job::JobStatus;
 
 use super::injector::Nemesis;
-use super::kill::Kill;
+use super::kill::KillNemesis;
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::host::Host;
@@ -21,9 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 /// Long enough for sinks to commit a checkpoint's output, but shorter than the checkpoint interval.
 const PUBLISHED: Duration = Duration::from_millis(200);
 
-pub(super) struct DamageCheckpoint;
+pub(super) struct CheckpointDamageNemesis;
 
-impl Nemesis for DamageCheckpoint {
+impl Nemesis for CheckpointDamageNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         // Strikes between two checkpoints, so that the damaged one has usually been committed.
         let before = newest(cluster).ok().map(|(_, id)| id);
@@ -31,7 +31,7 @@ impl Nemesis for DamageCheckpoint {
             Ok(newest(cluster).ok().filter(|(_, id)| Some(*id) > before))
         })?;
         clock::pause(PUBLISHED);
-        let mut evidence = Kill.start(cluster, targets)?;
+        let mut evidence = KillNemesis.start(cluster, targets)?;
         let (job, newest) = newest(cluster)?;
         let folder = cluster.checkpoints().join(job.to_string()).join(newest.to_string());
         let files = names(&folder)?;
@@ -43,7 +43,7 @@ impl Nemesis for DamageCheckpoint {
     }
 
     fn stop(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
-        Kill.stop(cluster, targets)
+        KillNemesis.stop(cluster, targets)
     }
 }
 

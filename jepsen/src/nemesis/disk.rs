@@ -10,7 +10,7 @@ use crate::shim::ControlFileField;
 
 const SLOW_MICROS: u64 = 500_000;
 
-pub(super) struct DiskFault {
+pub(super) struct DiskFaultNemesis {
     /// Control slot that is set to `value` during the fault.
     slot: ControlFileField,
     value: u64,
@@ -20,7 +20,7 @@ pub(super) struct DiskFault {
     before: Vec<(Host, u64)>,
 }
 
-impl DiskFault {
+impl DiskFaultNemesis {
     /// Delays every sync.
     pub(super) fn slow() -> Self {
         Self {
@@ -42,7 +42,7 @@ impl DiskFault {
     }
 }
 
-impl Nemesis for DiskFault {
+impl Nemesis for DiskFaultNemesis {
     fn missing(&self, cluster: &Cluster) -> Option<String> {
         cluster.controls.as_ref().err().cloned()
     }

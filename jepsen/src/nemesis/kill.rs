@@ -7,9 +7,9 @@ use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::process::ended;
 
-pub(super) struct Kill;
+pub(super) struct KillNemesis;
 
-impl Nemesis for Kill {
+impl Nemesis for KillNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         let mut killed = Vec::new();
         for host in targets {

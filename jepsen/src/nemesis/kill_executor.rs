@@ -6,9 +6,9 @@ use super::injector::Nemesis;
 use crate::cluster::Cluster;
 use crate::host::Host;
 
-pub(super) struct KillExecutor;
+pub(super) struct KillExecutorNemesis;
 
-impl Nemesis for KillExecutor {
+impl Nemesis for KillExecutorNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         // All are found first, because the first kill ends some of the others.
         let mut executors = Vec::new();

@@ -36,33 +36,33 @@ const HEAD_START_MS: u64 = 250;
 fn nemesis(fault: Fault, amount: i64) -> Box<dyn Nemesis> {
     let size = amount.unsigned_abs();
     match fault {
-        Fault::Kill => Box::new(kill::Kill),
-        Fault::KillExecutor => Box::new(kill_executor::KillExecutor),
-        Fault::SlowSync => Box::new(disk::DiskFault::slow()),
-        Fault::FailSync => Box::new(disk::DiskFault::fails_once()),
-        Fault::DiskFull => Box::new(disk::DiskFault::full()),
-        Fault::PowerLoss => Box::new(power::PowerLoss),
-        Fault::StorePowerLoss => Box::new(store_power::StorePowerLoss),
-        Fault::DamageCheckpoint => Box::new(damage::DamageCheckpoint),
+        Fault::Kill => Box::new(kill::KillNemesis),
+        Fault::KillExecutor => Box::new(kill_executor::KillExecutorNemesis),
+        Fault::SlowSync => Box::new(disk::DiskFaultNemesis::slow()),
+        Fault::FailSync => Box::new(disk::DiskFaultNemesis::fails_once()),
+        Fault::DiskFull => Box::new(disk::DiskFaultNemesis::full()),
+        Fault::PowerLoss => Box::new(power::PowerLossNemesis),
+        Fault::StorePowerLoss => Box::new(store_power::StoragePowerLossNemesis),
+        Fault::DamageCheckpoint => Box::new(damage::CheckpointDamageNemesis),
         Fault::OldFolder => Box::new(old_folder::StaleDataDirNemesis),
         Fault::WithoutMount => Box::new(without_mount::MissingMountNemesis),
         Fault::SameName => Box::new(same_name::DuplicateNameNemesis::default()),
-        Fault::Pause | Fault::PauseExecutor | Fault::Freeze => Box::new(pause::Pause::new(fault)),
+        Fault::Pause | Fault::PauseExecutor | Fault::Freeze => Box::new(pause::PauseNemesis::new(fault)),
         Fault::Isolate
         | Fault::IsolateOut
         | Fault::IsolateIn
         | Fault::CutCoordinators
         | Fault::CutWorkers
         | Fault::CutPair
-        | Fault::CutOneWay => Box::new(partition::Partition::new(fault)),
+        | Fault::CutOneWay => Box::new(partition::PartitionNemesis::new(fault)),
         Fault::Delay => Box::new(packets::PacketNemesis::new(LinkImpairment::Delay(Duration::from_millis(size)))),
         Fault::Loss => Box::new(packets::PacketNemesis::new(LinkImpairment::Loss { per_cent: size })),
         Fault::SlowLink => {
             Box::new(packets::PacketNemesis::new(LinkImpairment::Slow { bytes_per_second: size * 1_000 }))
         }
-        Fault::ClockJump => Box::new(clock_jump::ClockJump { milliseconds: amount }),
+        Fault::ClockJump => Box::new(clock_jump::ClockJumpNemesis { milliseconds: amount }),
         Fault::ReplaceMember | Fault::AddAndRemove => Box::new(members::MembershipNemesis::new(fault)),
-        Fault::RotateCa => Box::new(rotate::RotateCa::default()),
+        Fault::RotateCa => Box::new(rotate::CaRotationNemesis::default()),
     }
 }
 

@@ -10,7 +10,7 @@ use tidemill::job_client::ClusterStatus;
 use tidemill_model::id::NodeId;
 
 use super::injector::Nemesis;
-use super::kill::Kill;
+use super::kill::KillNemesis;
 use crate::cluster::Cluster;
 use crate::host::Host;
 
@@ -23,12 +23,12 @@ pub(super) struct StaleDataDirNemesis;
 
 impl Nemesis for StaleDataDirNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
-        let evidence = Kill.start(cluster, targets)?;
+        let evidence = KillNemesis.start(cluster, targets)?;
         let reached = cluster.leader_status()?.applied_index;
         for host in targets {
             copy(&cluster.data(*host), &kept(cluster, *host)).with_context(|| format!("copy the folder of {host}"))?;
         }
-        Kill.stop(cluster, targets)?;
+        KillNemesis.stop(cluster, targets)?;
         // The copy is stale only once the coordinator has acknowledged newer entries.
         for host in targets {
             ask(cluster, *host, "goes on", |status| (status.applied_index > reached).then_some(()))?;
@@ -37,7 +37,7 @@ impl Nemesis for StaleDataDirNemesis {
     }
 
     fn stop(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
-        let mut evidence = Kill.start(cluster, targets)?;
+        let mut evidence = KillNemesis.start(cluster, targets)?;
         for host in targets {
             let folder = cluster.data(*host);
             let kept = kept(cluster, *host);
@@ -51,7 +51,7 @@ impl Nemesis for StaleDataDirNemesis {
             cluster.start(*host)?;
             evidence.push(format!("{host} has its old folder, and says: {}", objection(cluster, *host)?));
             let old = member(cluster, *host)?;
-            Kill.start(cluster, &[*host])?;
+            KillNemesis.start(cluster, &[*host])?;
             empty(&folder).with_context(|| format!("empty {}", folder.display()))?;
             cluster.start(*host)?;
             replace(cluster, *host, old)?;

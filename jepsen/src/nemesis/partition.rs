@@ -5,13 +5,13 @@ use crate::cluster::Cluster;
 use crate::host::{Host, Role};
 use crate::schedule::Fault;
 
-pub(super) struct Partition {
+pub(super) struct PartitionNemesis {
     fault: Fault,
     /// Loss counter of each receiving host before the fault.
     before: Vec<(Host, u64)>,
 }
 
-impl Partition {
+impl PartitionNemesis {
     pub(super) fn new(fault: Fault) -> Self {
         Self { fault, before: Vec::new() }
     }
@@ -34,7 +34,7 @@ impl Partition {
     }
 }
 
-impl Nemesis for Partition {
+impl Nemesis for PartitionNemesis {
     fn missing(&self, cluster: &Cluster) -> Option<String> {
         let hidden = self.fault.is_between_workers() && cluster.net.name() == "proxy";
         hidden.then(|| "a proxy acknowledges packets, so task managers cannot notice the cut".to_owned())

@@ -9,12 +9,12 @@ use crate::host::Host;
 use crate::process::procfs::{self, ProcessKey, Stat};
 use crate::schedule::Fault;
 
-pub(super) struct Pause {
+pub(super) struct PauseNemesis {
     fault: Fault,
     paused: Vec<ProcessKey>,
 }
 
-impl Pause {
+impl PauseNemesis {
     pub(super) fn new(fault: Fault) -> Self {
         Self { fault, paused: Vec::new() }
     }
@@ -26,7 +26,7 @@ impl Pause {
     }
 }
 
-impl Nemesis for Pause {
+impl Nemesis for PauseNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         let mut evidence = Vec::new();
         for &host in targets {

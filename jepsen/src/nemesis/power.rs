@@ -6,9 +6,9 @@ use super::injector::Nemesis;
 use crate::cluster::Cluster;
 use crate::host::Host;
 
-pub(super) struct PowerLoss;
+pub(super) struct PowerLossNemesis;
 
-impl Nemesis for PowerLoss {
+impl Nemesis for PowerLossNemesis {
     fn missing(&self, cluster: &Cluster) -> Option<String> {
         cluster.disks.as_ref().err().cloned()
     }

@@ -10,11 +10,11 @@ use crate::process::Process;
 const ROTATE: [&str; 2] = ["security", "rotate-ca"];
 
 #[derive(Default)]
-pub(super) struct RotateCa {
+pub(super) struct CaRotationNemesis {
     command: Option<Process>,
 }
 
-impl Nemesis for RotateCa {
+impl Nemesis for CaRotationNemesis {
     fn start(&mut self, cluster: &mut Cluster, _targets: &[Host]) -> anyhow::Result<Vec<String>> {
         self.command = Some(cluster.command(&ROTATE)?);
         Ok(Vec::new())

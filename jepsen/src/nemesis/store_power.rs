@@ -8,13 +8,13 @@ use crate::cluster::Cluster;
 use crate::disk::Disk;
 use crate::host::Host;
 
-pub(super) struct StorePowerLoss;
+pub(super) struct StoragePowerLossNemesis;
 
 fn store(cluster: &mut Cluster) -> anyhow::Result<&mut Disk> {
     cluster.store.as_mut().map_err(|missing| anyhow!("find the disk that all hosts share: {missing}"))
 }
 
-impl Nemesis for StorePowerLoss {
+impl Nemesis for StoragePowerLossNemesis {
     fn missing(&self, cluster: &Cluster) -> Option<String> {
         cluster.store.as_ref().err().cloned()
     }

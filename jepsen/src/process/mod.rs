@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal};
 
 use crate::clock;
 use crate::host::Host;
-use crate::topo::NetworkAccess;
+use crate::topo::NetworkNamespaceChoice;
 use cgroup::Cgroup;
 
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Process {
         host: Host,
         incarnation: u32,
         program: &Program,
-        entrance: &NetworkAccess,
+        entrance: &NetworkNamespaceChoice,
         cgroup: Option<&Cgroup>,
         logs: &Path,
     ) -> anyhow::Result<Self> {

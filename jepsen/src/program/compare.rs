@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::lines::OutputLineStages;
+use super::lines::StagesByOutputLine;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Difference {
@@ -26,7 +26,7 @@ pub(super) struct Differences {
 
 /// What users most often do wrong, by the differences that it causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum LikelyBugCause {
     Source,
     /// An endless job repeats its first lines, which a source and a count both explain.
     SourceOrState,
@@ -37,7 +37,11 @@ pub(super) enum Cause {
 
 impl Differences {
     /// Compares `found` with the lines that it must have and those that it may have. `None` allows any surplus.
-    pub(super) fn of(least: &OutputLineStages, found: &OutputLineStages, most: Option<&OutputLineStages>) -> Self {
+    pub(super) fn of(
+        least: &StagesByOutputLine,
+        found: &StagesByOutputLine,
+        most: Option<&StagesByOutputLine>,
+    ) -> Self {
         // For each stage of `least`, the stage by which `found` had the lines of that stage.
         let mut reached: BTreeMap<usize, usize> = BTreeMap::new();
         for (due, seen) in least.iter().flat_map(|(line, due)| due.iter().zip(found.stages(line))) {
@@ -84,13 +88,13 @@ impl Differences {
         self.kinds().iter().filter_map(|(_, list)| list.first()).map(|first| first.stage).min().unwrap_or(0)
     }
 
-    pub(super) fn cause(&self, is_finite: bool) -> Cause {
+    pub(super) fn cause(&self, is_finite: bool) -> LikelyBugCause {
         match self.kinds().map(|(_, list)| !list.is_empty()) {
-            [_, true, false] if self.starts_over && !is_finite => Cause::SourceOrState,
-            [false, true, false] if self.starts_over => Cause::Source,
-            [false, true, false] => Cause::Sink,
-            [true, false, false] => Cause::Loss,
-            _ => Cause::State,
+            [_, true, false] if self.starts_over && !is_finite => LikelyBugCause::SourceOrState,
+            [false, true, false] if self.starts_over => LikelyBugCause::Source,
+            [false, true, false] => LikelyBugCause::Sink,
+            [true, false, false] => LikelyBugCause::Loss,
+            _ => LikelyBugCause::State,
         }
     }
 }
@@ -101,8 +105,8 @@ mod tests {
     use crate::program::lines::Counts;
 
     /// Builds an output from the lines of each stage; each character is a line.
-    fn lines(stages: &str) -> OutputLineStages {
-        let (mut lines, mut counts) = (OutputLineStages::default(), Counts::new());
+    fn lines(stages: &str) -> StagesByOutputLine {
+        let (mut lines, mut counts) = (StagesByOutputLine::default(), Counts::new());
         for (stage, text) in stages.split(' ').enumerate() {
             text.chars().for_each(|line| *counts.entry(line.to_string()).or_default() += 1);
             lines.update(counts.clone(), stage);
@@ -133,15 +137,15 @@ mod tests {
     #[test]
     fn output_differences_are_classified_by_cause() {
         for (found, cause) in [
-            ("abc abcdefgh", Cause::Source),
-            ("abcd cdefgh", Cause::Sink),
-            ("abc efgh", Cause::Loss),
-            ("abcd abcd", Cause::State),
-            ("abcd wxyz", Cause::State),
+            ("abc abcdefgh", LikelyBugCause::Source),
+            ("abcd cdefgh", LikelyBugCause::Sink),
+            ("abc efgh", LikelyBugCause::Loss),
+            ("abcd abcd", LikelyBugCause::State),
+            ("abcd wxyz", LikelyBugCause::State),
         ] {
             assert_eq!(of(found).cause(true), cause, "{found}");
         }
-        assert_eq!(of("abcd abcd").cause(false), Cause::SourceOrState);
+        assert_eq!(of("abcd abcd").cause(false), LikelyBugCause::SourceOrState);
     }
 
     #[test]

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 pub(super) type Counts = BTreeMap<String, usize>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct OutputLineStages(BTreeMap<String, Vec<usize>>);
+pub(super) struct StagesByOutputLine(BTreeMap<String, Vec<usize>>);
 
-impl OutputLineStages {
+impl StagesByOutputLine {
     /// Replaces the lines. New copies belong to `stage`.
     pub(super) fn update(&mut self, counts: Counts, stage: usize) {
         let stages = |(line, count): (String, usize)| {

@@ -22,14 +22,14 @@ use tokio::signal::unix::{SignalKind, signal};
 pub use arguments::Arguments;
 use compare::Differences;
 use disturbance::ProgramFault;
-use lines::OutputLineStages;
-use outcome::{Outcome, RunEnd};
+use lines::StagesByOutputLine;
+use outcome::{Outcome, RunExitStatus};
 use runner::Runner;
 
 use crate::binaries::Binaries;
 use crate::clean::{self, Watchdog};
 use crate::clock;
-use crate::cluster::{Access, Cluster, ClusterSpec, Folders, ProcessTracking};
+use crate::cluster::{AuthenticationMode, Cluster, ClusterSpec, Folders, ProcessTrackingMode};
 use crate::commands::HARNESS_ERROR;
 use crate::host::Host;
 use crate::lock::Lock;
@@ -60,7 +60,7 @@ const USAGE: u8 = 2;
 
 /// The answer to whether a job survives.
 #[derive(Debug)]
-enum SurvivalVerdict {
+enum FaultToleranceVerdict {
     Survived(String),
     /// The last run did not end as it should.
     Broke(String),
@@ -73,7 +73,7 @@ enum SurvivalVerdict {
     Inconclusive(String),
 }
 
-impl SurvivalVerdict {
+impl FaultToleranceVerdict {
     fn exit_code(&self) -> u8 {
         match self {
             Self::Survived(_) => 0,
@@ -130,8 +130,8 @@ fn cluster(lock: &Lock, arguments: &Arguments, folder: &Path) -> anyhow::Result<
         net: Box::new(ProxyNet::build(lock.subnet(), &hosts)?),
         hosts,
         spare: None,
-        access: Access::OwnUser,
-        containment: ProcessTracking::ProcessIds,
+        access: AuthenticationMode::OwnUser,
+        containment: ProcessTrackingMode::ProcessIds,
         disk_faults: false,
         binaries,
     };
@@ -161,10 +161,10 @@ fn judge(
     arguments: &Arguments,
     seed: u64,
     runs: &mut Vec<Outcome>,
-) -> anyhow::Result<SurvivalVerdict> {
+) -> anyhow::Result<FaultToleranceVerdict> {
     runs.push(runner.undisturbed(arguments.time)?);
     if let Some(why) = unusable(&runs[0], arguments) {
-        return Ok(SurvivalVerdict::Inconclusive(why));
+        return Ok(FaultToleranceVerdict::Inconclusive(why));
     }
     let mut faults: VecDeque<ProgramFault> = RandomStream::new(seed, "faults").shuffled(&arguments.faults).into();
     if runs[0].checkpoints.is_none() && faults.contains(&ProgramFault::Rescale) {
@@ -179,17 +179,17 @@ fn judge(
             (reference, time) = (runs.len(), time * 2);
             runs.push(runner.undisturbed(time)?);
             if let Some(why) = unusable(&runs[reference], arguments) {
-                return Ok(SurvivalVerdict::Inconclusive(why));
+                return Ok(FaultToleranceVerdict::Inconclusive(why));
             }
         }
         pairs.push((runs.len(), reference));
         runs.push(runner.disturbed(&runs[reference], &mut faults, misses > 0)?);
         let (first, run) = (&runs[reference], &runs[runs.len() - 1]);
         if run.inherited > usize::from(first.lines.total() > 1) {
-            return Ok(SurvivalVerdict::Inconclusive(SHARED.to_owned()));
+            return Ok(FaultToleranceVerdict::Inconclusive(SHARED.to_owned()));
         }
-        if let RunEnd::Broke(why) = &run.end {
-            return Ok(SurvivalVerdict::Broke(why.clone()));
+        if let RunExitStatus::Broke(why) = &run.end {
+            return Ok(FaultToleranceVerdict::Broke(why.clone()));
         }
         if !first.differences(run).is_empty() {
             break;
@@ -203,22 +203,22 @@ fn judge(
     let more = if runs[0].is_finite() { "more input" } else { "a longer --time" };
     let remedy = format!("give it {more}, or a shorter execution.checkpointing.interval");
     Ok(match (fired, faults.len()) {
-        (0, 0) => SurvivalVerdict::Inconclusive("no fault applies to this job".to_owned()),
-        (0, _) => SurvivalVerdict::Inconclusive(format!("the job ended before any fault fired; {remedy}")),
-        (_, 0) => SurvivalVerdict::Survived(format!(
+        (0, 0) => FaultToleranceVerdict::Inconclusive("no fault applies to this job".to_owned()),
+        (0, _) => FaultToleranceVerdict::Inconclusive(format!("the job ended before any fault fired; {remedy}")),
+        (_, 0) => FaultToleranceVerdict::Survived(format!(
             "after {fired} faults, the output equals the undisturbed run's {} lines{}",
             runs[reference].lines.total(),
             if runs[0].is_finite() { "" } else { "; the job's end was not reached within --time" }
         )),
         (_, left) => {
-            SurvivalVerdict::Inconclusive(format!("the job ended before {left} of its faults fired; {remedy}"))
+            FaultToleranceVerdict::Inconclusive(format!("the job ended before {left} of its faults fired; {remedy}"))
         }
     })
 }
 
 /// Explains why nothing can be compared with an undisturbed run; `None` if it is usable.
 fn unusable(run: &Outcome, arguments: &Arguments) -> Option<String> {
-    if let RunEnd::Broke(why) = &run.end {
+    if let RunExitStatus::Broke(why) = &run.end {
         return Some(format!("without any fault, {why}"));
     }
     let (recurring, total) = (run.lines.recurring(), run.lines.total());
@@ -245,18 +245,18 @@ fn compare(
     runner: &mut Runner,
     runs: &mut Vec<Outcome>,
     pairs: &[(usize, usize)],
-) -> anyhow::Result<Option<SurvivalVerdict>> {
+) -> anyhow::Result<Option<FaultToleranceVerdict>> {
     let is_equal = |&(run, reference): &(usize, usize)| runs[run].lines.counts().eq(runs[reference].lines.counts());
     let Some(&(_, reference)) = pairs.last().filter(|_| !pairs.iter().all(is_equal)) else { return Ok(None) };
-    let all = OutputLineStages::union(runs.iter().map(|run| &run.lines));
+    let all = StagesByOutputLine::union(runs.iter().map(|run| &run.lines));
     runs.push(runner.undisturbed_again(&runs[reference], &all, None)?);
     let (first, second) = (&runs[reference], &runs[runs.len() - 1]);
-    if let RunEnd::Broke(why) = &second.end {
-        return Ok(Some(SurvivalVerdict::Inconclusive(format!("in a second run without any fault, {why}"))));
+    if let RunExitStatus::Broke(why) = &second.end {
+        return Ok(Some(FaultToleranceVerdict::Inconclusive(format!("in a second run without any fault, {why}"))));
     }
     let mut unstable = pairs.iter().map(|(_, reference)| runs[*reference].differences(second));
     if let Some(unstable) = unstable.find(|differences| !differences.is_empty()) {
-        return Ok(Some(SurvivalVerdict::Unstable(unstable)));
+        return Ok(Some(FaultToleranceVerdict::Unstable(unstable)));
     }
     let differences = |&(run, reference): &(usize, usize)| {
         (run, Differences::of(&runs[reference].lines, &runs[run].lines, Some(&second.lines)))
@@ -270,8 +270,8 @@ fn compare(
         let unstable = first.differences(&other);
         runs.push(other);
         if !unstable.is_empty() {
-            return Ok(Some(SurvivalVerdict::ByParallelism(unstable)));
+            return Ok(Some(FaultToleranceVerdict::ByParallelism(unstable)));
         }
     }
-    Ok(Some(SurvivalVerdict::Differs(index, differences)))
+    Ok(Some(FaultToleranceVerdict::Differs(index, differences)))
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::compare::Differences;
 use super::disturbance::ProgramFault;
-use super::lines::OutputLineStages;
+use super::lines::StagesByOutputLine;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum RunEnd {
+pub(super) enum RunExitStatus {
     Finished,
     /// The job was cancelled when it had written enough.
     Stopped,
@@ -30,9 +30,9 @@ pub(super) struct FiredFault {
 #[derive(Debug, Clone)]
 pub(super) struct Outcome {
     pub(super) name: String,
-    pub(super) end: RunEnd,
+    pub(super) end: RunExitStatus,
     /// The stage of a line is the number of faults before it; in a run that others must match, the number of readings.
-    pub(super) lines: OutputLineStages,
+    pub(super) lines: StagesByOutputLine,
     /// Seconds since the run began and number of lines, at each reading.
     pub(super) growth: Vec<(f64, usize)>,
     pub(super) fired: Vec<FiredFault>,
@@ -44,7 +44,7 @@ pub(super) struct Outcome {
 
 impl Outcome {
     pub(super) fn is_finite(&self) -> bool {
-        self.end == RunEnd::Finished
+        self.end == RunExitStatus::Finished
     }
 
     /// Returns what a later run lacks of this run's lines and, if this job has ended, what it has beyond them.

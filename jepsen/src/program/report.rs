@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use super::SurvivalVerdict;
-use super::compare::{Cause, Difference, Differences};
+use super::FaultToleranceVerdict;
+use super::compare::{Difference, Differences, LikelyBugCause};
 use super::outcome::{FiredFault, Outcome};
 use crate::report::STYLE;
 use crate::report::svg::{Svg, escaped};
@@ -16,15 +16,15 @@ const SHOWN: (usize, usize) = (5, 160);
 const CHART: (f64, f64) = (900.0, 130.0);
 
 /// Returns the judgement with its reasons. The first line is the verdict.
-pub(super) fn text(judgement: &SurvivalVerdict, runs: &[Outcome]) -> String {
+pub(super) fn text(judgement: &FaultToleranceVerdict, runs: &[Outcome]) -> String {
     match judgement {
-        SurvivalVerdict::Survived(how) => format!("PASSED: {how}"),
-        SurvivalVerdict::Inconclusive(why) => format!("INCONCLUSIVE: {why}"),
-        SurvivalVerdict::Broke(why) => {
+        FaultToleranceVerdict::Survived(how) => format!("PASSED: {how}"),
+        FaultToleranceVerdict::Inconclusive(why) => format!("INCONCLUSIVE: {why}"),
+        FaultToleranceVerdict::Broke(why) => {
             let when = runs.last().map(|run| after(run, run.fired.len())).unwrap_or_default();
             format!("FAILED: {when}, {why}")
         }
-        SurvivalVerdict::Differs(index, differences) => {
+        FaultToleranceVerdict::Differs(index, differences) => {
             let run = &runs[*index];
             let lists = lists(differences, |stage| format!(", first {}", suspect(run, stage)));
             let cause = advice(differences.cause(runs[0].is_finite()));
@@ -33,13 +33,13 @@ pub(super) fn text(judgement: &SurvivalVerdict, runs: &[Outcome]) -> String {
                 run.name
             )
         }
-        SurvivalVerdict::ByParallelism(differences) => format!(
+        FaultToleranceVerdict::ByParallelism(differences) => format!(
             "INCONCLUSIVE: undisturbed runs differ by their parallelism, so a rescale cannot be judged\n{}likely cause: \
              the output depends on the order in which subtasks' records meet, or on state outside of checkpoints. Leave \
              rescale out of --faults.",
             lists(differences, |_| String::new())
         ),
-        SurvivalVerdict::Unstable(differences) => format!(
+        FaultToleranceVerdict::Unstable(differences) => format!(
             "INCONCLUSIVE: two undisturbed runs differ, so faults cannot be judged\n{}likely cause: the output depends \
              on the clock, on chance, or on the order in which subtasks' records meet; or runs share a destination \
              (use {{run}} or --before); or an endless job overwrites its rows. Let --check print only what must be equal.",
@@ -75,25 +75,25 @@ fn lists(differences: &Differences, when: impl Fn(usize) -> String) -> String {
     text
 }
 
-fn advice(cause: Cause) -> &'static str {
+fn advice(cause: LikelyBugCause) -> &'static str {
     match cause {
-        Cause::Source => {
+        LikelyBugCause::Source => {
             "a source does not store its position, so it starts from its beginning after a restart. Return the position \
              from SplitReader::split."
         }
-        Cause::SourceOrState => {
+        LikelyBugCause::SourceOrState => {
             "the job starts over after a restart. Either a source does not store its position (SplitReader::split), or \
              a count is kept in a closure, where checkpoints do not see it."
         }
-        Cause::Sink => {
+        LikelyBugCause::Sink => {
             "a sink is not idempotent: it writes at once, and a restart repeats the records since the last checkpoint. \
              Upsert by key, or use sink_with_marks or sink_in_transactions."
         }
-        Cause::Loss => {
+        LikelyBugCause::Loss => {
             "records are lost at a restart. A sink or function buffers them outside of checkpoints, or a source resumes \
              at the newest record instead of its stored position."
         }
-        Cause::State => {
+        LikelyBugCause::State => {
             "state is kept in a closure, a field or a static, where checkpoints do not see it; use keyed state. Values \
              also change if a source repeats or skips records, or if they depend on the parallelism."
         }
@@ -103,7 +103,7 @@ fn advice(cause: Cause) -> &'static str {
 /// Writes `report.html`, and `differences.txt` if there are any. Returns the report's path.
 pub(super) fn write(
     folder: &Path,
-    judgement: &SurvivalVerdict,
+    judgement: &FaultToleranceVerdict,
     runs: &[Outcome],
     again: &str,
 ) -> anyhow::Result<PathBuf> {
@@ -122,9 +122,9 @@ pub(super) fn write(
     if let Some(reasons) = lines.reduce(|all, line| all + "\n" + &line) {
         writeln!(html, "<pre>{reasons}</pre>")?;
     }
-    if let SurvivalVerdict::Differs(_, differences)
-    | SurvivalVerdict::Unstable(differences)
-    | SurvivalVerdict::ByParallelism(differences) = judgement
+    if let FaultToleranceVerdict::Differs(_, differences)
+    | FaultToleranceVerdict::Unstable(differences)
+    | FaultToleranceVerdict::ByParallelism(differences) = judgement
     {
         let rows = differences.kinds().into_iter().flat_map(|(kind, list)| list.iter().map(move |it| (kind, it)));
         let row =

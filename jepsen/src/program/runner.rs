@@ -11,8 +11,8 @@ use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
 use super::arguments::{Arguments, filled};
-use super::lines::OutputLineStages;
-use super::outcome::{Outcome, RunEnd};
+use super::lines::StagesByOutputLine;
+use super::outcome::{Outcome, RunExitStatus};
 use super::output::{self, PartialLinePolicy};
 use crate::clock::{self, nanos};
 use crate::cluster::Cluster;
@@ -59,7 +59,7 @@ struct Run {
 }
 
 /// `Err` if the run has ended.
-type RunContinuation = Result<(), RunEnd>;
+type RunContinuation = Result<(), RunExitStatus>;
 
 impl<'a> Runner<'a> {
     pub(super) fn new(
@@ -92,7 +92,7 @@ impl<'a> Runner<'a> {
     pub(super) fn undisturbed_again(
         &mut self,
         first: &Outcome,
-        wanted: &OutputLineStages,
+        wanted: &StagesByOutputLine,
         parallelism: Option<u32>,
     ) -> anyhow::Result<Outcome> {
         let mut run = self.begin("undisturbed", parallelism, None)?;
@@ -113,7 +113,7 @@ impl<'a> Runner<'a> {
                 output::of_command(&filled(command, &output, &id), self.name, &self.folder.join("before.out"))?;
             prepared.map_err(|failure| anyhow!("cannot prepare a run: {failure}"))?;
         }
-        let mut present = OutputLineStages::default();
+        let mut present = StagesByOutputLine::default();
         if let Some(check) = self.arguments.check.as_ref().filter(|_| first.is_some()) {
             // The destination may not exist yet.
             let counts = output::of_command(&filled(check, &output, &id), self.name, &self.folder.join("check.out"))?;
@@ -131,10 +131,10 @@ impl<'a> Runner<'a> {
         // The first start copies the program, which would distort the pace of the faults.
         let is_under_way = |details: &JobDetails| has_started(details) || details.status.is_terminal();
         self.cluster.until("the job starts", |cluster| Ok(cluster.job_details()?.filter(is_under_way)))?;
-        let (lines, checkpoints) = (OutputLineStages::default(), details.checkpoints.map(|_| 0));
+        let (lines, checkpoints) = (StagesByOutputLine::default(), details.checkpoints.map(|_| 0));
         let outcome = Outcome {
             name,
-            end: RunEnd::Stopped,
+            end: RunExitStatus::Stopped,
             lines,
             growth: Vec::new(),
             fired: Vec::new(),
@@ -173,7 +173,7 @@ impl<'a> Runner<'a> {
         &mut self,
         run: &mut Run,
         first: &Outcome,
-        wanted: &OutputLineStages,
+        wanted: &StagesByOutputLine,
     ) -> anyhow::Result<RunContinuation> {
         let silence_limit = nanos(IDLE_LIMIT.0.max(3 * first.longest_silence()));
         let (mut looks, mut shared, mut gained) = (0, None, (0, 0));
@@ -223,9 +223,12 @@ impl<'a> Runner<'a> {
             }
             let limit = STUCK + details.checkpoints.as_ref().map_or(Duration::ZERO, |it| it.interval);
             if details.restarts > *restarts.get_or_insert(details.restarts) + RESTARTS_MAX {
-                return Ok(Err(RunEnd::Broke(format!("the job restarts again and again: {}", hindrance(&details)))));
+                return Ok(Err(RunExitStatus::Broke(format!(
+                    "the job restarts again and again: {}",
+                    hindrance(&details)
+                ))));
             } else if clock::now() > since + nanos(limit) {
-                return Ok(Err(RunEnd::Broke(format!(
+                return Ok(Err(RunExitStatus::Broke(format!(
                     "the job made no progress for {STUCK:?}: {}",
                     hindrance(&details)
                 ))));
@@ -276,13 +279,15 @@ impl<'a> Runner<'a> {
         let status = status.context("wait for the job's end")?.status;
         let end = going
             .err()
-            .unwrap_or_else(|| if status == JobStatus::Canceled { RunEnd::Stopped } else { end_of(&status) });
+            .unwrap_or_else(|| if status == JobStatus::Canceled { RunExitStatus::Stopped } else { end_of(&status) });
         let program = self.cluster.until("the program ends after its job", |cluster| cluster.exited(Host::client()));
         program.context("cannot test the program; if it runs several jobs, let an argument select one")?;
-        let failure = self
-            .look(&mut run, if end == RunEnd::Finished { PartialLinePolicy::Whole } else { PartialLinePolicy::Torn })?;
-        let is_broken = matches!(end, RunEnd::Broke(_));
-        run.outcome.end = failure.filter(|_| !is_broken).map_or(end, RunEnd::Broke);
+        let failure = self.look(
+            &mut run,
+            if end == RunExitStatus::Finished { PartialLinePolicy::Whole } else { PartialLinePolicy::Torn },
+        )?;
+        let is_broken = matches!(end, RunExitStatus::Broke(_));
+        run.outcome.end = failure.filter(|_| !is_broken).map_or(end, RunExitStatus::Broke);
         println!("  {:5.1} s  {} lines in all", run.outcome.seconds(), run.outcome.lines.total());
         Ok(run.outcome)
     }
@@ -292,13 +297,13 @@ fn has_started(details: &JobDetails) -> bool {
     details.attempts.iter().any(|attempt| attempt.report.state.name() == "RUNNING")
 }
 
-fn end_of(status: &JobStatus) -> RunEnd {
+fn end_of(status: &JobStatus) -> RunExitStatus {
     if let JobStatus::Failed(failure) = status {
-        RunEnd::Broke(format!("the job failed: {failure}"))
+        RunExitStatus::Broke(format!("the job failed: {failure}"))
     } else if *status == JobStatus::Canceled {
-        RunEnd::Broke("the job was cancelled".to_owned())
+        RunExitStatus::Broke("the job was cancelled".to_owned())
     } else {
-        RunEnd::Finished
+        RunExitStatus::Finished
     }
 }
 

@@ -3,20 +3,20 @@
 use crate::check::{plane, recover};
 use crate::clock::seconds;
 use crate::record::Run;
-use crate::schedule::PhaseJob;
+use crate::schedule::PhaseJobKind;
 
 /// Returns names and values in report order.
 pub fn of(run: &Run) -> Vec<(String, f64)> {
     let mut figures = Vec::new();
     for phase in &run.phases {
         match phase.work {
-            PhaseJob::Stream => {
+            PhaseJobKind::Stream => {
                 if let Some((gap, _)) = plane::longest_gap(run, phase) {
                     figures.push((format!("{}: longest output gap, s", phase.name), gap));
                 }
                 figures.push((format!("{}: output, records/s", phase.name), plane::rate(run, phase)));
             }
-            PhaseJob::Sequence(_) => {
+            PhaseJobKind::Sequence(_) => {
                 figures.push((format!("{}: length, s", phase.name), seconds(phase.from, phase.to)));
                 let waits = run.faults_of(&phase.name).filter_map(|fault| recover::until_checkpoint(run, fault));
                 if let Some(longest) = waits.max_by(f64::total_cmp) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Entry, ExpectedEnd, Fault, JITTER_MS, MinimumCounts, Schedule, Target, phase, sequence};
+use super::{Entry, ExpectedJobOutcome, Fault, JITTER_MS, MinimumEventCounts, Schedule, Target, phase, sequence};
 use crate::seed::RandomStream;
 
 /// Time without faults at the end of the streaming job's phase.
@@ -64,11 +64,17 @@ pub fn random(seed: u64, time: Duration, secured: bool) -> Schedule {
     let count = (total_ms - stream_ms).div_ceil(SEQUENCE_MS);
     for number in 1..=count {
         let time_ms = (total_ms - stream_ms) / count;
-        let minimum = MinimumCounts { leader_changes: 0, checkpoints: 4, restores: 1 };
+        let minimum = MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores: 1 };
         // Without a restore, the checkers of restores would prove nothing.
         let mut faults = vec![Entry::new(0, Fault::KillExecutor, Target::Worker, 0)];
         faults.extend(dealer.deal(&cards, time_ms));
-        phases.push(sequence::phase(&format!("sequence-{number}"), time_ms, faults, minimum, ExpectedEnd::Finished));
+        phases.push(sequence::phase(
+            &format!("sequence-{number}"),
+            time_ms,
+            faults,
+            minimum,
+            ExpectedJobOutcome::Finished,
+        ));
     }
     Schedule { task_managers: 3, secured, ..Schedule::new("random", seed, phases) }
 }

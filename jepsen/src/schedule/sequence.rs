@@ -1,6 +1,6 @@
 //! Phases in which sequence jobs lose executors, task managers and leaders.
 
-use super::{Entry, ExpectedEnd, Fault, MinimumCounts, Phase, PhaseJob, Schedule, Target, fault};
+use super::{Entry, ExpectedJobOutcome, Fault, MinimumEventCounts, Phase, PhaseJobKind, Schedule, Target, fault};
 use crate::seed::RandomStream;
 
 /// Builds the exactly-once phases of the smoke suite. They cover process kills, suspension with rescaling,
@@ -12,22 +12,22 @@ pub fn phases(chance: &mut RandomStream) -> Vec<Phase> {
         fault(chance, 9_000, Fault::Kill, Target::Leader, 1_500),
         fault(chance, 13_500, Fault::Kill, Target::LeaderAndTaskManager, 1_500),
     ];
-    let minimum = MinimumCounts { leader_changes: 2, checkpoints: 6, restores: 2 };
+    let minimum = MinimumEventCounts { leader_changes: 2, checkpoints: 6, restores: 2 };
     let suspended = vec![fault(chance, 200, Fault::KillExecutor, Target::TaskManager, 100)];
     let canceled = vec![fault(chance, 200, Fault::KillExecutor, Target::TaskManager, 100)];
     let powerless = vec![fault(chance, 200, Fault::StorePowerLoss, Target::AllTaskManagers, 500)];
     let unmounted = vec![fault(chance, 200, Fault::WithoutMount, Target::TaskManager, 3_000)];
     let same_name = vec![fault(chance, 200, Fault::SameName, Target::TaskManager, 3_000)];
     let damaged = vec![fault(chance, 200, Fault::DamageCheckpoint, Target::AllTaskManagers, 1_000)];
-    let few = MinimumCounts { leader_changes: 0, checkpoints: 2, restores: 1 };
+    let few = MinimumEventCounts { leader_changes: 0, checkpoints: 2, restores: 1 };
     vec![
-        phase("exactly-once", 16_500, finished, minimum, ExpectedEnd::Finished),
-        phase("stop-and-rescale", 2_000, suspended, few, ExpectedEnd::Suspended),
-        phase("cancel", 2_000, canceled, few, ExpectedEnd::Canceled),
-        phase("store-power-loss", 2_500, powerless, few, ExpectedEnd::Finished),
-        phase("without-mount", 4_500, unmounted, few, ExpectedEnd::Finished),
-        phase("same-name", 4_500, same_name, few, ExpectedEnd::Finished),
-        phase("damaged-checkpoint", 3_000, damaged, few, ExpectedEnd::Damaged),
+        phase("exactly-once", 16_500, finished, minimum, ExpectedJobOutcome::Finished),
+        phase("stop-and-rescale", 2_000, suspended, few, ExpectedJobOutcome::Suspended),
+        phase("cancel", 2_000, canceled, few, ExpectedJobOutcome::Canceled),
+        phase("store-power-loss", 2_500, powerless, few, ExpectedJobOutcome::Finished),
+        phase("without-mount", 4_500, unmounted, few, ExpectedJobOutcome::Finished),
+        phase("same-name", 4_500, same_name, few, ExpectedJobOutcome::Finished),
+        phase("damaged-checkpoint", 3_000, damaged, few, ExpectedJobOutcome::Damaged),
     ]
 }
 
@@ -40,10 +40,10 @@ pub fn workers(seed: u64) -> Schedule {
         fault(chance, 6_000, Fault::Freeze, Target::Worker, 5_000),
         fault(chance, 12_000, Fault::CutCoordinators, Target::Worker, 5_000),
     ];
-    let minimum = |restores| MinimumCounts { leader_changes: 0, checkpoints: 4, restores };
+    let minimum = |restores| MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores };
     let phases = vec![
-        phase("cut-pair", 13_000, cut, minimum(1), ExpectedEnd::Finished),
-        phase("zombies", 18_000, zombies, minimum(3), ExpectedEnd::Finished),
+        phase("cut-pair", 13_000, cut, minimum(1), ExpectedJobOutcome::Finished),
+        phase("zombies", 18_000, zombies, minimum(3), ExpectedJobOutcome::Finished),
     ];
     Schedule { task_managers: 3, ..Schedule::new("workers", seed, phases) }
 }
@@ -74,11 +74,17 @@ pub fn lose_power_of_store(seed: u64) -> Schedule {
 }
 
 fn alone(seed: u64, time_ms: u64, faults: Vec<Entry>, leader_changes: u32) -> Schedule {
-    let minimum = MinimumCounts { leader_changes, checkpoints: 2, restores: 1 };
-    let phases = vec![phase("exactly-once", time_ms, faults, minimum, ExpectedEnd::Finished)];
+    let minimum = MinimumEventCounts { leader_changes, checkpoints: 2, restores: 1 };
+    let phases = vec![phase("exactly-once", time_ms, faults, minimum, ExpectedJobOutcome::Finished)];
     Schedule::new("directed", seed, phases)
 }
 
-pub(super) fn phase(name: &str, time_ms: u64, faults: Vec<Entry>, minimum: MinimumCounts, form: ExpectedEnd) -> Phase {
-    Phase { name: name.to_owned(), time_ms, faults, minimum, work: PhaseJob::Sequence(form) }
+pub(super) fn phase(
+    name: &str,
+    time_ms: u64,
+    faults: Vec<Entry>,
+    minimum: MinimumEventCounts,
+    form: ExpectedJobOutcome,
+) -> Phase {
+    Phase { name: name.to_owned(), time_ms, faults, minimum, work: PhaseJobKind::Sequence(form) }
 }

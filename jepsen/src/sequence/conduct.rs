@@ -10,13 +10,13 @@ use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
 use super::record::{JobRecord, SequenceRecord, names, read_files};
-use super::watch::{Samplers, SequenceSamples};
+use super::watch::{SamplerTasks, SequenceSamples};
 use super::{COUNTS, NUMBERS, RELEASE};
 use crate::clock;
 use crate::cluster::{Cluster, runs};
 use crate::host::{Host, Role};
 use crate::process::procfs;
-use crate::schedule::{ExpectedEnd, Fault, Phase};
+use crate::schedule::{ExpectedJobOutcome, Fault, Phase};
 
 /// Sequence length, more than the throttled job emits during the faults.
 const RECORDS: u64 = 300_000;
@@ -39,7 +39,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 pub struct SequenceDriver {
     record: SequenceRecord,
-    watch: Samplers,
+    watch: SamplerTasks,
     /// The phase's subfolder of the run's folder, which holds the readers' notes.
     folder: PathBuf,
     /// Output folder in the shared store.
@@ -49,7 +49,7 @@ pub struct SequenceDriver {
 
 impl SequenceDriver {
     /// Starts watching the output, without submitting a job.
-    pub fn new(cluster: &Cluster, run: &Path, phase: &Phase, form: ExpectedEnd) -> anyhow::Result<Self> {
+    pub fn new(cluster: &Cluster, run: &Path, phase: &Phase, form: ExpectedJobOutcome) -> anyhow::Result<Self> {
         let folder = SequenceRecord::folder(run, &phase.name);
         let output = cluster.stored(&phase.name);
         for path in [&folder, &output, &cluster.checkpoints()] {
@@ -70,17 +70,17 @@ impl SequenceDriver {
             numbers: Default::default(),
             counts: Default::default(),
         };
-        let watch = Samplers::start(cluster, &output);
+        let watch = SamplerTasks::start(cluster, &output);
         Ok(Self { record, watch, folder, output, checkpoints: cluster.checkpoints() })
     }
 
     /// Submits the first job and waits until it has some checkpoints.
     pub fn begin(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let job = match self.record.form {
-            ExpectedEnd::Finished => self.submit(cluster, PARALLELISM, Some(RECORDS), None, "FINISHED")?,
-            ExpectedEnd::Suspended => self.submit(cluster, PARALLELISM_BEFORE, None, None, "CANCELED")?,
-            ExpectedEnd::Canceled => self.submit(cluster, PARALLELISM, Some(RECORDS), None, "CANCELED")?,
-            ExpectedEnd::Damaged => self.submit(cluster, PARALLELISM, Some(RECORDS), None, "FAILED")?,
+            ExpectedJobOutcome::Finished => self.submit(cluster, PARALLELISM, Some(RECORDS), None, "FINISHED")?,
+            ExpectedJobOutcome::Suspended => self.submit(cluster, PARALLELISM_BEFORE, None, None, "CANCELED")?,
+            ExpectedJobOutcome::Canceled => self.submit(cluster, PARALLELISM, Some(RECORDS), None, "CANCELED")?,
+            ExpectedJobOutcome::Damaged => self.submit(cluster, PARALLELISM, Some(RECORDS), None, "FAILED")?,
         };
         self.wait(cluster, job, "it has some checkpoints", |details| {
             details.checkpoints_completed >= CHECKPOINTS_BEFORE && runs(details)
@@ -91,16 +91,16 @@ impl SequenceDriver {
     pub fn end(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         if let Some(job) = self.record.jobs.last().map(|job| job.job) {
             match self.record.form {
-                ExpectedEnd::Finished => {
+                ExpectedJobOutcome::Finished => {
                     self.until_checkpoint(cluster, job)?;
                     self.finish(cluster, job)?;
                 }
-                ExpectedEnd::Suspended => {
+                ExpectedJobOutcome::Suspended => {
                     self.until_checkpoint(cluster, job)?;
                     self.suspend_and_go_on(cluster, job)?;
                 }
-                ExpectedEnd::Damaged => self.ended(cluster, job)?,
-                ExpectedEnd::Canceled => {
+                ExpectedJobOutcome::Damaged => self.ended(cluster, job)?,
+                ExpectedJobOutcome::Canceled => {
                     self.until_checkpoint(cluster, job)?;
                     let client = cluster.client(LIMIT);
                     if let Err(error) = cluster.clients.run(async move { client.cancel_job(job).await })? {
@@ -278,7 +278,7 @@ impl SequenceDriver {
         }
         // A job that fails on a damaged checkpoint keeps its older checkpoints, its only restore points. Its pending
         // files also remain, because only the damaged checkpoint lists them.
-        if self.record.form != ExpectedEnd::Damaged {
+        if self.record.form != ExpectedJobOutcome::Damaged {
             for sink in [NUMBERS, COUNTS] {
                 let hidden = names(&self.output.join(sink))?.into_iter().filter(|name| name.starts_with('.'));
                 left.extend(hidden.map(|name| format!("pending file {sink}/{name}")));

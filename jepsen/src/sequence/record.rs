@@ -12,14 +12,14 @@ use tidemill_model::id::{CheckpointId, JobId};
 
 use super::note::{self, ReaderLogLine};
 use super::{COUNTS, NOTES, NUMBERS};
-use crate::schedule::ExpectedEnd;
+use crate::schedule::ExpectedJobOutcome;
 
 /// One phase's jobs. Each later job resumes from its predecessor's savepoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SequenceRecord {
     pub phase: String,
     /// Expected end of the first job.
-    pub form: ExpectedEnd,
+    pub form: ExpectedJobOutcome,
     /// Whether the shared store loses power during the phase.
     #[serde(default)]
     pub store_loses_power: bool,

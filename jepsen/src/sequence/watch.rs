@@ -41,13 +41,13 @@ enum SamplingMode {
 }
 
 /// Background tasks that take samples until `end` is called.
-pub(super) struct Samplers {
+pub(super) struct SamplerTasks {
     looks: Arc<Mutex<SequenceSamples>>,
     folder: PathBuf,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Samplers {
+impl SamplerTasks {
     /// Watches the output below a folder.
     pub(super) fn start(cluster: &Cluster, folder: &Path) -> Self {
         let looks: Arc<Mutex<SequenceSamples>> = Arc::default();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 
-use super::NetworkAccess;
+use super::NetworkNamespaceChoice;
 use super::shape::{LinkImpairment, TrafficShaper};
 use crate::clock;
 
@@ -36,7 +36,7 @@ pub(super) struct UserspaceLink {
 impl UserspaceLink {
     /// Creates the two devices in a network namespace.
     pub(super) fn new(
-        namespace: &NetworkAccess,
+        namespace: &NetworkNamespaceChoice,
         names: &[String; 2],
         shape: LinkImpairment,
         affected: &Arc<AtomicU64>,

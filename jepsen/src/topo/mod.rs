@@ -19,13 +19,13 @@ use crate::host::Host;
 use shape::LinkImpairment;
 
 #[derive(Debug, Clone)]
-pub enum NetworkAccess {
+pub enum NetworkNamespaceChoice {
     /// The harness's own network namespace.
     Here,
     Namespace(PathBuf),
 }
 
-impl NetworkAccess {
+impl NetworkNamespaceChoice {
     /// Runs `work` on a new thread in the host's network. Its threads, sockets and processes stay in that network.
     pub fn within<T: Send>(&self, work: impl FnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
         let done = std::thread::scope(|scope| scope.spawn(|| self.enter().and_then(|()| work())).join());
@@ -55,7 +55,7 @@ pub trait Net: Send {
     /// Returns the address that other hosts connect to.
     fn address(&self, host: Host) -> Ipv4Addr;
 
-    fn entrance(&self, host: Host) -> NetworkAccess;
+    fn entrance(&self, host: Host) -> NetworkNamespaceChoice;
 
     /// Blocks traffic from one host to another until [`heal`](Self::heal).
     fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()>;

@@ -22,7 +22,7 @@ use tokio::sync::{OnceCell, watch};
 
 use super::shape::{LinkImpairment, TrafficShaper};
 use super::sockets;
-use super::{Net, NetworkAccess};
+use super::{Net, NetworkNamespaceChoice};
 use crate::clock;
 use crate::host::{CLIENT_PORT, DATA_PORTS, Host, RAFT_PORT, Role};
 
@@ -239,8 +239,8 @@ impl Net for ProxyNet {
         Ipv4Addr::new(127, 78, self.subnet, host.octet())
     }
 
-    fn entrance(&self, _host: Host) -> NetworkAccess {
-        NetworkAccess::Here
+    fn entrance(&self, _host: Host) -> NetworkNamespaceChoice {
+        NetworkNamespaceChoice::Here
     }
 
     fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()> {

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::cable::UserspaceLink;
 use super::command::run;
 use super::shape::LinkImpairment;
-use super::{Net, NetworkAccess};
+use super::{Net, NetworkNamespaceChoice};
 use crate::host::Host;
 
 /// Folder of named network namespaces.
@@ -119,8 +119,8 @@ impl Net for VethNet {
         Ipv4Addr::new(10, 77, self.subnet, host.octet())
     }
 
-    fn entrance(&self, host: Host) -> NetworkAccess {
-        NetworkAccess::Namespace(PathBuf::from(NAMESPACES).join(self.of(host)))
+    fn entrance(&self, host: Host) -> NetworkNamespaceChoice {
+        NetworkNamespaceChoice::Namespace(PathBuf::from(NAMESPACES).join(self.of(host)))
     }
 
     fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()> {
@@ -137,7 +137,7 @@ impl Net for VethNet {
     }
 
     fn degrade(&mut self, host: Host, shape: LinkImpairment) -> anyhow::Result<()> {
-        let switch = NetworkAccess::Namespace(PathBuf::from(NAMESPACES).join(self.namespace("sw")));
+        let switch = NetworkNamespaceChoice::Namespace(PathBuf::from(NAMESPACES).join(self.namespace("sw")));
         let names = ["near", "far"].map(|end| format!("{host}-{end}"));
         self.cables.push((host, UserspaceLink::new(&switch, &names, shape, &self.degraded)?));
         self.rewire(&format!(

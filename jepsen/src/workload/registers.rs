@@ -14,11 +14,11 @@ const OPS_PER_KEY: u32 = 100;
 /// The current key, shared so that the workers' operations conflict.
 #[derive(Debug, Clone, Default)]
 pub struct SharedCurrentKey {
-    current: Arc<Mutex<CurrentKey>>,
+    current: Arc<Mutex<ActiveRegisterKey>>,
 }
 
 #[derive(Debug, Default)]
-struct CurrentKey {
+struct ActiveRegisterKey {
     phase: String,
     key: u32,
     used: u32,

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use tidemill_jepsen::check::models::Register;
-use tidemill_jepsen::check::wgl::{self, Linearizability, Operation};
+use tidemill_jepsen::check::wgl::{self, LinearizabilityVerdict, Operation};
 use tidemill_jepsen::history::{Answer, CallKind};
 
 /// Names the folder with the logs and `verdicts.csv`, which has one name and verdict per line.
@@ -23,8 +23,8 @@ fn linearizability_checker_agrees_with_porcupine() {
         let (name, verdict) = line.split_once(',').expect("a name and a verdict");
         let text = std::fs::read_to_string(folder.join(name)).expect("a readable log");
         let found = wgl::check(&Register, &operations(&text), 50_000_000);
-        assert_ne!(found, Linearizability::Exhausted, "{name}");
-        assert_eq!(found == Linearizability::Linearizable, verdict.trim() == "true", "{name}: {found:?}");
+        assert_ne!(found, LinearizabilityVerdict::Exhausted, "{name}");
+        assert_eq!(found == LinearizabilityVerdict::Linearizable, verdict.trim() == "true", "{name}: {found:?}");
         agreed += 1;
     }
     assert!(agreed > 0, "no verdict in {}", folder.display());

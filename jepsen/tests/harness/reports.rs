@@ -7,7 +7,7 @@ use tidemill_jepsen::host::Host;
 use tidemill_jepsen::record::{BUCKET, FaultEvidence, FaultRecord, PhaseTimes, Run, SinkRecordCounts};
 use tidemill_jepsen::report::{figures, html, lanes};
 use tidemill_jepsen::rundir::{Environment, RunDir, Verdicts};
-use tidemill_jepsen::schedule::{self, Fault, PhaseJob};
+use tidemill_jepsen::schedule::{self, Fault, PhaseJobKind};
 
 use crate::support::{SECOND, changes, event};
 
@@ -41,14 +41,14 @@ fn run() -> Run {
                 from: SECOND,
                 to: 3 * SECOND,
                 minimum: changes(0),
-                work: PhaseJob::Stream,
+                work: PhaseJobKind::Stream,
             },
             PhaseTimes {
                 name: phase.clone(),
                 from: 3 * SECOND,
                 to: 9 * SECOND,
                 minimum: changes(1),
-                work: PhaseJob::Stream,
+                work: PhaseJobKind::Stream,
             },
         ],
         faults: vec![FaultRecord {

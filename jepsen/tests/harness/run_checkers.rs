@@ -8,7 +8,7 @@ use tidemill_jepsen::record::{
     BUCKET, ExecutorsSample, FaultEvidence, FaultRecord, JobSample, LoadSample, PhaseTimes, Run, SinkRecordCounts,
     StatusSample,
 };
-use tidemill_jepsen::schedule::{Fault, PhaseJob};
+use tidemill_jepsen::schedule::{Fault, PhaseJobKind};
 use tidemill_model::event::EventRecord;
 
 use crate::support::{SECOND, changes, event, verdict};
@@ -63,14 +63,14 @@ fn good() -> Run {
                 from: SECOND,
                 to: 9 * SECOND,
                 minimum: changes(0),
-                work: PhaseJob::Stream,
+                work: PhaseJobKind::Stream,
             },
             PhaseTimes {
                 name: "isolate".to_owned(),
                 from: 9 * SECOND,
                 to: 17 * SECOND,
                 minimum: changes(1),
-                work: PhaseJob::Stream,
+                work: PhaseJobKind::Stream,
             },
         ],
         faults: vec![FaultRecord {

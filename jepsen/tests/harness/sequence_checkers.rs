@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use tidemill_jepsen::record::{FaultEvidence, Run};
-use tidemill_jepsen::schedule::{ExpectedEnd, Fault};
+use tidemill_jepsen::schedule::{ExpectedJobOutcome, Fault};
 use tidemill_jepsen::sequence::note::ReaderEventKind;
 use tidemill_jepsen::sequence::record::{FileSample, OutputSample};
 use tidemill_jepsen::sequence::{ChecksummedNumber, KeyCount, key_of};
@@ -95,7 +95,7 @@ const EXACTLY_ONCE: [Case; 16] = [
         run.sequences[0].jobs[0].words = "program: exit code 1; ".to_owned();
     }),
     ("a cancelled job's output has a hole", "X1", "invalid", |run| {
-        run.sequences[0].form = ExpectedEnd::Canceled;
+        run.sequences[0].form = ExpectedJobOutcome::Canceled;
         change_line(&mut run.sequences[0].numbers, |_| String::new());
     }),
 ];
@@ -199,7 +199,7 @@ fn a_good_run_passes() {
 fn cancelled_job_may_output_a_prefix_of_each_split() {
     let mut run = good();
     let record = &mut run.sequences[0];
-    record.form = ExpectedEnd::Canceled;
+    record.form = ExpectedJobOutcome::Canceled;
     for (sink, id_at) in [(&mut record.numbers, 0), (&mut record.counts, 2)] {
         for text in sink.values_mut() {
             let early =
@@ -225,9 +225,9 @@ fn only_a_damaged_checkpoint_may_be_half_committed() {
         record.counts = [file("part-0-0", KeyCount { key: key_of(0), count: 1, id: 0 }.line())].into();
         verdict(&run, "X1", PHASE)
     };
-    assert_eq!(with(ExpectedEnd::Damaged, "part-0-9", "part-0-10"), "valid");
-    assert_eq!(with(ExpectedEnd::Damaged, "part-0-10", "part-0-9"), "invalid");
-    assert_eq!(with(ExpectedEnd::Canceled, "part-0-9", "part-0-10"), "invalid");
+    assert_eq!(with(ExpectedJobOutcome::Damaged, "part-0-9", "part-0-10"), "valid");
+    assert_eq!(with(ExpectedJobOutcome::Damaged, "part-0-10", "part-0-9"), "invalid");
+    assert_eq!(with(ExpectedJobOutcome::Canceled, "part-0-9", "part-0-10"), "invalid");
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn data_lost_in_a_power_cut_may_reappear_unchanged() {
 fn damaged_checkpoint_is_the_only_allowed_failure() {
     let mut run = good();
     let record = &mut run.sequences[0];
-    record.form = ExpectedEnd::Damaged;
+    record.form = ExpectedJobOutcome::Damaged;
     record.jobs[0].wanted = "FAILED".to_owned();
     record.jobs[0].ended = Some("FAILED".to_owned());
     record.jobs[0].words = "restore failed: read file:///run/checkpoints/66/a: it is damaged".to_owned();

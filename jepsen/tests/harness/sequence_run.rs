@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
 use tidemill_jepsen::record::{FaultEvidence, FaultRecord, PhaseTimes, Run};
-use tidemill_jepsen::schedule::{ExpectedEnd, Fault, MinimumCounts, PhaseJob};
+use tidemill_jepsen::schedule::{ExpectedJobOutcome, Fault, MinimumEventCounts, PhaseJobKind};
 use tidemill_jepsen::sequence::note::{ReaderEventKind, ReaderLogLine};
 use tidemill_jepsen::sequence::record::{CheckpointSample, FileSample, JobRecord, OutputSample, SequenceRecord};
 use tidemill_jepsen::sequence::{ChecksummedNumber, KeyCount, key_of};
@@ -100,8 +100,8 @@ pub(crate) fn good() -> Run {
             name: PHASE.to_owned(),
             from: SECOND,
             to: 40 * SECOND,
-            minimum: MinimumCounts { leader_changes: 0, checkpoints: 4, restores: 1 },
-            work: PhaseJob::Sequence(ExpectedEnd::Finished),
+            minimum: MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores: 1 },
+            work: PhaseJobKind::Sequence(ExpectedJobOutcome::Finished),
         }],
         faults: vec![FaultRecord {
             phase: PHASE.to_owned(),
@@ -166,7 +166,7 @@ fn record() -> SequenceRecord {
     let output = |at: u64, name: &str, file| OutputSample { at, changed: [(name.to_owned(), file)].into() };
     SequenceRecord {
         phase: PHASE.to_owned(),
-        form: ExpectedEnd::Finished,
+        form: ExpectedJobOutcome::Finished,
         store_loses_power: false,
         records: RECORDS,
         splits: SPLITS,

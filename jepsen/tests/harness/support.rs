@@ -2,13 +2,13 @@
 
 use tidemill_jepsen::check;
 use tidemill_jepsen::record::Run;
-use tidemill_jepsen::schedule::MinimumCounts;
+use tidemill_jepsen::schedule::MinimumEventCounts;
 use tidemill_model::event::EventRecord;
 
 pub(crate) const SECOND: u64 = 1_000_000_000;
 
-pub(crate) fn changes(leader_changes: u32) -> MinimumCounts {
-    MinimumCounts { leader_changes, ..MinimumCounts::default() }
+pub(crate) fn changes(leader_changes: u32) -> MinimumEventCounts {
+    MinimumEventCounts { leader_changes, ..MinimumEventCounts::default() }
 }
 
 pub(crate) fn event(at: u64, role: &str, name: &str, rest: &str) -> EventRecord {

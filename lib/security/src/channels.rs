@@ -23,13 +23,13 @@ pub const FORWARDING_AGENT: &str = "tidemill-member forward";
 
 /// One shared lazy channel per address. The cluster's history bounds their number.
 #[derive(Debug, Clone, Default)]
-pub struct Channels {
+pub struct ChannelPool {
     guard: SecurityContext,
     is_forwarding: bool,
     known: Arc<Mutex<BTreeMap<String, Channel>>>,
 }
 
-impl Channels {
+impl ChannelPool {
     pub fn new(guard: SecurityContext) -> Self {
         Self { guard, is_forwarding: false, known: Arc::default() }
     }

@@ -1,6 +1,6 @@
 //! Certificates, tokens and guarded ports. `docs/security.md` describes what they protect.
 //!
-//! Each process has one [`SecurityContext`]. Its [`Port`]s accept connections, and its [`Channels`] dial other processes.
+//! Each process has one [`SecurityContext`]. Its [`Port`]s accept connections; its [`ChannelPool`] dials others.
 //!
 //! Architecture invariant: a server passes each request through [`SecurityContext::admit`], which applies the table in [`access`].
 
@@ -29,7 +29,7 @@ mod token;
 
 pub use admission::{AccessDenied, Accounts};
 pub use certificate::{PrivateKey, PublicKey, pem};
-pub use channels::{Channels, FORWARDING_AGENT, describe};
+pub use channels::{ChannelPool, FORWARDING_AGENT, describe};
 pub use cluster_key::{ClusterKey, digest, random};
 pub use error::Error;
 pub use expiry::CertificateExpiry;

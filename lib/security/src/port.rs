@@ -45,7 +45,7 @@ pub(crate) enum Protocol {
 
 /// The port's control over one connection.
 #[derive(Debug)]
-pub(crate) struct ConnectionControl {
+pub(crate) struct ConnectionHandle {
     address: IpAddr,
     pub(crate) proven: AtomicBool,
     encrypted: AtomicBool,
@@ -55,7 +55,7 @@ pub(crate) struct ConnectionControl {
     pub(crate) cut: CancellationToken,
 }
 
-impl ConnectionControl {
+impl ConnectionHandle {
     fn new(address: IpAddr, stopping: &CancellationToken) -> Arc<Self> {
         Arc::new(Self {
             address,
@@ -80,7 +80,7 @@ pub struct Peer {
     pub key: Option<PublicKey>,
     pub(crate) purpose: &'static str,
     pub(crate) plain_use: OnceLock<PlaintextConnectionGuard>,
-    pub(crate) lease: Arc<ConnectionControl>,
+    pub(crate) lease: Arc<ConnectionHandle>,
 }
 
 impl Peer {
@@ -96,7 +96,7 @@ pub struct AcceptedConnection {
     socket: TcpStream,
     guard: SecurityContext,
     purpose: &'static str,
-    lease: Arc<ConnectionControl>,
+    lease: Arc<ConnectionHandle>,
 }
 
 impl AcceptedConnection {
@@ -159,7 +159,7 @@ impl Peer {
     /// Creates a peer on another machine, without a certificate.
     pub(crate) fn remote(encrypted: bool) -> Self {
         let address = SocketAddr::from(([192, 0, 2, 1], 1));
-        let lease = ConnectionControl::new(address.ip(), &CancellationToken::new());
+        let lease = ConnectionHandle::new(address.ip(), &CancellationToken::new());
         Self {
             address,
             user: None,
@@ -182,7 +182,7 @@ pub struct Port {
     /// Limit on all connections. It leaves file descriptors for files and other ports.
     places: usize,
     /// Oldest first. Includes connections that have ended or proved themselves since the last clean-up.
-    unproven: Vec<Weak<ConnectionControl>>,
+    unproven: Vec<Weak<ConnectionHandle>>,
 }
 
 impl Port {
@@ -215,7 +215,7 @@ impl Port {
             };
             let trouble = match accepted {
                 Ok((socket, address)) if self.make_room(connections.len()).await => {
-                    let lease = ConnectionControl::new(address.ip(), &stopping);
+                    let lease = ConnectionHandle::new(address.ip(), &stopping);
                     self.unproven.push(Arc::downgrade(&lease));
                     let limit = limit(Arc::clone(&lease), self.guard.clone());
                     let handler =
@@ -246,10 +246,9 @@ impl Port {
         while connections.join_next().await.is_some() {}
     }
 
-    fn still_unproven(&mut self) -> Vec<Arc<ConnectionControl>> {
-        let waits = |lease: &Arc<ConnectionControl>| !lease.proven.load(Ordering::Relaxed) && !lease.cut.is_cancelled();
-        let leases: Vec<Arc<ConnectionControl>> =
-            self.unproven.iter().filter_map(Weak::upgrade).filter(waits).collect();
+    fn still_unproven(&mut self) -> Vec<Arc<ConnectionHandle>> {
+        let waits = |lease: &Arc<ConnectionHandle>| !lease.proven.load(Ordering::Relaxed) && !lease.cut.is_cancelled();
+        let leases: Vec<Arc<ConnectionHandle>> = self.unproven.iter().filter_map(Weak::upgrade).filter(waits).collect();
         self.unproven = leases.iter().map(Arc::downgrade).collect();
         leases
     }
@@ -278,7 +277,7 @@ impl Port {
 }
 
 /// Waits until the connection must end.
-async fn limit(lease: Arc<ConnectionControl>, guard: SecurityContext) {
+async fn limit(lease: Arc<ConnectionHandle>, guard: SecurityContext) {
     let unproven = async {
         sleep(UNPROVEN_LIFETIME).await;
         !lease.proven.load(Ordering::Relaxed)

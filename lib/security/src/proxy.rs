@@ -14,7 +14,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::{Channels, Peer, Port, SecurityContext, Tls, Token, describe, local_user, serve_grpc};
+use crate::{ChannelPool, Peer, Port, SecurityContext, Tls, Token, describe, local_user, serve_grpc};
 
 #[derive(Debug)]
 pub struct Proxy {
@@ -39,7 +39,7 @@ impl Proxy {
         let connection = |accepted| {
             let proxy = Arc::clone(&proxy);
             // Each program has its own connections, so a stopped program cannot exhaust another's flow control window.
-            let channels = Channels::new(proxy.guard.clone());
+            let channels = ChannelPool::new(proxy.guard.clone());
             serve_grpc(accepted, move |peer, request| Arc::clone(&proxy).answer(channels.clone(), peer, request))
         };
         Port::new(listener, SecurityContext::default(), "programs").serve(std::future::pending(), connection).await;
@@ -47,7 +47,7 @@ impl Proxy {
 
     async fn answer(
         self: Arc<Self>,
-        channels: Channels,
+        channels: ChannelPool,
         peer: Arc<Peer>,
         mut request: Request<Body>,
     ) -> Response<Body> {
@@ -116,7 +116,7 @@ fn hide_leader(headers: &mut HeaderMap) {
     }
 }
 
-impl Channels {
+impl ChannelPool {
     /// Sends a call to a coordinator without decoding it.
     pub async fn pass_on(&self, address: &str, request: Request<Body>) -> Response<Body> {
         let is_upload = request.uri().path() == UPLOAD_PATH;

@@ -32,11 +32,11 @@ mod tests {
 
     #[derive(Debug, thiserror::Error)]
     #[error("{0}")]
-    struct WrappingError(&'static str, #[source] io::Error);
+    struct ErrorWithSource(&'static str, #[source] io::Error);
 
     #[test]
     fn error_chain_does_not_repeat_a_cause() {
-        let check = |message| describe(&WrappingError(message, io::Error::other("disk full")));
+        let check = |message| describe(&ErrorWithSource(message, io::Error::other("disk full")));
         assert_eq!(check("cannot write"), "cannot write: disk full");
         assert_eq!(check("cannot write: disk full; free space"), "cannot write: disk full; free space");
     }

@@ -7,11 +7,11 @@ use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::id::CheckpointId;
 use tidemill_model::savepoint::{METADATA, Savepoint, description};
 
-use super::metadata::{self, PathBase};
+use super::metadata::{self, RelativePathBase};
 use super::{Error, JobStorage};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundCheckpoints {
+pub struct CheckpointListing {
     /// The newest complete checkpoints, oldest first.
     pub complete: Vec<Savepoint>,
     /// Highest checkpoint id that has a file.
@@ -21,14 +21,14 @@ pub struct FoundCheckpoints {
 impl JobStorage {
     /// Writes the metadata file into the checkpoint's folder.
     pub async fn describe_checkpoint(&self, checkpoint: &Savepoint) -> Result<(), Error> {
-        self.write_description(&description(checkpoint.checkpoint), checkpoint, PathBase::FolderAbove).await
+        self.write_description(&description(checkpoint.checkpoint), checkpoint, RelativePathBase::FolderAbove).await
     }
 
     pub(super) async fn write_description(
         &self,
         path: &str,
         savepoint: &Savepoint,
-        base: PathBase,
+        base: RelativePathBase,
     ) -> Result<(), Error> {
         let content = metadata::encode(&self.name(path), savepoint, base)?;
         let mut writer = self.create(path).await?;
@@ -38,7 +38,7 @@ impl JobStorage {
     }
 
     /// Finds the job's newest checkpoints that have valid metadata and all their files, up to `most`.
-    pub async fn find_checkpoints(&self, most: usize) -> Result<FoundCheckpoints, Error> {
+    pub async fn find_checkpoints(&self, most: usize) -> Result<CheckpointListing, Error> {
         let files: BTreeMap<String, u64> = self.list().await?.into_iter().collect();
         let id = |path: &String| path.split_once('/')?.0.parse().ok().map(CheckpointId);
         let highest = files.keys().filter_map(id).max().unwrap_or_default();
@@ -49,7 +49,7 @@ impl JobStorage {
         while let Some(id) = described.pop().filter(|_| complete.len() < most) {
             let path = description(id);
             match metadata::decode(&self.name(&path), &self.read_whole(&path).await?) {
-                Ok((found, PathBase::FolderAbove)) if is_complete(&found, &files) => complete.push(found),
+                Ok((found, RelativePathBase::FolderAbove)) if is_complete(&found, &files) => complete.push(found),
                 Ok(_) => {
                     tracing::warn!(file = self.name(&path), "skipped a checkpoint with missing files")
                 }
@@ -57,7 +57,7 @@ impl JobStorage {
             }
         }
         complete.reverse();
-        Ok(FoundCheckpoints { complete, highest })
+        Ok(CheckpointListing { complete, highest })
     }
 }
 

@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::savepoint::METADATA;
 
-use super::local_copy::CopyReadOutcome;
+use super::local_copy::LocalCopyReadResult;
 use super::pieces::{PIECES_AT_ONCE, pieces};
 use super::store::{Store, StoreFailure};
 use super::{Error, LocalCopy, StateWriter};
@@ -121,12 +121,12 @@ impl JobStorage {
             return Ok(Bytes::new());
         }
         match self.copy.as_ref().map(|copy| copy.read(path, begin, length, expected)) {
-            Some(CopyReadOutcome::Whole(bytes)) => return Ok(Bytes::from(bytes)),
-            Some(CopyReadOutcome::Damaged(reason)) => {
+            Some(LocalCopyReadResult::Whole(bytes)) => return Ok(Bytes::from(bytes)),
+            Some(LocalCopyReadResult::Damaged(reason)) => {
                 let file = self.name(path);
                 tracing::warn!(file, reason, "the local copy is damaged; it is read from the checkpoint storage");
             }
-            Some(CopyReadOutcome::None) | None => {}
+            Some(LocalCopyReadResult::None) | None => {}
         }
         let range = begin..begin.saturating_add(length);
         let bytes = self.read_range(path, range.clone()).await?;

@@ -23,7 +23,7 @@ mod staged;
 mod store;
 mod writer;
 
-pub use description::FoundCheckpoints;
+pub use description::CheckpointListing;
 pub use error::Error;
 pub use job::JobStorage;
 pub use local_copy::LocalCopy;

@@ -16,7 +16,7 @@ pub struct LocalCopy {
     folder: PathBuf,
 }
 
-pub(super) enum CopyReadOutcome {
+pub(super) enum LocalCopyReadResult {
     /// Length and checksum match.
     Whole(Vec<u8>),
     None,
@@ -47,7 +47,7 @@ impl LocalCopy {
     }
 
     /// Reads and verifies a range.
-    pub(super) fn read(&self, path: &str, begin: u64, length: u64, checksum: u32) -> CopyReadOutcome {
+    pub(super) fn read(&self, path: &str, begin: u64, length: u64, checksum: u32) -> LocalCopyReadResult {
         let read = || -> io::Result<Vec<u8>> {
             let mut file = File::open(files::within(&self.folder, path))?;
             file.seek(SeekFrom::Start(begin))?;
@@ -57,14 +57,14 @@ impl LocalCopy {
         };
         match read() {
             Ok(bytes) if u64::try_from(bytes.len()) != Ok(length) => {
-                CopyReadOutcome::Damaged("the copy is truncated".to_owned())
+                LocalCopyReadResult::Damaged("the copy is truncated".to_owned())
             }
             Ok(bytes) if crc32fast::hash(&bytes) != checksum => {
-                CopyReadOutcome::Damaged("its checksum is wrong".to_owned())
+                LocalCopyReadResult::Damaged("its checksum is wrong".to_owned())
             }
-            Ok(bytes) => CopyReadOutcome::Whole(bytes),
-            Err(error) if error.kind() == ErrorKind::NotFound => CopyReadOutcome::None,
-            Err(error) => CopyReadOutcome::Damaged(error.to_string()),
+            Ok(bytes) => LocalCopyReadResult::Whole(bytes),
+            Err(error) if error.kind() == ErrorKind::NotFound => LocalCopyReadResult::None,
+            Err(error) => LocalCopyReadResult::Damaged(error.to_string()),
         }
     }
 

@@ -7,7 +7,7 @@ use tidemill_model::savepoint::{METADATA, Savepoint};
 use uuid::Uuid;
 
 use super::job::ABOVE;
-use super::metadata::{self, PathBase};
+use super::metadata::{self, RelativePathBase};
 use super::{Error, JobStorage};
 
 impl JobStorage {
@@ -58,7 +58,7 @@ impl JobStorage {
 
     /// Writes the metadata of `savepoint`, whose state must already be in this folder.
     async fn describe_savepoint(&self, savepoint: &Savepoint) -> Result<(), Error> {
-        self.write_description(METADATA, savepoint, PathBase::OwnFolder).await
+        self.write_description(METADATA, savepoint, RelativePathBase::OwnFolder).await
     }
 
     /// Makes a stopped job's own folder its savepoint.
@@ -130,7 +130,7 @@ impl JobStorage {
             bytes => bytes?,
         };
         let (mut savepoint, base) = metadata::decode(&self.name(METADATA), &bytes)?;
-        if base == PathBase::FolderAbove {
+        if base == RelativePathBase::FolderAbove {
             let states = savepoint.vertices.iter_mut().flat_map(|vertex| &mut vertex.subtasks);
             for handle in states.flat_map(|state| &mut state.0) {
                 if let StateHandle::File { path, .. } = handle {

@@ -16,7 +16,7 @@ pub struct Handshake {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConnectionAdmission {
+pub enum AdmissionDecision {
     Accepted(ExecutorId),
     /// The executor is not ready. The peer should retry.
     NotYet,
@@ -26,36 +26,34 @@ pub enum ConnectionAdmission {
 
 impl Agent {
     /// Finds the executor for a data connection.
-    pub fn admit(&self, handshake: &Handshake) -> ConnectionAdmission {
+    pub fn admit(&self, handshake: &Handshake) -> AdmissionDecision {
         if handshake.to != self.settings.task_manager {
             let here = self.settings.task_manager;
-            return ConnectionAdmission::Refused(format!(
+            return AdmissionDecision::Refused(format!(
                 "the connection is for task manager {}, but reached {here}",
                 handshake.to
             ));
         }
         match self.cluster {
-            None => return ConnectionAdmission::NotYet,
+            None => return AdmissionDecision::NotYet,
             Some(cluster) if cluster != handshake.cluster => {
-                return ConnectionAdmission::Refused(format!(
+                return AdmissionDecision::Refused(format!(
                     "the connection is for cluster {}, but reached cluster {cluster}",
                     handshake.cluster
                 ));
             }
             Some(_) => {}
         }
-        let Some(hosted) = self.jobs.get(&handshake.job) else { return ConnectionAdmission::NotYet };
+        let Some(hosted) = self.jobs.get(&handshake.job) else { return AdmissionDecision::NotYet };
         let job = handshake.job;
         let number = handshake.attempt;
         match hosted.generations.get(&number) {
             // `no-zombie`: a connection only reaches the executor with the same attempt number.
-            Some(generation) => {
-                generation.phase.ready().map_or(ConnectionAdmission::NotYet, ConnectionAdmission::Accepted)
-            }
+            Some(generation) => generation.phase.ready().map_or(AdmissionDecision::NotYet, AdmissionDecision::Accepted),
             None if hosted.has_retired(number) => {
-                ConnectionAdmission::Refused(format!("attempt {number} of job {job} was superseded and has ended here"))
+                AdmissionDecision::Refused(format!("attempt {number} of job {job} was superseded and has ended here"))
             }
-            None => ConnectionAdmission::NotYet,
+            None => AdmissionDecision::NotYet,
         }
     }
 }

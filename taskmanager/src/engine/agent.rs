@@ -14,7 +14,7 @@ use tidemill_model::time::Instant;
 use super::action::Action;
 use super::event::Event;
 use super::executor_lifecycle::{AttemptGroupId, ExecutorId};
-use super::fence::{Fence, FenceOutcome};
+use super::fence::{EpochFence, FenceOutcome};
 use super::generation::AttemptGroup;
 use super::hosted_job::HostedJob;
 use super::outbox::Outbox;
@@ -55,7 +55,7 @@ enum LeaderConnection {
 #[derive(Debug)]
 pub struct Agent {
     pub(super) settings: Settings,
-    fence: Fence,
+    fence: EpochFence,
     pub(super) cluster: Option<ClusterId>,
     contact: LeaderConnection,
     pub(super) jobs: BTreeMap<JobId, HostedJob>,
@@ -73,7 +73,7 @@ impl Agent {
     pub fn new(settings: Settings, now: Instant) -> Self {
         Self {
             settings,
-            fence: Fence::default(),
+            fence: EpochFence::default(),
             cluster: None,
             contact: LeaderConnection::Lost { since: now },
             jobs: BTreeMap::new(),

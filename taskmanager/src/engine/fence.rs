@@ -15,11 +15,11 @@ pub enum FenceOutcome {
 
 /// Guarantee `one-leader`: refuses every epoch below the highest seen.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Fence {
+pub struct EpochFence {
     highest: LeaderEpoch,
 }
 
-impl Fence {
+impl EpochFence {
     /// Raises the fence to `epoch`, unless `epoch` is stale.
     pub fn admit(&mut self, epoch: LeaderEpoch) -> FenceOutcome {
         if epoch < self.highest && !mutant::active(Mutant::LowerEpochAccepted) {
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn fencing_epoch_never_decreases() {
-        let mut fence = Fence::default();
+        let mut fence = EpochFence::default();
         assert_eq!(fence.admit(LeaderEpoch(4)), FenceOutcome::Current);
         assert_eq!(fence.admit(LeaderEpoch(4)), FenceOutcome::Current);
         assert_eq!(fence.admit(LeaderEpoch(9)), FenceOutcome::Current);

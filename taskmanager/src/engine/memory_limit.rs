@@ -11,7 +11,7 @@ const FAILED_ALLOCATION: &str = "memory allocation of";
 
 /// The setting that determines a limit, named in error messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LimitSource {
+pub enum MemoryLimitOrigin {
     Job,
     /// The task manager's process size, divided among its slots.
     TaskManager,
@@ -24,14 +24,14 @@ pub enum LimitSource {
 pub struct MemoryLimit {
     /// Private, writable memory: heap and stacks, in bytes.
     pub bytes: u64,
-    pub source: LimitSource,
+    pub source: MemoryLimitOrigin,
 }
 
 impl MemoryLimit {
     /// Returns the lower of both limits, or `None` if neither is set.
     pub fn lowest(job: Option<u64>, slots_share: Option<u64>) -> Option<Self> {
-        let job = job.map(|bytes| Self { bytes, source: LimitSource::Job });
-        let share = slots_share.map(|bytes| Self { bytes, source: LimitSource::TaskManager });
+        let job = job.map(|bytes| Self { bytes, source: MemoryLimitOrigin::Job });
+        let share = slots_share.map(|bytes| Self { bytes, source: MemoryLimitOrigin::TaskManager });
         job.into_iter().chain(share).min_by_key(|limit| limit.bytes)
     }
 
@@ -47,10 +47,10 @@ impl fmt::Display for MemoryLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let size = self.bytes / MEBIBYTE;
         match self.source {
-            LimitSource::Job => {
+            MemoryLimitOrigin::Job => {
                 write!(f, "its memory limit of {size} mb ({} of the job)", EXECUTOR_MEMORY_LIMIT.key())
             }
-            LimitSource::TaskManager => write!(
+            MemoryLimitOrigin::TaskManager => write!(
                 f,
                 "its memory limit of {size} mb (its slots' share of {} of the task manager)",
                 TASKMANAGER_MEMORY_PROCESS_SIZE.key()
@@ -67,14 +67,14 @@ mod tests {
     fn lower_of_job_and_task_manager_limits_applies() {
         let limit = |job, share| MemoryLimit::lowest(job, share).map(|limit| (limit.bytes, limit.source));
         assert_eq!(limit(None, None), None);
-        assert_eq!(limit(Some(5), None), Some((5, LimitSource::Job)));
-        assert_eq!(limit(Some(5), Some(9)), Some((5, LimitSource::Job)));
-        assert_eq!(limit(Some(9), Some(5)), Some((5, LimitSource::TaskManager)));
+        assert_eq!(limit(Some(5), None), Some((5, MemoryLimitOrigin::Job)));
+        assert_eq!(limit(Some(5), Some(9)), Some((5, MemoryLimitOrigin::Job)));
+        assert_eq!(limit(Some(9), Some(5)), Some((5, MemoryLimitOrigin::TaskManager)));
     }
 
     #[test]
     fn death_far_below_the_memory_limit_is_not_blamed_on_memory() {
-        let limit = MemoryLimit { bytes: 100 * MEBIBYTE, source: LimitSource::Job };
+        let limit = MemoryLimit { bytes: 100 * MEBIBYTE, source: MemoryLimitOrigin::Job };
         assert_eq!(limit.blame(50 * MEBIBYTE, "a panic"), None);
         let seen = limit.blame(95 * MEBIBYTE, "").expect("near it");
         assert_eq!(

@@ -24,11 +24,11 @@ mod outbox;
 mod agent_tests;
 
 pub use action::{Action, ExecutorStart};
-pub use admission::{ConnectionAdmission, Handshake};
+pub use admission::{AdmissionDecision, Handshake};
 pub use agent::{Agent, AttemptGroupOverview, Settings};
 pub use artifact_cache::CachedArtifact;
 pub use event::{Event, ExecutorExit, ExitStatus};
 pub use executor_lifecycle::{AttemptGroupId, ExecutorId, ExecutorPhase};
-pub use fence::{Fence, FenceOutcome};
+pub use fence::{EpochFence, FenceOutcome};
 pub use kept_logs::{LogLimits, RetainedLogFiles};
-pub use memory_limit::{LimitSource, MemoryLimit};
+pub use memory_limit::{MemoryLimit, MemoryLimitOrigin};

@@ -9,12 +9,12 @@ const TOLD_AFTER: Duration = Duration::from_secs(3);
 
 /// A period without a leader.
 #[derive(Debug)]
-pub(crate) struct LeaderAbsence {
+pub(crate) struct LeaderlessPeriod {
     since: Instant,
     told: bool,
 }
 
-impl LeaderAbsence {
+impl LeaderlessPeriod {
     pub(crate) fn new(now: Instant) -> Self {
         Self { since: now, told: false }
     }
@@ -54,7 +54,7 @@ mod tests {
         let second = |second| Instant::from_origin(Duration::from_secs(second));
         let addresses = ["a:6123".to_owned(), "b:6123".to_owned()];
         let timeout = Some(Duration::from_secs(600));
-        let mut absence = LeaderAbsence::new(second(10));
+        let mut absence = LeaderlessPeriod::new(second(10));
         assert_eq!(absence.line(second(12), &addresses, "refused", timeout), None, "it may be an election");
         expect![
             "no leader found for 4 s (coordinator.addresses = a:6123,b:6123): refused; unless a leader is found, \
@@ -62,7 +62,7 @@ mod tests {
         ]
         .assert_eq(&absence.line(second(14), &addresses, "refused", timeout).unwrap_or_default());
         assert_eq!(absence.line(second(99), &addresses, "refused", timeout), None, "once is enough");
-        let line = LeaderAbsence::new(second(10)).line(second(20), &addresses, "refused", None);
+        let line = LeaderlessPeriod::new(second(10)).line(second(20), &addresses, "refused", None);
         assert!(line.is_some_and(|line| line.ends_with("refused")), "nothing runs here");
     }
 }

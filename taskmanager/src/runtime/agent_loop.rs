@@ -15,9 +15,9 @@ use tokio::task::AbortHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::artifacts::Artifacts;
-use super::coordinators::Coordinators;
-use super::directory::Directory;
+use super::artifacts::ArtifactFetcher;
+use super::coordinators::CoordinatorConnector;
+use super::directory::LockedDirectory;
 use super::event_observer::EventObserver;
 use super::executor::{Connection, ExecutorHandle};
 use super::metrics::Metrics;
@@ -25,7 +25,7 @@ use super::process::Spawner;
 use super::spawn::{TaskKind, spawn};
 use super::{clock, collected};
 use crate::engine::{
-    Action, Agent, AttemptGroupId, AttemptGroupOverview, ConnectionAdmission, Event, ExecutorId, Handshake,
+    Action, AdmissionDecision, Agent, AttemptGroupId, AttemptGroupOverview, Event, ExecutorId, Handshake,
 };
 
 /// Interval between deadline checks. The engine's timeouts are seconds or longer.
@@ -67,7 +67,7 @@ pub(crate) struct SessionHandle {
 }
 
 /// Decision on an incoming data connection.
-pub(crate) enum ConnectionDecision {
+pub(crate) enum DataConnectionDecision {
     /// Pass the connection to its executor through this channel.
     Pass(mpsc::Sender<Connection>),
     NotYet,
@@ -84,15 +84,15 @@ pub(crate) enum AgentMessage {
     },
     Admit {
         handshake: Handshake,
-        reply: oneshot::Sender<ConnectionDecision>,
+        reply: oneshot::Sender<DataConnectionDecision>,
     },
 }
 
 pub(crate) struct AgentLoop {
     agent: Agent,
-    coordinators: Arc<Coordinators>,
-    directory: Arc<Directory>,
-    artifacts: Arc<Artifacts>,
+    coordinators: Arc<CoordinatorConnector>,
+    directory: Arc<LockedDirectory>,
+    artifacts: Arc<ArtifactFetcher>,
     spawner: Spawner,
     sender: mpsc::Sender<AgentMessage>,
     inbox: mpsc::Receiver<AgentMessage>,
@@ -105,7 +105,7 @@ pub(crate) struct AgentLoop {
 }
 
 /// Both ends of the inbox, and the outputs for status, metrics and events.
-pub(crate) struct Channels {
+pub(crate) struct AgentChannels {
     pub(crate) sender: mpsc::Sender<AgentMessage>,
     pub(crate) inbox: mpsc::Receiver<AgentMessage>,
     pub(crate) status: watch::Sender<Status>,
@@ -116,16 +116,16 @@ pub(crate) struct Channels {
 impl AgentLoop {
     pub(crate) fn new(
         agent: Agent,
-        coordinators: Arc<Coordinators>,
-        directory: Arc<Directory>,
+        coordinators: Arc<CoordinatorConnector>,
+        directory: Arc<LockedDirectory>,
         spawner: Spawner,
-        channels: Channels,
+        channels: AgentChannels,
     ) -> Self {
-        let Channels { sender, inbox, status, metrics, witness } = channels;
+        let AgentChannels { sender, inbox, status, metrics, witness } = channels;
         let executors = BTreeMap::new();
         let uploads = BTreeMap::new();
         let session = None;
-        let artifacts = Arc::new(Artifacts::new(Arc::clone(&coordinators), Arc::clone(&directory)));
+        let artifacts = Arc::new(ArtifactFetcher::new(Arc::clone(&coordinators), Arc::clone(&directory)));
         Self {
             agent,
             coordinators,
@@ -224,13 +224,13 @@ impl AgentLoop {
         }
     }
 
-    fn rule(&self, handshake: &Handshake) -> ConnectionDecision {
+    fn rule(&self, handshake: &Handshake) -> DataConnectionDecision {
         match self.agent.admit(handshake) {
-            ConnectionAdmission::NotYet => ConnectionDecision::NotYet,
-            ConnectionAdmission::Refused(reason) => ConnectionDecision::Refused(reason),
-            ConnectionAdmission::Accepted(executor) => match self.executors.get(&executor) {
-                Some(handle) => ConnectionDecision::Pass(handle.connections()),
-                None => ConnectionDecision::NotYet,
+            AdmissionDecision::NotYet => DataConnectionDecision::NotYet,
+            AdmissionDecision::Refused(reason) => DataConnectionDecision::Refused(reason),
+            AdmissionDecision::Accepted(executor) => match self.executors.get(&executor) {
+                Some(handle) => DataConnectionDecision::Pass(handle.connections()),
+                None => DataConnectionDecision::NotYet,
             },
         }
     }

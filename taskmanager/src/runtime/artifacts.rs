@@ -17,8 +17,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tracing::{info, warn};
 
 use super::backoff::pause;
-use super::coordinators::Coordinators;
-use super::directory::Directory;
+use super::coordinators::CoordinatorConnector;
+use super::directory::LockedDirectory;
 use crate::engine::Event;
 
 /// Maximum rounds over all coordinators in which a copy is missing or damaged. An accepted job's artifact is on a
@@ -45,15 +45,15 @@ enum Error {
 }
 
 #[derive(Debug)]
-pub(crate) struct Artifacts {
-    coordinators: Arc<Coordinators>,
-    directory: Arc<Directory>,
+pub(crate) struct ArtifactFetcher {
+    coordinators: Arc<CoordinatorConnector>,
+    directory: Arc<LockedDirectory>,
     /// Artifacts verified since this process started. Job restarts skip hashing them.
     verified: Mutex<BTreeSet<BlobId>>,
 }
 
-impl Artifacts {
-    pub(crate) fn new(coordinators: Arc<Coordinators>, directory: Arc<Directory>) -> Self {
+impl ArtifactFetcher {
+    pub(crate) fn new(coordinators: Arc<CoordinatorConnector>, directory: Arc<LockedDirectory>) -> Self {
         Self { coordinators, directory, verified: Mutex::default() }
     }
 
@@ -90,7 +90,11 @@ fn failed(artifact: BlobId, kind: FailureKind, reason: &str) -> Event {
     Event::ArtifactFailed { artifact, failure: Failure { kind, vertex: None, operator: None, message } }
 }
 
-async fn cached_or_fetched(artifact: BlobId, coordinators: &Coordinators, directory: &Directory) -> Result<(), Error> {
+async fn cached_or_fetched(
+    artifact: BlobId,
+    coordinators: &CoordinatorConnector,
+    directory: &LockedDirectory,
+) -> Result<(), Error> {
     if is_cached(artifact, &directory.artifact(artifact)).await {
         return Ok(());
     }
@@ -146,8 +150,8 @@ async fn is_cached(artifact: BlobId, path: &Path) -> bool {
 async fn fetch_from(
     artifact: BlobId,
     address: &str,
-    coordinators: &Coordinators,
-    directory: &Directory,
+    coordinators: &CoordinatorConnector,
+    directory: &LockedDirectory,
 ) -> Result<(), Error> {
     let unreachable = |reason: String| Error::Unreachable { address: address.to_owned(), reason };
     let refused = |status: tonic::Status| {

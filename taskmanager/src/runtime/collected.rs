@@ -14,7 +14,7 @@ use tokio_stream::StreamExt;
 use tracing::warn;
 
 use super::backoff::pause;
-use super::coordinators::Coordinators;
+use super::coordinators::CoordinatorConnector;
 use crate::engine::Event;
 
 /// Upload chunk size, far below any message limit.
@@ -27,7 +27,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn store(
     attempt: ExecutionAttemptId,
     collected: Vec<CollectedRecords>,
-    coordinators: Arc<Coordinators>,
+    coordinators: Arc<CoordinatorConnector>,
 ) -> Event {
     let mut parts = Vec::with_capacity(collected.len());
     for CollectedRecords { collect_index, subtask, records } in collected {
@@ -55,7 +55,7 @@ enum UploadFailure {
 }
 
 /// Uploads a blob with retries. Fails only on a permanent refusal.
-async fn put(blob: BlobId, records: &Bytes, coordinators: &Coordinators) -> Result<(), String> {
+async fn put(blob: BlobId, records: &Bytes, coordinators: &CoordinatorConnector) -> Result<(), String> {
     let mut backoff = Backoff::new(BACKOFF_INITIAL, BACKOFF_MAX);
     loop {
         for address in coordinators.leader_first() {
@@ -75,7 +75,7 @@ async fn put_at(
     blob: BlobId,
     records: &Bytes,
     address: &str,
-    coordinators: &Coordinators,
+    coordinators: &CoordinatorConnector,
 ) -> Result<(), UploadFailure> {
     let passing = |error: tonic::Status| UploadFailure::Passing(error.to_string());
     let mut client = coordinators.client(address).map_err(passing)?;

@@ -8,7 +8,7 @@ use tidemill_model::config::{COORDINATOR_ADDRESSES, Configuration, DEFAULT_COORD
 use tidemill_proto::data_socket::PEER_TIMEOUT_MIN;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
-use tidemill_security::{Channels, SecurityContext};
+use tidemill_security::{ChannelPool, SecurityContext};
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -22,10 +22,10 @@ struct KnownAddresses {
 }
 
 #[derive(Debug)]
-pub(crate) struct Coordinators {
+pub(crate) struct CoordinatorConnector {
     pub(crate) guard: SecurityContext,
-    pub(crate) channels: Channels,
-    forwarding: Channels,
+    pub(crate) channels: ChannelPool,
+    forwarding: ChannelPool,
     configured: Vec<String>,
     message_limit: usize,
     state: Mutex<KnownAddresses>,
@@ -33,11 +33,11 @@ pub(crate) struct Coordinators {
     heartbeat_timeout_ms: AtomicU64,
 }
 
-impl Coordinators {
+impl CoordinatorConnector {
     pub(crate) fn new(configuration: &Configuration, guard: SecurityContext) -> Self {
         Self {
-            channels: Channels::new(guard.clone()),
-            forwarding: Channels::new(guard.clone()).forwarding(),
+            channels: ChannelPool::new(guard.clone()),
+            forwarding: ChannelPool::new(guard.clone()).forwarding(),
             guard,
             configured: configuration.get(&COORDINATOR_ADDRESSES),
             message_limit: usize::try_from(configuration.get(&RPC_MAX_MESSAGE_SIZE)).unwrap_or(usize::MAX),
@@ -90,7 +90,7 @@ impl Coordinators {
         self.locked(|state| state.is_forwarded = is_forwarded);
     }
 
-    fn channels(&self, is_forwarded: bool) -> &Channels {
+    fn channels(&self, is_forwarded: bool) -> &ChannelPool {
         if is_forwarded { &self.forwarding } else { &self.channels }
     }
 

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::agent_loop::{AgentMessage, ConnectionDecision};
+use super::agent_loop::{AgentMessage, DataConnectionDecision};
 use super::executor::Connection;
 use super::gate::AccessGate;
 use super::metrics::{Metrics, RefusalReason};
@@ -87,13 +87,13 @@ async fn receive(
         return last_words(socket, Answer::Refused, &reason).await;
     }
     match rule(&handshake, inbox).await {
-        ConnectionDecision::NotYet => last_words(socket, Answer::NotYet, "the executor is not there yet").await,
-        ConnectionDecision::Refused(reason) => {
+        DataConnectionDecision::NotYet => last_words(socket, Answer::NotYet, "the executor is not there yet").await,
+        DataConnectionDecision::Refused(reason) => {
             metrics.refuse_connection(RefusalReason::Misled);
             warn!("refused a data connection: {reason}");
             last_words(socket, Answer::Refused, &reason).await
         }
-        ConnectionDecision::Pass(connections) => {
+        DataConnectionDecision::Pass(connections) => {
             let Ok(place) = connections.try_reserve() else {
                 return last_words(socket, Answer::NotYet, "the executor is busy").await;
             };
@@ -113,16 +113,16 @@ async fn receive(
     }
 }
 
-async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<AgentMessage>) -> ConnectionDecision {
+async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<AgentMessage>) -> DataConnectionDecision {
     let handshake = match decode_handshake(handshake) {
         Ok(handshake) => handshake,
-        Err(error) => return ConnectionDecision::Refused(error.to_string()),
+        Err(error) => return DataConnectionDecision::Refused(error.to_string()),
     };
     let (reply, ruling) = oneshot::channel();
     if inbox.send(AgentMessage::Admit { handshake, reply }).await.is_err() {
-        return ConnectionDecision::NotYet;
+        return DataConnectionDecision::NotYet;
     }
-    ruling.await.unwrap_or(ConnectionDecision::NotYet)
+    ruling.await.unwrap_or(DataConnectionDecision::NotYet)
 }
 
 /// Sends the answer and closes the connection. A disconnected peer is not an error.

@@ -33,13 +33,13 @@ pub(crate) enum LocalStateRetention {
 
 /// An exclusively locked directory. Dropping the value releases the lock.
 #[derive(Debug)]
-pub(crate) struct Directory {
+pub(crate) struct LockedDirectory {
     root: PathBuf,
     local_state: LocalStateRetention,
     _lock: File,
 }
 
-impl Directory {
+impl LockedDirectory {
     /// Creates and locks the directory. Removes the job directories and partial downloads of earlier incarnations.
     pub(crate) fn open(root: &Path, local_state: LocalStateRetention) -> Result<Self, Error> {
         let prepare = |path: &Path| {
@@ -146,12 +146,12 @@ mod tests {
     #[test]
     fn locked_directory_error_names_path_and_remedy() {
         let root = tempfile::tempdir().expect("a temporary directory");
-        let first = Directory::open(root.path(), LocalStateRetention::None).expect("the directory is unlocked");
-        let error = Directory::open(root.path(), LocalStateRetention::None).expect_err("the first one does");
+        let first = LockedDirectory::open(root.path(), LocalStateRetention::None).expect("the directory is unlocked");
+        let error = LockedDirectory::open(root.path(), LocalStateRetention::None).expect_err("the first one does");
         let text = error.to_string();
         assert!(text.contains(&*root.path().to_string_lossy()) && text.contains("taskmanager.dir"), "{text}");
         drop(first);
-        Directory::open(root.path(), LocalStateRetention::None).expect("free again");
+        LockedDirectory::open(root.path(), LocalStateRetention::None).expect("free again");
     }
 
     #[test]
@@ -160,13 +160,13 @@ mod tests {
         let artifact = BlobId([7; 32]);
         let job = JobId(uuid::Uuid::nil());
         {
-            let directory = Directory::open(root.path(), LocalStateRetention::None).expect("open");
+            let directory = LockedDirectory::open(root.path(), LocalStateRetention::None).expect("open");
             fs::create_dir_all(directory.executor(job, AttemptNumber(0))).expect("make a job's folder");
             fs::write(directory.artifact(artifact), "program").expect("write an artifact");
             fs::write(directory.incoming().join("half"), "pro").expect("write half an artifact");
             fs::write(directory.logs().join("log"), "text").expect("write a log");
         }
-        let directory = Directory::open(root.path(), LocalStateRetention::None).expect("open again");
+        let directory = LockedDirectory::open(root.path(), LocalStateRetention::None).expect("open again");
         assert!(!directory.job(job).exists());
         assert!(directory.artifact(artifact).exists() && directory.logs().join("log").exists());
         assert!(!directory.incoming().join("half").exists());
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn cache_tracks_artifact_use_and_removal() {
         let root = tempfile::tempdir().expect("a temporary directory");
-        let directory = Directory::open(root.path(), LocalStateRetention::None).expect("open");
+        let directory = LockedDirectory::open(root.path(), LocalStateRetention::None).expect("open");
         let artifact = BlobId([7; 32]);
         fs::write(directory.artifact(artifact), "program").expect("write an artifact");
         let file = File::open(directory.artifact(artifact)).expect("it is there");

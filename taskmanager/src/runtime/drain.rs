@@ -6,12 +6,12 @@ use std::time::Duration;
 use tidemill_model::id::TaskManagerId;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
 use tidemill_proto::{convert, pb};
-use tidemill_security::Channels;
+use tidemill_security::ChannelPool;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::coordinators::Coordinators;
+use super::coordinators::CoordinatorConnector;
 
 const POLL: Duration = Duration::from_millis(250);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,7 +19,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which a missing leader or missing slots end the drain. Otherwise, stopping a whole cluster would hang.
 const BLOCKED_MAX: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(id: TaskManagerId, coordinators: Arc<Coordinators>, limit: Duration) {
+pub(super) async fn run(id: TaskManagerId, coordinators: Arc<CoordinatorConnector>, limit: Duration) {
     if limit.is_zero() {
         return;
     }
@@ -31,14 +31,14 @@ pub(super) async fn run(id: TaskManagerId, coordinators: Arc<Coordinators>, limi
     }
 }
 
-async fn until_empty(id: TaskManagerId, coordinators: &Coordinators) -> Result<(), String> {
+async fn until_empty(id: TaskManagerId, coordinators: &CoordinatorConnector) -> Result<(), String> {
     let call = |channel| async move {
         let request = pb::LeaveRequest { task_manager_id: convert::uuid_bytes(id.0) };
         let answer = timeout(CALL_TIMEOUT, TaskManagerClient::new(channel).leave(request)).await;
         answer.unwrap_or_else(|_| Err(Status::unavailable("no answer")))
     };
     // The shared channels may be plain connections from before the enrolment.
-    let channels = Channels::new(coordinators.guard.clone());
+    let channels = ChannelPool::new(coordinators.guard.clone());
     let mut unblocked = Instant::now();
     loop {
         let obstacle = match channels.ask(&coordinators.leader_first(), call).await {

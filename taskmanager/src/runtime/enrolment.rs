@@ -11,14 +11,14 @@ use tidemill_proto::pb::join_client::JoinClient;
 use tidemill_proto::{convert, pb};
 use tidemill_security::prepare::join_file;
 use tidemill_security::{
-    Channels, Error, Member, MemberRole, PrivateKey, REVOKED, SecurityContext, Tls, Token, UNTRUSTED, clock, files,
+    ChannelPool, Error, Member, MemberRole, PrivateKey, REVOKED, SecurityContext, Tls, Token, UNTRUSTED, clock, files,
 };
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 use tracing::{debug, info, warn};
 
-use super::coordinators::Coordinators;
+use super::coordinators::CoordinatorConnector;
 use super::gate::{AccessGate, AccessPolicy};
 use super::spawn::fail;
 
@@ -53,10 +53,10 @@ struct Certificate {
     fresh: Range<Duration>,
 }
 
-pub(crate) struct Enrolment {
+pub(crate) struct EnrolmentClient {
     name: String,
     path: PathBuf,
-    coordinators: Arc<Coordinators>,
+    coordinators: Arc<CoordinatorConnector>,
     credentials: Credentials,
     /// Whether the file lags behind `credentials`.
     unsaved: bool,
@@ -66,7 +66,7 @@ pub(crate) struct Enrolment {
     offered: Option<Trust>,
     separate_executors: bool,
     /// Connections with the current certificate; `None` after it has changed or failed.
-    channels: Option<Channels>,
+    channels: Option<ChannelPool>,
     policy: watch::Sender<AccessPolicy>,
     trigger: Arc<Notify>,
 }
@@ -76,7 +76,7 @@ fn failed(error: Error) -> Status {
 }
 
 async fn ask(
-    channels: &Channels,
+    channels: &ChannelPool,
     addresses: &[String],
     request: pb::EnrollRequest,
 ) -> Result<pb::EnrollResponse, Status> {
@@ -84,12 +84,12 @@ async fn ask(
     channels.ask(addresses, |channel| async move { JoinClient::new(channel).enroll(request.clone()).await }).await
 }
 
-impl Enrolment {
+impl EnrolmentClient {
     /// Reads the stored credentials and the join file, and installs the certificate if there is one.
     pub(crate) fn open(
         dir: &Path,
         name: &str,
-        coordinators: Arc<Coordinators>,
+        coordinators: Arc<CoordinatorConnector>,
         separate_executors: bool,
     ) -> Result<Self, Error> {
         let path = dir.join(FILE);
@@ -171,13 +171,14 @@ impl Enrolment {
         let addresses = self.coordinators.leader_first();
         let channels = match self.channels.take() {
             Some(channels) => channels,
-            None => Channels::new(SecurityContext::client(self.identity(&addresses).await?)),
+            None => ChannelPool::new(SecurityContext::client(self.identity(&addresses).await?)),
         };
         let answer = match (ask(&channels, &addresses, self.request()).await, self.offered.clone()) {
             // The cluster was restored from before a rotation, or this task manager has missed too many.
             (Err(status), Some(trust)) if status.message().contains(UNTRUSTED) => {
                 let applicant = SecurityContext::client(Tls::applicant(trust, &self.credentials.key).map_err(failed)?);
-                ask(&Channels::new(applicant), &addresses, pb::EnrollRequest { renew: true, ..self.request() }).await?
+                ask(&ChannelPool::new(applicant), &addresses, pb::EnrollRequest { renew: true, ..self.request() })
+                    .await?
             }
             (answer, _) => answer?,
         };

@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
 use super::agent_loop::AgentMessage;
-use super::coordinators::Coordinators;
+use super::coordinators::CoordinatorConnector;
 use super::masking::{SecretMasker, edit_texts};
 use super::plain_connections::PlaintextConnections;
 use super::process::{LeaderProvidedConfig, Process, SpawnedExecutor, Spawner};
@@ -60,14 +60,14 @@ impl ExecutorHandle {
     pub(crate) fn start(
         start: ExecutorStart,
         spawner: Spawner,
-        coordinators: Arc<Coordinators>,
+        coordinators: Arc<CoordinatorConnector>,
         inbox: mpsc::Sender<AgentMessage>,
     ) -> Self {
         let (commands, command_queue) = mpsc::channel(COMMAND_CAPACITY);
         let (connections, connection_queue) = mpsc::channel(CONNECTION_CAPACITY);
         let (kill, kill_signal) = watch::channel(false);
         let executor = start.executor;
-        let queues = Queues { commands: command_queue, connections: connection_queue, kill: kill_signal };
+        let queues = ExecutorReceivers { commands: command_queue, connections: connection_queue, kill: kill_signal };
         spawn(TaskKind::Executor, executor, async move {
             let event = supervise(start, spawner, coordinators, queues, &inbox).await;
             let _agent_ended = inbox.send(AgentMessage::Event(event)).await;
@@ -98,7 +98,7 @@ impl ExecutorHandle {
     }
 }
 
-struct Queues {
+struct ExecutorReceivers {
     commands: mpsc::Receiver<ExecutorCommand>,
     connections: mpsc::Receiver<Connection>,
     kill: watch::Receiver<bool>,
@@ -106,7 +106,11 @@ struct Queues {
 
 /// Fetches the job's secrets and starts its relay. Without TLS, only an executor of another user needs a relay:
 /// other task managers would refuse that user.
-async fn prepare(job: JobId, coordinators: &Coordinators, user: u32) -> Result<(Secrets, Option<Relay>), String> {
+async fn prepare(
+    job: JobId,
+    coordinators: &CoordinatorConnector,
+    user: u32,
+) -> Result<(Secrets, Option<Relay>), String> {
     let secured = coordinators.guard.tls().is_some();
     if !secured && user == local_user::own() {
         return Ok((Secrets::new(), None));
@@ -124,8 +128,8 @@ fn lost(message: String) -> Failure {
 async fn supervise(
     start: ExecutorStart,
     spawner: Spawner,
-    coordinators: Arc<Coordinators>,
-    mut queues: Queues,
+    coordinators: Arc<CoordinatorConnector>,
+    mut queues: ExecutorReceivers,
     inbox: &mpsc::Sender<AgentMessage>,
 ) -> Event {
     let executor = start.executor;

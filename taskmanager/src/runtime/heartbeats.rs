@@ -15,7 +15,7 @@ use super::agent_loop::Status;
 const FIGURES_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
-pub(super) struct Heartbeats {
+pub(super) struct HeartbeatBuilder {
     sequence: u64,
     /// Each job's figures that the leader has, with the number of their heartbeat.
     sent: BTreeMap<JobId, (u64, Vec<Arc<ExecutorFigures>>)>,
@@ -36,7 +36,7 @@ fn fitted(mut figures: Vec<Arc<ExecutorFigures>>) -> (usize, Vec<Arc<ExecutorFig
     (size(&figures), figures)
 }
 
-impl Heartbeats {
+impl HeartbeatBuilder {
     pub(super) fn next(&mut self, status: &Status) -> pb::TaskManagerMessage {
         self.sequence += 1;
         let mut jobs: Vec<_> = status.progress().into_iter().collect();

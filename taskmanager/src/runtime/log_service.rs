@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tracing::debug;
 
-use super::logs::Logs;
+use super::logs::JobLogStore;
 
 /// Maximum log data per answer, far below any message limit.
 const PIECE_BYTES: u64 = 256 << 10;
@@ -25,7 +25,11 @@ const PIECE_BYTES: u64 = 256 << 10;
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// Serves the current leader's log requests. The session drops this future when it ends.
-pub(crate) async fn serve(mut client: TaskManagerClient<Channel>, task_manager: Bytes, logs: Arc<Logs>) -> Infallible {
+pub(crate) async fn serve(
+    mut client: TaskManagerClient<Channel>,
+    task_manager: Bytes,
+    logs: Arc<JobLogStore>,
+) -> Infallible {
     loop {
         match answer_all(&mut client, &task_manager, &logs).await {
             Err(status) if status.code() == Code::Unimplemented => {
@@ -41,7 +45,7 @@ pub(crate) async fn serve(mut client: TaskManagerClient<Channel>, task_manager: 
 async fn answer_all(
     client: &mut TaskManagerClient<Channel>,
     task_manager: &Bytes,
-    logs: &Arc<Logs>,
+    logs: &Arc<JobLogStore>,
 ) -> Result<(), Status> {
     let (answers, queue) = mpsc::channel(1);
     let message = |message| pb::LogMessage { message: Some(message) };
@@ -63,7 +67,7 @@ fn failed(reason: String) -> pb::LogAnswer {
     pb::LogAnswer { failure: Some(reason), ..pb::LogAnswer::default() }
 }
 
-fn answer(logs: &Logs, question: &pb::LogQuestion) -> pb::LogAnswer {
+fn answer(logs: &JobLogStore, question: &pb::LogQuestion) -> pb::LogAnswer {
     let job = match convert::job_id(&question.job, "LogQuestion.job") {
         Ok(job) => job,
         Err(error) => return failed(error.to_string()),

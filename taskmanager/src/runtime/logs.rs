@@ -35,7 +35,7 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// The log store, with one directory `JOB/ATTEMPT` per generation.
 #[derive(Debug)]
-pub(crate) struct Logs {
+pub(crate) struct JobLogStore {
     folder: PathBuf,
     stream_bytes: u64,
     limits: LogLimits,
@@ -44,7 +44,7 @@ pub(crate) struct Logs {
     closed: Notify,
 }
 
-impl Logs {
+impl JobLogStore {
     pub(crate) fn new(folder: PathBuf, configuration: &Configuration) -> Self {
         let limits = LogLimits {
             size_bytes: configuration.get(&TASKMANAGER_LOGS_MAX_SIZE),
@@ -168,7 +168,7 @@ fn size_and_age(folder: &Path) -> io::Result<(u64, Duration)> {
 
 #[derive(Debug)]
 pub(crate) struct ProcessLogs {
-    logs: Arc<Logs>,
+    logs: Arc<JobLogStore>,
     generation: AttemptGroupId,
 }
 
@@ -236,20 +236,20 @@ mod tests {
 
     const JOB: JobId = JobId(Uuid::from_u128(4));
 
-    fn logs(folder: &tempfile::TempDir, options: &[&str]) -> Arc<Logs> {
+    fn logs(folder: &tempfile::TempDir, options: &[&str]) -> Arc<JobLogStore> {
         let options: Vec<String> = options.iter().map(ToString::to_string).collect();
         let pairs = [("taskmanager.dir".to_owned(), "/nowhere".to_owned())];
         let configuration = Configuration::parse(Scope::TaskManager, pairs, &options).expect("good options");
-        Arc::new(Logs::new(folder.path().to_owned(), &configuration))
+        Arc::new(JobLogStore::new(folder.path().to_owned(), &configuration))
     }
 
-    fn write(logs: &Arc<Logs>, attempt: u32, text: &str) -> Arc<ProcessLogs> {
+    fn write(logs: &Arc<JobLogStore>, attempt: u32, text: &str) -> Arc<ProcessLogs> {
         let open = logs.open(AttemptGroupId { job: JOB, attempt: AttemptNumber(attempt) });
         LogWriter::new(open.files(LogStream::Stdout), 1 << 20).write(text.as_bytes());
         open
     }
 
-    fn attempts(logs: &Logs) -> Vec<u32> {
+    fn attempts(logs: &JobLogStore) -> Vec<u32> {
         logs.list(JOB).expect("readable").iter().map(|log| log.attempt.0).collect()
     }
 

@@ -28,10 +28,10 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::oneshot;
 
 use super::control_groups::{DelegatedCgroup, ExecutorCgroup};
-use super::directory::Directory;
+use super::directory::LockedDirectory;
 use super::executor_user::ExecutorUser;
 use super::log_files::LogFiles;
-use super::logs::{Logs, ProcessLogs};
+use super::logs::{JobLogStore, ProcessLogs};
 use super::masking::SecretMasker;
 use super::secrets::Secrets;
 use super::spawn::PanicGuard;
@@ -110,8 +110,8 @@ pub(crate) struct Spawner {
 impl Spawner {
     /// Starts the spawner thread.
     pub(crate) fn new(
-        directory: Arc<Directory>,
-        logs: Arc<Logs>,
+        directory: Arc<LockedDirectory>,
+        logs: Arc<JobLogStore>,
         task_manager: TaskManagerId,
         settings: ExecutorSettings,
     ) -> io::Result<Self> {
@@ -145,8 +145,8 @@ impl Spawner {
 
 fn serve(
     inbox: &Receiver<SpawnRequest>,
-    directory: &Directory,
-    logs: &Arc<Logs>,
+    directory: &LockedDirectory,
+    logs: &Arc<JobLogStore>,
     task_manager: TaskManagerId,
     settings: &ExecutorSettings,
 ) {
@@ -166,7 +166,7 @@ fn io_failure(message: String) -> Failure {
 
 fn spawn(
     start: &ExecutorStart,
-    directory: &Directory,
+    directory: &LockedDirectory,
     logs: Arc<ProcessLogs>,
     task_manager: TaskManagerId,
     settings: &ExecutorSettings,
@@ -263,7 +263,7 @@ fn write_first_frames(
     Ok(unsent)
 }
 
-fn command(program: &ArtifactProgram, directory: &Directory) -> Command {
+fn command(program: &ArtifactProgram, directory: &LockedDirectory) -> Command {
     let mut command = Command::new(directory.artifact(program.artifact));
     command
         .arg0(&program.name)

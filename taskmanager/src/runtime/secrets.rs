@@ -7,11 +7,11 @@ use tidemill_model::id::JobId;
 use tidemill_model::security::SecretValue;
 use tidemill_proto::pb::security_client::SecurityClient;
 use tidemill_proto::{convert, pb};
-use tidemill_security::Channels;
+use tidemill_security::ChannelPool;
 use tonic::Code;
 use tracing::debug;
 
-use super::coordinators::Coordinators;
+use super::coordinators::CoordinatorConnector;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -21,14 +21,14 @@ const ANSWER_BYTES_MAX: usize = 8 << 20;
 pub(crate) type Secrets = BTreeMap<String, SecretValue>;
 
 /// Retries while no leader answers: a failure could not be reported anyway.
-pub(crate) async fn fetch(job: JobId, coordinators: &Coordinators) -> Result<Secrets, String> {
+pub(crate) async fn fetch(job: JobId, coordinators: &CoordinatorConnector) -> Result<Secrets, String> {
     let call = |channel| async move {
         let mut client = SecurityClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         client.open_secrets(pb::OpenSecretsRequest { job_id: convert::uuid_bytes(job.0) }).await
     };
     loop {
         // The shared channels may be plain connections from before the enrolment.
-        match Channels::new(coordinators.guard.clone()).ask(&coordinators.leader_first(), call).await {
+        match ChannelPool::new(coordinators.guard.clone()).ask(&coordinators.leader_first(), call).await {
             Ok(answer) => return Ok(convert::secrets(answer.secrets)),
             Err(status) if status.code() == Code::Unavailable => debug!("cannot fetch secrets: {}", status.message()),
             Err(status) => return Err(format!("cannot fetch the job's secrets: {}", status.message())),

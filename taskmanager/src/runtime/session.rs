@@ -24,12 +24,12 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
-use super::absence::LeaderAbsence;
+use super::absence::LeaderlessPeriod;
 use super::agent_loop::{AgentMessage, SessionHandle, Status};
 use super::backoff::pause;
-use super::coordinators::Coordinators;
-use super::heartbeats::Heartbeats;
-use super::logs::Logs;
+use super::coordinators::CoordinatorConnector;
+use super::heartbeats::HeartbeatBuilder;
+use super::logs::JobLogStore;
 use super::metrics::Metrics;
 use super::{clock, log_service};
 use crate::engine::Event;
@@ -59,7 +59,7 @@ enum Error {
 
 /// Finds the leader and maintains a session with it.
 pub(crate) struct LeaderConnector {
-    pub(crate) coordinators: Arc<Coordinators>,
+    pub(crate) coordinators: Arc<CoordinatorConnector>,
     /// Template for `Hello`. Each session fills in the fence and the cluster.
     pub(crate) hello: TaskManagerHello,
     pub(crate) installation: pb::Installation,
@@ -68,7 +68,7 @@ pub(crate) struct LeaderConnector {
     pub(crate) metrics: Arc<Metrics>,
     /// The leader's reason for avoiding this task manager; `None`: not avoided.
     pub(crate) avoided: watch::Sender<Option<String>>,
-    pub(crate) logs: Arc<Logs>,
+    pub(crate) logs: Arc<JobLogStore>,
     /// Time for which tasks keep running without a leader.
     pub(crate) orphan_timeout: Duration,
     pub(crate) backoff: Backoff,
@@ -92,7 +92,7 @@ impl LeaderConnector {
         let mut misses = 0;
         let mut welcome_timeout = Backoff::new(WELCOME_TIMEOUTS.0, WELCOME_TIMEOUTS.1);
         let mut told = BTreeSet::new();
-        let mut absence = LeaderAbsence::new(clock::now());
+        let mut absence = LeaderlessPeriod::new(clock::now());
         while !self.inbox.is_closed() {
             let addresses = self.coordinators.addresses();
             let count = addresses.len();
@@ -128,7 +128,7 @@ impl LeaderConnector {
                     warn!(%address, "session lost: {reason}");
                     self.metrics.session_losses.increase();
                     self.backoff.reset();
-                    absence = LeaderAbsence::new(clock::now());
+                    absence = LeaderlessPeriod::new(clock::now());
                     told = BTreeSet::new();
                     welcome_timeout.reset();
                     misses = 0;
@@ -187,8 +187,8 @@ impl LeaderConnector {
                 let _agent_ended = self.inbox.send(AgentMessage::Event(Event::SessionLost)).await;
                 let address = address.to_owned();
                 match end {
-                    SessionEnd::Lost(reason) => Error::Lost { address, reason },
-                    SessionEnd::Left => Error::Left { address },
+                    SessionEndReason::Lost(reason) => Error::Lost { address, reason },
+                    SessionEndReason::Left => Error::Left { address },
                 }
             }
         }
@@ -262,7 +262,7 @@ fn loopback_warning(advertised: &str, coordinator: &str) -> Option<String> {
     })
 }
 
-enum SessionEnd {
+enum SessionEndReason {
     /// The leader or the connection failed.
     Lost(String),
     /// The agent closed the session.
@@ -281,7 +281,7 @@ struct Session {
 
 impl Session {
     /// Receives commands and sends heartbeats until the session ends.
-    async fn serve(mut self, sessions: &LeaderConnector) -> SessionEnd {
+    async fn serve(mut self, sessions: &LeaderConnector) -> SessionEndReason {
         // Enforce a minimum, so that a bad interval from the leader cannot cause a busy loop.
         let every = Duration::from_millis(self.welcome.heartbeat_interval_ms.max(10));
         // If only the follower in between is silent, another way to the leader must be found before it gives up.
@@ -289,7 +289,7 @@ impl Session {
         let silence = if self.is_forwarded { timeout / 3 } else { timeout }.max(every * 2);
         let mut beats = interval(every);
         beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut heartbeats = Heartbeats::default();
+        let mut heartbeats = HeartbeatBuilder::default();
         let heard = sleep_until(clock::deadline(silence));
         tokio::pin!(heard);
         loop {
@@ -299,19 +299,20 @@ impl Session {
                 message = self.inbound.message() => {
                     heard.as_mut().reset(clock::deadline(silence));
                     match message {
-                        Err(status) => return SessionEnd::Lost(status.to_string()),
-                        Ok(None) => return SessionEnd::Lost("the leader closed the stream".into()),
+                        Err(status) => return SessionEndReason::Lost(status.to_string()),
+                        Ok(None) => return SessionEndReason::Lost("the leader closed the stream".into()),
                         Ok(Some(message)) => receive(message, sessions).await,
                     }
                 }
-                _ = &mut self.drop_signal => return SessionEnd::Left,
+                _ = &mut self.drop_signal => return SessionEndReason::Left,
                 _ = beats.tick() => {
                     if self.outbound.try_send(heartbeats.next(&sessions.status.borrow())).is_err() {
-                        return SessionEnd::Lost(format!("the leader has not read {} messages", self.outbound.max_capacity()));
+                        let unread = self.outbound.max_capacity();
+                        return SessionEndReason::Lost(format!("the leader has not read {unread} messages"));
                     }
                     sessions.metrics.heartbeats.increase();
                 }
-                () = &mut heard => return SessionEnd::Lost(format!("silent for {silence:?}")),
+                () = &mut heard => return SessionEndReason::Lost(format!("silent for {silence:?}")),
             }
         }
     }

@@ -30,14 +30,14 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
-use super::agent_loop::{AgentLoop, Channels, Status};
+use super::agent_loop::{AgentChannels, AgentLoop, Status};
 use super::control_groups::DelegatedCgroup;
-use super::coordinators::Coordinators;
-use super::directory::{self, Directory, LocalStateRetention};
-use super::enrolment::Enrolment;
+use super::coordinators::CoordinatorConnector;
+use super::directory::{self, LocalStateRetention, LockedDirectory};
+use super::enrolment::EnrolmentClient;
 use super::event_observer::EventObserver;
 use super::executor_user::{self, ExecutorUser};
-use super::logs::Logs;
+use super::logs::JobLogStore;
 use super::metrics::Metrics;
 use super::process::{ExecutorSettings, Spawner};
 use super::session::LeaderConnector;
@@ -96,12 +96,12 @@ pub struct TaskManager {
     http_address: SocketAddr,
     data_listener: TcpListener,
     http_listener: TcpListener,
-    coordinators: Arc<Coordinators>,
-    directory: Arc<Directory>,
-    logs: Arc<Logs>,
+    coordinators: Arc<CoordinatorConnector>,
+    directory: Arc<LockedDirectory>,
+    logs: Arc<JobLogStore>,
     backoff: Backoff,
     events: EventLog,
-    enrolment: Enrolment,
+    enrolment: EnrolmentClient,
     executors: ExecutorSettings,
     metrics_by_subtask: bool,
     drain_timeout: Duration,
@@ -150,7 +150,7 @@ impl TaskManager {
             true => LocalStateRetention::Kept,
             false => LocalStateRetention::None,
         };
-        let directory = Directory::open(&PathBuf::from(configuration.get(&TASKMANAGER_DIR)), local_state)?;
+        let directory = LockedDirectory::open(&PathBuf::from(configuration.get(&TASKMANAGER_DIR)), local_state)?;
         let name = configuration.get(&TASKMANAGER_RESOURCE_ID).unwrap_or_else(|| data_address.clone());
         let events_dir = configuration.get(&EVENTS_DIR).map(PathBuf::from);
         // The resolved address counts, not the host name.
@@ -160,10 +160,11 @@ impl TaskManager {
             &bound.ip().to_string(),
             &host,
         )?);
-        let coordinators = Arc::new(Coordinators::new(configuration, guard.clone()));
+        let coordinators = Arc::new(CoordinatorConnector::new(configuration, guard.clone()));
         let executor_user =
             configuration.get(&TASKMANAGER_EXECUTOR_USER).map(|user| ExecutorUser::find(&user)).transpose()?;
-        let enrolment = Enrolment::open(directory.root(), &name, Arc::clone(&coordinators), executor_user.is_some())?;
+        let enrolment =
+            EnrolmentClient::open(directory.root(), &name, Arc::clone(&coordinators), executor_user.is_some())?;
         if guard.is_closed() && !enrolment.is_expected() {
             return Err(Error::Exposed { host: bind_host });
         }
@@ -183,7 +184,7 @@ impl TaskManager {
             data_listener,
             http_listener,
             coordinators,
-            logs: Arc::new(Logs::new(directory.logs(), configuration)),
+            logs: Arc::new(JobLogStore::new(directory.logs(), configuration)),
             directory: Arc::new(directory),
             backoff: LeaderConnector::backoff(configuration),
         })
@@ -255,8 +256,13 @@ impl TaskManager {
         )?;
         let agent = Agent::new(self.settings, clock::now());
         let witness = EventObserver::new(self.events, self.settings.task_manager);
-        let channels =
-            Channels { sender: sender.clone(), inbox, status: status_sender, metrics: Arc::clone(&metrics), witness };
+        let channels = AgentChannels {
+            sender: sender.clone(),
+            inbox,
+            status: status_sender,
+            metrics: Arc::clone(&metrics),
+            witness,
+        };
         let agent_loop =
             AgentLoop::new(agent, Arc::clone(&self.coordinators), Arc::clone(&self.directory), spawner, channels);
         let (avoided_sender, avoided) = watch::channel(None);

@@ -8,7 +8,7 @@ use tidemill::{
     Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, UserError, WatermarkGenerator,
 };
 
-use crate::halt::MidpointHalt;
+use crate::halt::MidInputPause;
 
 const COUNT: u64 = 210;
 
@@ -66,7 +66,7 @@ impl WatermarkGenerator<Event> for LaggingWatermarks {
 /// A source with one split per subtask. Each key belongs to one split, so its results do not depend on scheduling.
 #[derive(Clone)]
 pub(crate) struct Events {
-    pub(crate) halt: MidpointHalt,
+    pub(crate) halt: MidInputPause,
 }
 
 /// A split with its read position.
@@ -87,7 +87,7 @@ impl Source for Events {
     type Out = Event;
     type Split = EventSplit;
     type Enumerator = EventSplitEnumerator;
-    type Reader = PartReader;
+    type Reader = EventSplitReader;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Bounded
@@ -102,12 +102,12 @@ impl Source for Events {
         Ok(EventSplitEnumerator { readers, are_found: restored.unwrap_or(false) })
     }
 
-    fn reader(&self, part: EventSplit) -> Result<PartReader, UserError> {
+    fn reader(&self, part: EventSplit) -> Result<EventSplitReader, UserError> {
         if part.has_waited {
             self.halt.restored()?;
         }
         let events = events_of_part(part.index, part.of);
-        Ok(PartReader { events, part, halt: self.halt.clone(), barriers: Cell::new(0) })
+        Ok(EventSplitReader { events, part, halt: self.halt.clone(), barriers: Cell::new(0) })
     }
 }
 
@@ -133,21 +133,21 @@ impl SplitEnumerator for EventSplitEnumerator {
     }
 }
 
-pub(crate) struct PartReader {
+pub(crate) struct EventSplitReader {
     events: Vec<Event>,
     part: EventSplit,
-    halt: MidpointHalt,
+    halt: MidInputPause,
     /// Number of barriers seen at the midpoint.
     barriers: Cell<u32>,
 }
 
-impl PartReader {
+impl EventSplitReader {
     fn is_in_the_middle(&self) -> bool {
         self.part.next == self.events.len() / 2
     }
 }
 
-impl SplitReader for PartReader {
+impl SplitReader for EventSplitReader {
     type Out = Event;
     type Split = EventSplit;
 

@@ -19,7 +19,7 @@ pub(crate) const RESTORED: &str = "restored";
 const BARRIERS: u32 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MidpointAction {
+pub(crate) enum MidInputAction {
     Nothing,
     /// The job fails until it is restored at the midpoint.
     Failure,
@@ -27,7 +27,7 @@ pub(crate) enum MidpointAction {
     Suspension,
 }
 
-impl MidpointAction {
+impl MidInputAction {
     /// Returns the value for the job's command line.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -44,22 +44,22 @@ impl MidpointAction {
 
 /// One source's behaviour at the midpoint. Marker files report its progress to the runner.
 #[derive(Debug, Clone)]
-pub(crate) struct MidpointHalt {
-    pub(crate) middle: MidpointAction,
+pub(crate) struct MidInputPause {
+    pub(crate) middle: MidInputAction,
     /// Folder of the marker files.
     pub(crate) folder: PathBuf,
     /// The source's name in the job.
     pub(crate) source: String,
 }
 
-impl MidpointHalt {
+impl MidInputPause {
     /// Returns whether a source at the midpoint stays paused, or the injected failure.
     pub(crate) fn holds(&self, part: u32, barriers: u32) -> Result<bool, UserError> {
         match self.middle {
-            MidpointAction::Nothing => Ok(false),
-            MidpointAction::Failure if barriers >= BARRIERS => Err("this failure is on purpose".into()),
-            MidpointAction::Failure => Ok(true),
-            MidpointAction::Suspension => {
+            MidInputAction::Nothing => Ok(false),
+            MidInputAction::Failure if barriers >= BARRIERS => Err("this failure is on purpose".into()),
+            MidInputAction::Failure => Ok(true),
+            MidInputAction::Suspension => {
                 let says_so = self.folder.join(format!("{WAITS}{}-{part}", self.source));
                 if !says_so.exists() {
                     fs::write(says_so, "")?;

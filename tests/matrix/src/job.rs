@@ -10,9 +10,9 @@ use anyhow::{Context, Result, bail};
 use tidemill::{DataStream, Environment, JobExecutionResult, Pipe, WatermarkStrategy};
 
 use crate::events::{DISORDER_MS, Event, Events, LaggingWatermarks};
-use crate::halt::{MidpointAction, MidpointHalt};
+use crate::halt::{MidInputAction, MidInputPause};
 use crate::rows::row;
-use crate::valve::MidpointThrottle;
+use crate::valve::MidInputThrottle;
 
 /// First argument that selects the job role.
 pub(crate) const JOB: &str = "job";
@@ -35,7 +35,7 @@ pub(crate) struct Job {
     pub(crate) env: Environment,
     /// Folder for input, output and marker files.
     pub(crate) folder: PathBuf,
-    pub(crate) middle: MidpointAction,
+    pub(crate) middle: MidInputAction,
     /// Name that distinguishes the jobs before and after a savepoint.
     stage: String,
     /// Number of splits that pause at the midpoint.
@@ -48,7 +48,7 @@ pub(crate) fn run() -> Result<()> {
     let [_, name, folder, stage, in_the_middle] = env.args() else {
         bail!("expected `{JOB} ROW FOLDER STAGE MIDDLE`, got {:?}", env.args())
     };
-    let middle = MidpointAction::of_name(in_the_middle).with_context(|| format!("what is {in_the_middle:?}?"))?;
+    let middle = MidInputAction::of_name(in_the_middle).with_context(|| format!("what is {in_the_middle:?}?"))?;
     let run = row(name).with_context(|| format!("find row {name:?}"))?.run;
     let folder = folder.into();
     let stage = stage.clone();
@@ -64,9 +64,9 @@ impl Job {
     }
 
     /// Registers a source with `parts` splits that pause at the midpoint.
-    pub(crate) fn halt(&self, source: &str, parts: u32) -> MidpointHalt {
+    pub(crate) fn halt(&self, source: &str, parts: u32) -> MidInputPause {
         self.waiting.set(self.waiting.get() + parts);
-        MidpointHalt { middle: self.middle, folder: self.folder.clone(), source: source.to_owned() }
+        MidInputPause { middle: self.middle, folder: self.folder.clone(), source: source.to_owned() }
     }
 
     /// Throttles a source that cannot pause, if the job is to be interrupted.
@@ -75,7 +75,7 @@ impl Job {
         source: &str,
         records: DataStream<P>,
     ) -> DataStream<impl Pipe<Out = P::Out> + use<P>> {
-        records.process(MidpointThrottle::new(self.halt(source, 1))).uid(&format!("{source}-valve"))
+        records.process(MidInputThrottle::new(self.halt(source, 1))).uid(&format!("{source}-valve"))
     }
 
     /// Returns the folder from which the runner reads the result.

@@ -11,7 +11,7 @@ use tidemill::job_client::JobClient;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
 
-use crate::halt::{MidpointAction, RESTORED, WAITS};
+use crate::halt::{MidInputAction, RESTORED, WAITS};
 use crate::job::{LAST, OUTPUT, WAITING};
 use crate::program::{LaunchOptions, Program};
 use crate::report::{Report, compare};
@@ -91,9 +91,9 @@ impl MatrixCase<'_> {
             folder: folder.path(),
             stage: LAST,
             middle: if self.setting.course == ExecutionScenario::Failure {
-                MidpointAction::Failure
+                MidInputAction::Failure
             } else {
-                MidpointAction::Nothing
+                MidInputAction::Nothing
             },
             savepoint: savepoint.as_deref(),
             coordinators: (self.setting.place == Deployment::Cluster).then_some(self.coordinators),
@@ -140,7 +140,7 @@ impl MatrixCase<'_> {
             parallelism: self.setting.parallelism_before(),
             folder,
             stage: "first",
-            middle: MidpointAction::Suspension,
+            middle: MidInputAction::Suspension,
             savepoint: None,
             coordinators: Some(self.coordinators),
         })?;

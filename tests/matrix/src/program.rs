@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use tidemill_model::id::JobId;
 use tidemill_test_servers::poll;
 
-use crate::halt::MidpointAction;
+use crate::halt::MidInputAction;
 use crate::job::JOB;
 use crate::row::Row;
 use crate::setting::{Backend, RunConfiguration};
@@ -34,7 +34,7 @@ pub(crate) struct LaunchOptions<'a> {
     pub(crate) folder: &'a Path,
     /// Name that distinguishes the jobs before and after a savepoint.
     pub(crate) stage: &'a str,
-    pub(crate) middle: MidpointAction,
+    pub(crate) middle: MidInputAction,
     /// Savepoint to restore; `None`: start without state.
     pub(crate) savepoint: Option<&'a str>,
     /// Coordinator addresses; `None`: run embedded.
@@ -55,7 +55,7 @@ impl LaunchOptions<'_> {
             Backend::Heap => "state.backend.type=heap".to_owned(),
             Backend::RocksDb => "state.backend.type=rocksdb".to_owned(),
         });
-        if self.middle == MidpointAction::Nothing && self.savepoint.is_none() {
+        if self.middle == MidInputAction::Nothing && self.savepoint.is_none() {
             settings.push("restart-strategy.type=none".to_owned());
         } else {
             settings.extend(CHECKPOINTS.map(str::to_owned));

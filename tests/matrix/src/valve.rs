@@ -7,28 +7,28 @@ use std::time::Duration;
 
 use tidemill::{Collector, Data, ProcessContext, ProcessFunction, Subtask, UserError};
 
-use crate::halt::{MidpointAction, MidpointHalt};
+use crate::halt::{MidInputAction, MidInputPause};
 
 /// The delay per record grows by one millisecond after this many records. Early barriers thus pass quickly, and the
 /// input lasts even on a slow machine.
 const RECORDS_PER_MILLISECOND: u32 = 16;
 
 #[derive(Clone)]
-pub(crate) struct MidpointThrottle {
-    halt: MidpointHalt,
+pub(crate) struct MidInputThrottle {
+    halt: MidInputPause,
     is_open: bool,
     passed: u32,
     barriers: Arc<AtomicU32>,
 }
 
-impl MidpointThrottle {
-    pub(crate) fn new(halt: MidpointHalt) -> Self {
-        let is_open = halt.middle == MidpointAction::Nothing;
+impl MidInputThrottle {
+    pub(crate) fn new(halt: MidInputPause) -> Self {
+        let is_open = halt.middle == MidInputAction::Nothing;
         Self { halt, is_open, passed: 0, barriers: Arc::default() }
     }
 }
 
-impl<T: Data> ProcessFunction<T> for MidpointThrottle {
+impl<T: Data> ProcessFunction<T> for MidInputThrottle {
     type Out = T;
 
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {

@@ -18,12 +18,12 @@ pub enum Violation {
 
 /// Requests acknowledged to clients.
 #[derive(Debug, Default)]
-pub(crate) struct AcknowledgedInvariant {
+pub(crate) struct AckedRequestsInvariant {
     submitted: BTreeSet<JobId>,
     canceled: BTreeSet<JobId>,
 }
 
-impl AcknowledgedInvariant {
+impl AckedRequestsInvariant {
     pub(super) fn observe(&mut self, truth: &NewestReplicaState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         if let ObservedEvent::SubmissionAcknowledged { job } = fact {
             self.submitted.insert(*job);

@@ -8,7 +8,7 @@ use tidemill_model::checkpoint::CheckpointAction;
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch};
 use tidemill_model::protocol::TaskManagerCommand;
 
-use super::milestone::CheckpointLogEffect;
+use super::milestone::CheckpointHistoryChange;
 use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -65,9 +65,9 @@ impl CheckpointIdInvariant {
         let ObservedEvent::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
         let Some(job) = command.body.job() else { return Ok(()) };
         let Some(state) = before.jobs.get(&job) else { return Ok(()) };
-        let (checkpoint, attempts) = match CheckpointLogEffect::of(&command.body) {
-            Some(CheckpointLogEffect::Completed(checkpoint, attempts)) => (checkpoint, attempts),
-            Some(CheckpointLogEffect::Replaced) => {
+        let (checkpoint, attempts) = match CheckpointHistoryChange::of(&command.body) {
+            Some(CheckpointHistoryChange::Completed(checkpoint, attempts)) => (checkpoint, attempts),
+            Some(CheckpointHistoryChange::Replaced) => {
                 self.void.insert(job, state.checkpoints.reserved);
                 return Ok(());
             }

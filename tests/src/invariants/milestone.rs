@@ -6,14 +6,14 @@ use tidemill_coordinator::engine::replicated::CommandBody;
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionVertexId};
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum CheckpointLogEffect<'a> {
+pub(super) enum CheckpointHistoryChange<'a> {
     /// These attempts completed a checkpoint. `None` marks the final checkpoint, built from finished tasks' snapshots.
     Completed(CheckpointId, Option<&'a BTreeMap<ExecutionVertexId, AttemptNumber>>),
     /// Attempts were replaced, which voids their pending checkpoints.
     Replaced,
 }
 
-impl<'a> CheckpointLogEffect<'a> {
+impl<'a> CheckpointHistoryChange<'a> {
     /// Returns `None` for a command that is not a milestone.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few commands are milestones")]
     pub(super) fn of(body: &'a CommandBody) -> Option<Self> {

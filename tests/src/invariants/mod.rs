@@ -104,7 +104,7 @@ impl Violation {
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
     pub(crate) truth: NewestReplicaState,
-    acknowledged: acknowledged::AcknowledgedInvariant,
+    acknowledged: acknowledged::AckedRequestsInvariant,
     checkpoint_ids: checkpoint_ids::CheckpointIdInvariant,
     decided_first: decided_first::PersistBeforeActInvariant,
     fence: fence::FencingInvariant,

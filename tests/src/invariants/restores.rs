@@ -9,7 +9,7 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, Jo
 use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::savepoint::description;
 
-use super::milestone::CheckpointLogEffect;
+use super::milestone::CheckpointHistoryChange;
 use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,11 +42,11 @@ impl RestoreInvariant {
         let ObservedEvent::Applied { command, response: Response::Done, before, after, .. } = fact else { return };
         let Some(job) = command.body.job() else { return };
         let (Some(before), Some(after)) = (before.jobs.get(&job), after.jobs.get(&job)) else { return };
-        match CheckpointLogEffect::of(&command.body) {
-            Some(CheckpointLogEffect::Completed(id, _)) => {
+        match CheckpointHistoryChange::of(&command.body) {
+            Some(CheckpointHistoryChange::Completed(id, _)) => {
                 self.newest.insert(job, id);
             }
-            Some(CheckpointLogEffect::Replaced) => {
+            Some(CheckpointHistoryChange::Replaced) => {
                 let replaced = after.awaiting.difference(&before.awaiting);
                 for &vertex in replaced {
                     match self.newest.get(&job) {

@@ -17,7 +17,7 @@ use super::executor::io_failure;
 use super::fact::ObservedEvent;
 use super::plan::FaultScope;
 use super::storage::{Snapshot, Transaction};
-use super::task::{Task, TaskLocation, TaskWork};
+use super::task::{SourceOrSinkState, Task, TaskLocation};
 use super::world::World;
 use crate::invariants::{Violation, restores};
 
@@ -69,7 +69,7 @@ impl World {
 
     /// Snapshots a source immediately. Sinks wait for the barriers instead.
     fn trigger(&mut self, at: TaskLocation, task: &mut Task, checkpoint: CheckpointId) {
-        let TaskWork::Source { next, .. } = task.work else { return };
+        let SourceOrSinkState::Source { next, .. } = task.work else { return };
         let faulty = self.nemesis.active && self.plan.profile == FaultScope::Everything && self.random.chance(25);
         if !task.running || faulty {
             // Declining restarts the tasks if the job tolerates no failed checkpoint.
@@ -85,7 +85,7 @@ impl World {
 
     /// Snapshots a sink once the barrier has arrived on all its channels.
     pub(super) fn snapshot_if_aligned(&mut self, at: TaskLocation, task: &mut Task) {
-        let TaskWork::Sink(sink) = &mut task.work else { return };
+        let SourceOrSinkState::Sink(sink) = &mut task.work else { return };
         let Some(checkpoint) = sink.aligned(&task.peers) else { return };
         sink.aligning = None;
         sink.aborted = checkpoint;
@@ -100,8 +100,8 @@ impl World {
     /// Takes a finished task's snapshot, used by every later checkpoint including the final one.
     pub(super) fn last_snapshot(&mut self, task: &mut Task) -> SubtaskState {
         let snapshot = match &mut task.work {
-            TaskWork::Source { next, .. } => Snapshot::Source { next: *next },
-            TaskWork::Sink(sink) => {
+            SourceOrSinkState::Source { next, .. } => Snapshot::Source { next: *next },
+            SourceOrSinkState::Sink(sink) => {
                 sink.open.push((Transaction { sink: task.attempt, number: sink.current }, LAST));
                 Snapshot::Sink { counts: sink.counts.clone(), open: sink.open.clone() }
             }
@@ -128,7 +128,7 @@ impl World {
             task.base = own.path().map(|_| own.clone()).into_iter().collect();
         }
         task.written.retain(|(id, _)| *id > checkpoint);
-        if let TaskWork::Sink(sink) = &mut task.work {
+        if let SourceOrSinkState::Sink(sink) = &mut task.work {
             let (ready, open) = sink.open.iter().partition(|(_, id)| *id <= checkpoint);
             sink.open = open;
             let ready: Vec<(Transaction, CheckpointId)> = ready;
@@ -140,7 +140,7 @@ impl World {
 
     /// Handles an aborted checkpoint. Its transaction stays pending until a later checkpoint commits it.
     fn aborted(&mut self, task: &mut Task, checkpoint: CheckpointId) {
-        let TaskWork::Sink(sink) = &mut task.work else { return };
+        let SourceOrSinkState::Sink(sink) = &mut task.work else { return };
         sink.aborted = sink.aborted.max(checkpoint);
         if sink.aligning.as_ref().is_some_and(|(aligned, _)| *aligned <= checkpoint) {
             sink.aligning = None;
@@ -180,22 +180,22 @@ impl World {
             loaded = self.storage.newest(attempt.job, attempt.vertex).or(loaded);
         }
         match (&mut task.work, loaded) {
-            (TaskWork::Source { next, .. }, Some(Snapshot::Source { next: restored })) => *next = restored,
-            (TaskWork::Sink(sink), Some(Snapshot::Sink { counts, open })) => {
+            (SourceOrSinkState::Source { next, .. }, Some(Snapshot::Source { next: restored })) => *next = restored,
+            (SourceOrSinkState::Sink(sink), Some(Snapshot::Sink { counts, open })) => {
                 sink.counts = counts;
                 let kept: Vec<Transaction> = open.iter().map(|(transaction, _)| *transaction).collect();
                 self.storage.abort_all_but(attempt, &kept);
                 // Commit the transactions that the checkpoint lists, since the notification may have been lost.
                 kept.into_iter().for_each(|transaction| self.commit(transaction));
             }
-            (TaskWork::Sink(_), None) => self.storage.abort_all_but(attempt, &[]),
-            (TaskWork::Source { .. }, None) => {}
-            (TaskWork::Source { .. }, Some(Snapshot::Sink { .. }))
-            | (TaskWork::Sink(_), Some(Snapshot::Source { .. })) => {
+            (SourceOrSinkState::Sink(_), None) => self.storage.abort_all_but(attempt, &[]),
+            (SourceOrSinkState::Source { .. }, None) => {}
+            (SourceOrSinkState::Source { .. }, Some(Snapshot::Sink { .. }))
+            | (SourceOrSinkState::Sink(_), Some(Snapshot::Source { .. })) => {
                 self.watch.wrong(Violation::Restores(restores::Violation::Foreign { attempt }));
             }
         }
-        if let TaskWork::Sink(sink) = &task.work {
+        if let SourceOrSinkState::Sink(sink) = &task.work {
             self.storage.begin(Transaction { sink: attempt, number: sink.current });
         }
         Ok(())

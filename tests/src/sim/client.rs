@@ -21,7 +21,7 @@ use crate::invariants::Violation;
 const CALL_TIMEOUT: Time = 2 * SECOND;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NextRequest {
+pub(crate) enum NextRequestKind {
     StoreArtifact,
     Submit,
     Cancel,
@@ -39,7 +39,7 @@ pub(crate) struct Request {
     pub(crate) number: u64,
     node: Node,
     pub(crate) job: JobId,
-    wish: NextRequest,
+    wish: NextRequestKind,
 }
 
 #[derive(Debug, Clone)]
@@ -53,7 +53,7 @@ pub(crate) enum Reply {
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) job: Job,
-    pub(crate) wish: NextRequest,
+    pub(crate) wish: NextRequestKind,
     /// Whether to cancel the job once its submission is accepted.
     wants_cancel: bool,
     pub(crate) submission_acknowledged: bool,
@@ -69,7 +69,7 @@ impl Client {
     pub(crate) fn new(job: Job, random: SplitMix64) -> Self {
         Self {
             job,
-            wish: NextRequest::StoreArtifact,
+            wish: NextRequestKind::StoreArtifact,
             wants_cancel: false,
             submission_acknowledged: false,
             cancellation_acknowledged: false,
@@ -81,10 +81,10 @@ impl Client {
     }
 
     /// Chooses suspension for half of the checkpointing jobs, and cancellation otherwise.
-    fn way_to_stop(&self) -> NextRequest {
+    fn way_to_stop(&self) -> NextRequestKind {
         let spec = &self.job.spec;
         let suspends = spec.settings.checkpointing.is_some() && spec.id.0.as_u128().is_multiple_of(2);
-        if suspends { NextRequest::Suspend } else { NextRequest::Cancel }
+        if suspends { NextRequestKind::Suspend } else { NextRequestKind::Cancel }
     }
 }
 
@@ -101,7 +101,7 @@ impl World {
 
     pub(crate) fn client_cancels(&mut self, client: usize) {
         let client = &mut self.clients[client];
-        client.wants_cancel = client.wish != NextRequest::Nothing;
+        client.wants_cancel = client.wish != NextRequestKind::Nothing;
     }
 
     /// Sends the next request after a timeout or a delay.
@@ -118,10 +118,10 @@ impl World {
     fn ask(&mut self, index: usize) {
         let client = &mut self.clients[index];
         client.number += 1;
-        if client.wish == NextRequest::Nothing {
+        if client.wish == NextRequestKind::Nothing {
             return;
         }
-        if client.wish == NextRequest::Watch && client.wants_cancel {
+        if client.wish == NextRequestKind::Watch && client.wants_cancel {
             client.wish = client.way_to_stop();
         }
         let number = client.number;
@@ -144,21 +144,21 @@ impl World {
         };
         let spec = &self.clients[request.client].job.spec;
         let body = match request.wish {
-            NextRequest::StoreArtifact => {
+            NextRequestKind::StoreArtifact => {
                 let blob = spec.artifact().expect("simulated jobs have artifacts");
                 CommandBody::RegisterBlob { blob, size_bytes: 1000, holders: [node_id(to)].into() }
             }
-            NextRequest::Submit => CommandBody::SubmitJob { spec: Box::new(spec.clone()) },
-            NextRequest::Cancel if self.commits(to, request.job) => {
+            NextRequestKind::Submit => CommandBody::SubmitJob { spec: Box::new(spec.clone()) },
+            NextRequestKind::Cancel if self.commits(to, request.job) => {
                 self.note(&ObservedEvent::CommitUnwanted { job: request.job });
                 let event = ActorMessage::Master(JobMasterEvent::CommitUnwanted);
                 self.post_later(to, epoch, Actor::Master(request.job), event);
                 return self.reply_to(&request, Reply::Again(None));
             }
-            NextRequest::Cancel => CommandBody::CancelJob { job: request.job },
-            NextRequest::Suspend => CommandBody::StopJob { job: request.job, how: StopMode::Suspend },
-            NextRequest::Watch => return self.read(to, Box::new(request)),
-            NextRequest::Nothing => return,
+            NextRequestKind::Cancel => CommandBody::CancelJob { job: request.job },
+            NextRequestKind::Suspend => CommandBody::StopJob { job: request.job, how: StopMode::Suspend },
+            NextRequestKind::Watch => return self.read(to, Box::new(request)),
+            NextRequestKind::Nothing => return,
         };
         self.propose(to, epoch, body, Proposer::Client { epoch, request: Box::new(request) });
     }
@@ -209,26 +209,26 @@ impl World {
         let client = &mut self.clients[index];
         let job = client.job.spec.id;
         match (client.wish, response) {
-            (NextRequest::StoreArtifact, Response::Done) => client.wish = NextRequest::Submit,
-            (NextRequest::Submit, Response::Submitted { .. }) => {
-                client.wish = NextRequest::Watch;
+            (NextRequestKind::StoreArtifact, Response::Done) => client.wish = NextRequestKind::Submit,
+            (NextRequestKind::Submit, Response::Submitted { .. }) => {
+                client.wish = NextRequestKind::Watch;
                 client.submission_acknowledged = true;
                 self.note(&ObservedEvent::SubmissionAcknowledged { job });
             }
-            (NextRequest::Submit, Response::BlobMissing(_)) => client.wish = NextRequest::StoreArtifact,
-            (NextRequest::Cancel, Response::Done) => {
-                client.wish = NextRequest::Watch;
+            (NextRequestKind::Submit, Response::BlobMissing(_)) => client.wish = NextRequestKind::StoreArtifact,
+            (NextRequestKind::Cancel, Response::Done) => {
+                client.wish = NextRequestKind::Watch;
                 client.wants_cancel = false;
                 client.cancellation_acknowledged = true;
                 self.note(&ObservedEvent::CancellationAcknowledged { job });
             }
-            (NextRequest::Suspend, Response::Done) => {
-                client.wish = NextRequest::Watch;
+            (NextRequestKind::Suspend, Response::Done) => {
+                client.wish = NextRequestKind::Watch;
                 client.wants_cancel = false;
             }
             // The job is already ending in another way.
-            (NextRequest::Cancel | NextRequest::Suspend, Response::Refused { .. }) => {
-                client.wish = NextRequest::Watch;
+            (NextRequestKind::Cancel | NextRequestKind::Suspend, Response::Refused { .. }) => {
+                client.wish = NextRequestKind::Watch;
                 client.wants_cancel = false;
             }
             (wish, response) => {
@@ -246,7 +246,7 @@ impl World {
             Some(status) => {
                 let client = &mut self.clients[index];
                 client.result = Some(status);
-                client.wish = NextRequest::Nothing;
+                client.wish = NextRequestKind::Nothing;
                 client.number += 1;
             }
             None => self.ask_later(index, 200, 1200),

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use tidemill_model::protocol::{FencedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, SECOND, Time};
-use super::event::{Actor, ActorMessage, ConnectionId, Event, ToCoordinator, ToTaskManager};
+use super::event::{Actor, ActorMessage, ConnectionId, Event, MessageToCoordinator, MessageToTaskManager};
 use super::network::{Direction, Pipe, Process};
 use super::raft::Node;
 use super::session::Session;
@@ -26,8 +26,8 @@ pub(crate) struct Connection {
     place_boot: u64,
     pub(crate) node: Node,
     node_boot: u64,
-    up: Pipe<ToCoordinator>,
-    pub(super) down: Pipe<ToTaskManager>,
+    up: Pipe<MessageToCoordinator>,
+    pub(super) down: Pipe<MessageToTaskManager>,
     /// Whether the coordinator has an open session on this connection.
     accepted: bool,
     broken: bool,
@@ -67,7 +67,7 @@ impl Connection {
 }
 
 impl World {
-    pub(crate) fn send_up(&mut self, id: ConnectionId, message: ToCoordinator) {
+    pub(crate) fn send_up(&mut self, id: ConnectionId, message: MessageToCoordinator) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.up.queue.push_back(message);
         let idle = !std::mem::replace(&mut connection.up.pumping, true);
@@ -76,9 +76,9 @@ impl World {
         }
     }
 
-    pub(crate) fn send_down(&mut self, id: ConnectionId, message: ToTaskManager) {
+    pub(crate) fn send_down(&mut self, id: ConnectionId, message: MessageToTaskManager) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        if let ToTaskManager::Command(command) = &message
+        if let MessageToTaskManager::Command(command) = &message
             && !matches!(command.command, TaskManagerCommand::HeartbeatAnswer { .. })
         {
             connection.recent.push_back(command.clone());
@@ -148,26 +148,26 @@ impl World {
         }
     }
 
-    fn arrived_up(&mut self, id: ConnectionId, message: ToCoordinator) {
+    fn arrived_up(&mut self, id: ConnectionId, message: MessageToCoordinator) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let node = connection.node;
         let leads = self.coordinators[node].leads();
         match message {
-            ToCoordinator::Hello(hello) => match leads {
+            MessageToCoordinator::Hello(hello) => match leads {
                 Some(epoch) => {
                     connection.accepted = true;
                     self.post(node, epoch, Actor::ResourceManager, ActorMessage::Open { connection: id, hello });
                 }
                 None => {
                     let leader = self.coordinators[node].replica.leader().filter(|leader| *leader != node);
-                    self.send_down(id, ToTaskManager::Refused(leader));
+                    self.send_down(id, MessageToTaskManager::Refused(leader));
                 }
             },
-            ToCoordinator::Message(message) => {
+            MessageToCoordinator::Message(message) => {
                 let Some(epoch) = leads.filter(|_| connection.accepted) else { return };
                 self.post(node, epoch, Actor::ResourceManager, ActorMessage::Inbound { connection: id, message });
             }
-            ToCoordinator::End => self.upstream_ended(id),
+            MessageToCoordinator::End => self.upstream_ended(id),
         }
     }
 
@@ -262,7 +262,7 @@ impl World {
                 connection.accepted = false;
             }
             self.commands_linger(id);
-            self.send_down(id, ToTaskManager::End);
+            self.send_down(id, MessageToTaskManager::End);
         }
     }
 

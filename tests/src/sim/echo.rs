@@ -20,13 +20,13 @@ const CHANCE: u64 = 800;
 
 /// Past proposals available for replay.
 #[derive(Debug)]
-pub(crate) struct PastProposals {
+pub(crate) struct ProposalReplayBuffer {
     random: SplitMix64,
     /// The latest command of each kind.
     proposed: BTreeMap<&'static str, Rc<Command>>,
 }
 
-impl PastProposals {
+impl ProposalReplayBuffer {
     pub(crate) fn new(random: SplitMix64) -> Self {
         Self { random, proposed: BTreeMap::new() }
     }

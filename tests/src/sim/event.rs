@@ -19,14 +19,14 @@ use super::raft::{self, Node, ProposalId};
 pub(crate) struct ConnectionId(pub(crate) u64);
 
 #[derive(Debug, Clone)]
-pub(crate) enum ToCoordinator {
+pub(crate) enum MessageToCoordinator {
     Hello(Box<TaskManagerHello>),
     Message(TaskManagerMessage),
     End,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum ToTaskManager {
+pub(crate) enum MessageToTaskManager {
     Command(FencedCommand),
     /// The coordinator is not the leader; contains the leader, if known.
     Refused(Option<Node>),

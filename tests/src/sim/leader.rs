@@ -15,7 +15,7 @@ use tidemill_model::id::{JobId, LeaderEpoch};
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::{LeadershipLoop, Proposer};
-use super::event::{Actor, ActorMessage, ConnectionId, Event, StorageRequest, ToTaskManager};
+use super::event::{Actor, ActorMessage, ConnectionId, Event, MessageToTaskManager, StorageRequest};
 use super::fact::ObservedEvent;
 use super::raft::Node;
 use super::world::{World, node_id};
@@ -206,7 +206,7 @@ impl World {
             ActorMessage::Open { connection, hello } => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 if leadership.resource_manager.refusal(&hello).is_some() {
-                    return self.send_down(connection, ToTaskManager::End);
+                    return self.send_down(connection, MessageToTaskManager::End);
                 }
                 let session = SessionId(leadership.session_of.len() as u64 + 1);
                 leadership.sessions.insert(session, connection);

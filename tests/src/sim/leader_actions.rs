@@ -1,7 +1,7 @@
 //! Performs the leader's actions: messages, session closes, port probes and storage requests.
 
 use tidemill_coordinator::engine::leader::{
-    CheckpointTransition, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId, StorageAnswer,
+    CheckpointTransition, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId, StorageResponse,
 };
 use tidemill_coordinator::engine::replicated::{CommandBody, Garbage, JobState};
 use tidemill_model::id::{JobId, LeaderEpoch, TaskManagerId};
@@ -9,7 +9,7 @@ use tidemill_model::protocol::{FencedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::Proposer;
-use super::event::{Actor, ActorMessage, Event, StorageRequest, ToTaskManager};
+use super::event::{Actor, ActorMessage, Event, MessageToTaskManager, StorageRequest};
 use super::fact::ObservedEvent;
 use super::network::Process;
 use super::raft::Node;
@@ -26,7 +26,7 @@ impl World {
             ResourceManagerAction::Close { session } => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 if let Some(connection) = leadership.sessions.remove(&session) {
-                    self.send_down(connection, ToTaskManager::End);
+                    self.send_down(connection, MessageToTaskManager::End);
                 }
             }
             ResourceManagerAction::Tell(job, event) => self.tell(node, epoch, job, event),
@@ -84,14 +84,14 @@ impl World {
             StorageRequest::Describe(id) if self.nemesis.active && self.random.chance(20) => {
                 // This failure restarts the tasks if the job tolerates no failed checkpoint.
                 self.watch.observe(&ObservedEvent::WorkersDisturbed { job: Some(job) });
-                StorageAnswer::Described(id, Err("the storage is full".to_owned()))
+                StorageResponse::Described(id, Err("the storage is full".to_owned()))
             }
             StorageRequest::Describe(id) => {
                 self.storage.describe(job, id);
-                StorageAnswer::Described(id, Ok(()))
+                StorageResponse::Described(id, Ok(()))
             }
-            _ if self.nemesis.active && self.random.chance(100) => StorageAnswer::Failed,
-            StorageRequest::List => StorageAnswer::Listed(self.storage.files_of(job)),
+            _ if self.nemesis.active && self.random.chance(100) => StorageResponse::Failed,
+            StorageRequest::List => StorageResponse::Listed(self.storage.files_of(job)),
             StorageRequest::Delete(garbage) => {
                 let paths = match &garbage {
                     Garbage::Files(paths) => paths.clone(),
@@ -99,7 +99,7 @@ impl World {
                 };
                 self.storage.delete(job, &paths);
                 self.note(&ObservedEvent::Deleted { job, paths: &paths });
-                StorageAnswer::Deleted(garbage)
+                StorageResponse::Deleted(garbage)
             }
         };
         self.post(node, epoch, Actor::Master(job), ActorMessage::Master(JobMasterEvent::StorageAnswered(answer)));
@@ -124,6 +124,6 @@ impl World {
         let Some(&connection) = leadership.sessions.get(&session) else { return };
         let state = &self.coordinators[node].state;
         self.watch.observe(&ObservedEvent::Sent { epoch, task_manager, command: &command, state });
-        self.send_down(connection, ToTaskManager::Command(FencedCommand { epoch, task_manager, command }));
+        self.send_down(connection, MessageToTaskManager::Command(FencedCommand { epoch, task_manager, command }));
     }
 }

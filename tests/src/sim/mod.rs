@@ -50,7 +50,7 @@ pub use totals::SimulationStats;
 
 use self::plan::SimulationPlan;
 use self::trace::Trace;
-use self::watch::Observers;
+use self::watch::EventObservers;
 use self::world::World;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,7 +142,7 @@ pub fn play(scenario: Scenario, telling: TraceMode) -> Outcome {
 fn run(plan: SimulationPlan, telling: TraceMode) -> Outcome {
     let seed = plan.seed;
     let scenario = plan.scenario;
-    let watch = Observers::new(Invariants::default(), Trace::new(telling == TraceMode::Aloud));
+    let watch = EventObservers::new(Invariants::default(), Trace::new(telling == TraceMode::Aloud));
     let mut world = World::new(plan, watch);
     let panicked = catch_unwind(AssertUnwindSafe(|| world.run())).err();
     if let Some(payload) = panicked {

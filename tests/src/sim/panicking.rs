@@ -3,7 +3,7 @@
 //! Models `coordinator/src/runtime/leader/dispatcher.rs`. A panicked master restarts with the rest of its mailbox, up
 //! to a restart limit.
 
-use tidemill_coordinator::engine::leader::PanicResponse;
+use tidemill_coordinator::engine::leader::JobMasterPanicPolicy;
 use tidemill_coordinator::engine::replicated::CommandBody;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::{JobId, LeaderEpoch};
@@ -77,21 +77,21 @@ impl World {
         if panics.len() > RESTART_LIMIT {
             leadership.masters.remove(&job);
             leadership.given_up.insert(job);
-            self.succeed(node, epoch, job, PanicResponse::of(&state.status));
+            self.succeed(node, epoch, job, JobMasterPanicPolicy::of(&state.status));
             return true;
         }
         self.start_master(node, epoch, state, (mailbox, panics));
         true
     }
 
-    fn succeed(&mut self, node: Node, epoch: LeaderEpoch, job: JobId, succession: PanicResponse) {
+    fn succeed(&mut self, node: Node, epoch: LeaderEpoch, job: JobId, succession: JobMasterPanicPolicy) {
         match succession {
-            PanicResponse::Fail => {
+            JobMasterPanicPolicy::Fail => {
                 let message = "its master panics again and again".to_owned();
                 let cause = Failure { kind: FailureKind::Panic, vertex: None, operator: None, message };
                 self.propose(node, epoch, CommandBody::FailJob { job, cause }, Proposer::Master { epoch, job });
             }
-            PanicResponse::BeginAgain => {
+            JobMasterPanicPolicy::BeginAgain => {
                 let boot = self.coordinators[node].life.boot;
                 self.after(GIVEN_UP, Event::MasterBeginsAgain { node, boot, epoch, job });
             }
@@ -102,7 +102,7 @@ impl World {
     pub(super) fn failure_refused(&mut self, node: Node, epoch: LeaderEpoch, job: JobId) {
         let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
         if leadership.given_up.contains(&job) {
-            self.succeed(node, epoch, job, PanicResponse::BeginAgain);
+            self.succeed(node, epoch, job, JobMasterPanicPolicy::BeginAgain);
         }
     }
 

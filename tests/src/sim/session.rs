@@ -6,7 +6,7 @@ use tidemill_model::protocol::{FencedCommand, TaskManagerCommand, TaskManagerMes
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::connection::Connection;
-use super::event::{ConnectionId, Event, SessionTimer, ToCoordinator, ToTaskManager};
+use super::event::{ConnectionId, Event, MessageToCoordinator, MessageToTaskManager, SessionTimer};
 use super::network::Process;
 use super::raft::Node;
 use super::world::World;
@@ -75,7 +75,7 @@ impl World {
                     return self.lost(place, connection);
                 }
                 let message = self.heartbeat(place);
-                self.send_up(connection, ToCoordinator::Message(message));
+                self.send_up(connection, MessageToCoordinator::Message(message));
                 self.session_later(place, HEARTBEAT, SessionTimer::Beat);
             }
             (SessionTimer::Resume | SessionTimer::NoWelcome | SessionTimer::Beat, _) => {}
@@ -120,7 +120,7 @@ impl World {
         let fresh = Connection::new((place, boots.0), (node, boots.1), reachable);
         self.connections.insert(connection, fresh);
         let hello = self.places[place].hello();
-        self.send_up(connection, ToCoordinator::Hello(Box::new(hello)));
+        self.send_up(connection, MessageToCoordinator::Hello(Box::new(hello)));
         let timeout = self.places[place].search.timeout;
         self.session_later(place, timeout, SessionTimer::NoWelcome);
     }
@@ -155,7 +155,7 @@ impl World {
         if self.places[place].handle == Some(connection) {
             self.places[place].handle = None;
         }
-        self.send_up(connection, ToCoordinator::End);
+        self.send_up(connection, MessageToCoordinator::End);
         if let Some(connection) = self.connections.get_mut(&connection) {
             connection.down.queue.clear();
         }
@@ -169,36 +169,36 @@ impl World {
         self.miss(place);
     }
 
-    pub(super) fn arrived_down(&mut self, id: ConnectionId, message: ToTaskManager) {
+    pub(super) fn arrived_down(&mut self, id: ConnectionId, message: MessageToTaskManager) {
         let Some(connection) = self.connections.get(&id) else { return };
         let place = connection.place;
         let node = connection.node;
         let session = self.places[place].search.session;
         match (session, message) {
-            (Session::Opening { connection }, ToTaskManager::Command(command)) if connection == id => {
+            (Session::Opening { connection }, MessageToTaskManager::Command(command)) if connection == id => {
                 self.welcomed(place, id, command);
             }
-            (Session::Opening { connection }, ToTaskManager::Refused(leader)) if connection == id => {
+            (Session::Opening { connection }, MessageToTaskManager::Refused(leader)) if connection == id => {
                 self.refused(place, node, leader);
             }
-            (Session::Opening { connection }, ToTaskManager::End) if connection == id => {
+            (Session::Opening { connection }, MessageToTaskManager::End) if connection == id => {
                 self.refused(place, node, None)
             }
             (
                 Session::Serving { connection, .. },
-                ToTaskManager::Command(FencedCommand { epoch, task_manager, command }),
+                MessageToTaskManager::Command(FencedCommand { epoch, task_manager, command }),
             ) if connection == id => {
                 self.places[place].search.session = Session::Serving { connection, heard: self.now };
                 self.directed(place, epoch, task_manager, command);
             }
-            (Session::Serving { connection, .. }, ToTaskManager::End | ToTaskManager::Refused(_))
+            (Session::Serving { connection, .. }, MessageToTaskManager::End | MessageToTaskManager::Refused(_))
                 if connection == id =>
             {
                 self.lost(place, id);
             }
             (
                 Session::Pausing | Session::Opening { .. } | Session::Serving { .. },
-                ToTaskManager::Command(_) | ToTaskManager::Refused(_) | ToTaskManager::End,
+                MessageToTaskManager::Command(_) | MessageToTaskManager::Refused(_) | MessageToTaskManager::End,
             ) => {}
         }
     }

@@ -8,7 +8,7 @@ use tidemill_model::id::ExecutionAttemptId;
 use tidemill_model::job::JobStatus;
 use tidemill_model::slot::SlotId;
 
-use super::client::NextRequest;
+use super::client::NextRequestKind;
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::event::Event;
 use super::raft::Node;
@@ -126,7 +126,7 @@ impl World {
         for client in &self.clients {
             let job = client.job.spec.id;
             let decided = self.watch.truth().jobs.get(&job).map(|state| &state.status);
-            if decided.is_some_and(JobStatus::is_terminal) || client.wish == NextRequest::Nothing {
+            if decided.is_some_and(JobStatus::is_terminal) || client.wish == NextRequestKind::Nothing {
                 result_delivered::check(job, client.result.as_ref(), decided)?;
             }
         }

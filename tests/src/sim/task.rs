@@ -63,7 +63,7 @@ pub(super) struct SinkState {
 }
 
 #[derive(Debug)]
-pub(super) enum TaskWork {
+pub(super) enum SourceOrSinkState {
     Source { next: u64, records: Option<u64>, poison: Option<u64> },
     Sink(SinkState),
 }
@@ -79,7 +79,7 @@ pub(crate) struct Task {
     pub(super) base: Vec<StateHandle>,
     /// Snapshots that may become the base.
     pub(super) written: Vec<(CheckpointId, StateHandle)>,
-    pub(super) work: TaskWork,
+    pub(super) work: SourceOrSinkState,
 }
 
 impl Task {
@@ -98,8 +98,8 @@ impl Task {
         };
         let poison = job.poison.filter(|_| subtask.0 == 0);
         let work = match is_source {
-            true => TaskWork::Source { next: 0, records: job.records, poison },
-            false => TaskWork::Sink(SinkState::default()),
+            true => SourceOrSinkState::Source { next: 0, records: job.records, poison },
+            false => SourceOrSinkState::Sink(SinkState::default()),
         };
         let peers = peers.map(peer).collect();
         Self { attempt, peers, running: false, ended: false, base: Vec::new(), written: Vec::new(), work }
@@ -148,8 +148,8 @@ impl World {
         }
         let budget = 1 + self.random.below(RECORDS_PER_STEP);
         match &task.work {
-            TaskWork::Source { .. } => self.step_source(task, budget),
-            TaskWork::Sink(_) => self.step_sink(at, task, budget),
+            SourceOrSinkState::Source { .. } => self.step_source(task, budget),
+            SourceOrSinkState::Sink(_) => self.step_sink(at, task, budget),
         }
     }
 
@@ -158,7 +158,7 @@ impl World {
         if task.peers.iter().any(|peer| self.plane.lost.contains(peer)) && self.random.chance(300) {
             return Some(failed(attempt, FailureKind::ConnectionLost, "a consumer is gone"));
         }
-        let TaskWork::Source { next, records, poison } = &mut task.work else { return None };
+        let SourceOrSinkState::Source { next, records, poison } = &mut task.work else { return None };
         for _ in 0..budget {
             if *poison == Some(*next) {
                 self.watch.observe(&ObservedEvent::WorkersDisturbed { job: Some(attempt.job) });
@@ -186,12 +186,12 @@ impl World {
     fn step_sink(&mut self, at: TaskLocation, task: &mut Task, budget: u64) -> Change {
         let attempt = task.attempt;
         for peer in task.peers.clone() {
-            let TaskWork::Sink(sink) = &task.work else { return None };
+            let SourceOrSinkState::Sink(sink) = &task.work else { return None };
             if !sink.ended.contains(&peer) && self.plane.lost.contains(&peer) && self.random.chance(300) {
                 return Some(failed(attempt, FailureKind::ConnectionLost, "a producer is gone"));
             }
             for _ in 0..budget {
-                let TaskWork::Sink(sink) = &mut task.work else { return None };
+                let SourceOrSinkState::Sink(sink) = &mut task.work else { return None };
                 let held = sink.aligning.as_ref().is_some_and(|(_, arrived)| arrived.contains(&peer));
                 if held || sink.ended.contains(&peer) {
                     break;
@@ -213,7 +213,7 @@ impl World {
                 self.snapshot_if_aligned(at, task);
             }
         }
-        let TaskWork::Sink(sink) = &task.work else { return None };
+        let SourceOrSinkState::Sink(sink) = &task.work else { return None };
         if sink.ended.len() < task.peers.len() {
             return None;
         }

@@ -14,7 +14,7 @@ use tidemill_taskmanager::engine::{Action, Agent, Event as AgentEvent, ExecutorI
 use uuid::Uuid;
 
 use super::clock::{MILLISECOND, Time};
-use super::event::{ConnectionId, Event, ToCoordinator};
+use super::event::{ConnectionId, Event, MessageToCoordinator};
 use super::executor::Executor;
 use super::fact::ObservedEvent;
 use super::plan::SimulationPlan;
@@ -226,7 +226,7 @@ impl World {
                 };
                 self.storage.excused.extend(outcomes.iter().filter(failed).map(|outcome| outcome.job));
                 if let Some(connection) = self.places[place].handle {
-                    self.send_up(connection, ToCoordinator::Message(outbound));
+                    self.send_up(connection, MessageToCoordinator::Message(outbound));
                 }
             }
             Action::StoreCollected { .. } | Action::AbandonCollected { .. } => {

@@ -10,7 +10,7 @@ use super::trace::Trace;
 use crate::invariants::{Invariants, Violation};
 
 /// Passes every fact to all observers.
-pub(crate) struct Observers {
+pub(crate) struct EventObservers {
     pub(crate) now: Time,
     invariants: Invariants,
     pub(crate) totals: SimulationStats,
@@ -19,7 +19,7 @@ pub(crate) struct Observers {
     pub(crate) violation: Option<(Time, Violation)>,
 }
 
-impl Observers {
+impl EventObservers {
     pub(crate) fn new(invariants: Invariants, trace: Trace) -> Self {
         Self { now: 0, invariants, totals: SimulationStats::default(), trace, violation: None }
     }

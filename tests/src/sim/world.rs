@@ -8,7 +8,7 @@ use super::client::Client;
 use super::clock::{MILLISECOND, ProcessClock, SECOND, Time};
 use super::connection::Connection;
 use super::coordinator::Coordinator;
-use super::echo::PastProposals;
+use super::echo::ProposalReplayBuffer;
 use super::event::{ConnectionId, Event, ScheduledEvent};
 use super::fact::ObservedEvent;
 use super::fault::Nemesis;
@@ -21,7 +21,7 @@ use super::scenario::Scenario;
 use super::storage::Storage;
 use super::task::DataPlane;
 use super::task_manager::TaskManagerMachine;
-use super::watch::Observers;
+use super::watch::EventObservers;
 
 /// Maximum events queued for a paused process. Further events are dropped, as by a full kernel buffer.
 const BACKLOG: usize = 4096;
@@ -66,8 +66,8 @@ pub(crate) struct World {
     pub(crate) plane: DataPlane,
     pub(crate) nemesis: Nemesis,
     pub(crate) operator: SimulatedAdmin,
-    pub(crate) echo: PastProposals,
-    pub(crate) watch: Observers,
+    pub(crate) echo: ProposalReplayBuffer,
+    pub(crate) watch: EventObservers,
     pub(crate) last_proposal: u64,
     pub(crate) last_connection: u64,
     pub(crate) last_process: u32,
@@ -78,7 +78,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(plan: SimulationPlan, watch: Observers) -> Self {
+    pub(crate) fn new(plan: SimulationPlan, watch: EventObservers) -> Self {
         let mut random = SplitMix64::new(plan.seed);
         let network = Network::new(random.fork());
         let count = plan.coordinators;
@@ -103,7 +103,7 @@ impl World {
             storage: Storage::default(),
             plane: DataPlane::default(),
             nemesis,
-            echo: PastProposals::new(SplitMix64::new(plan.seed ^ 0x00EC_4012)),
+            echo: ProposalReplayBuffer::new(SplitMix64::new(plan.seed ^ 0x00EC_4012)),
             operator: SimulatedAdmin::new(SplitMix64::new(plan.seed ^ 0x0D8A_1215)),
             watch,
             last_proposal: 0,

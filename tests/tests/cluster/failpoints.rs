@@ -7,7 +7,7 @@ use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{ClusterStatus, JobDetails};
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_test_servers::{http, poll};
-use tidemill_tests::cluster::{GatedJob, GatedJobInput, TestCluster, expected_sums, sorted_lines};
+use tidemill_tests::cluster::{GatedJobInput, ManuallyEndedJob, TestCluster, expected_sums, sorted_lines};
 
 use crate::JOB;
 
@@ -17,11 +17,11 @@ fn coordinators() -> impl Iterator<Item = ProcessName> {
     (1..=3).map(ProcessName::Coordinator)
 }
 
-async fn submit(cluster: &TestCluster) -> Result<GatedJob> {
+async fn submit(cluster: &TestCluster) -> Result<ManuallyEndedJob> {
     cluster.submit_held(Path::new(JOB), "sums", NUMBERS).await
 }
 
-async fn check_result(cluster: &TestCluster, job: GatedJob) -> Result<()> {
+async fn check_result(cluster: &TestCluster, job: ManuallyEndedJob) -> Result<()> {
     let output = job.output.clone();
     let ended = job.release().await?;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);

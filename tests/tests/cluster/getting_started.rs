@@ -39,14 +39,14 @@ async fn tutorial_commands_deploy_and_upgrade_a_job_exactly_once() -> Result<()>
 }
 
 #[derive(Debug)]
-enum Step {
+enum TutorialStep {
     /// Commands and their expected output lines.
     Commands { commands: Vec<String>, shown: Vec<String> },
     /// An edit to the program.
     Change { old: String, new: String },
 }
 
-impl Step {
+impl TutorialStep {
     async fn run(&self, shell: &Shell) -> Result<()> {
         match self {
             Self::Change { old, new } => {
@@ -97,7 +97,7 @@ fn without_subtask(line: &str) -> &str {
 }
 
 /// Parses the page's code blocks: `sh` for commands, `text` for their output and `diff` for edits.
-fn steps(page: &str) -> Result<Vec<Step>> {
+fn steps(page: &str) -> Result<Vec<TutorialStep>> {
     let mut steps = Vec::new();
     let mut lines = page.lines();
     while let Some(line) = lines.next() {
@@ -106,9 +106,9 @@ fn steps(page: &str) -> Result<Vec<Step>> {
         match (kind, steps.last_mut()) {
             ("sh", _) => {
                 let commands = block.join("\n").replace("\\\n", "").lines().map(str::to_owned).collect();
-                steps.push(Step::Commands { commands, shown: Vec::new() });
+                steps.push(TutorialStep::Commands { commands, shown: Vec::new() });
             }
-            ("text", Some(Step::Commands { shown, .. })) => shown.extend(block.into_iter().map(str::to_owned)),
+            ("text", Some(TutorialStep::Commands { shown, .. })) => shown.extend(block.into_iter().map(str::to_owned)),
             ("diff", _) => {
                 let side = |other: char| -> String {
                     block
@@ -117,7 +117,7 @@ fn steps(page: &str) -> Result<Vec<Step>> {
                         .map(|line| format!("{}\n", &line[1..]))
                         .collect()
                 };
-                steps.push(Step::Change { old: side('+'), new: side('-') });
+                steps.push(TutorialStep::Change { old: side('+'), new: side('-') });
             }
             (kind, _) => bail!("the test does not know what a reader does with a block of {kind:?}"),
         }

@@ -9,7 +9,7 @@ use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::{JobClient, JobDetails};
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{GatedJob, GatedJobInput, TestCluster, expected_sums, sorted_lines};
+use tidemill_tests::cluster::{GatedJobInput, ManuallyEndedJob, TestCluster, expected_sums, sorted_lines};
 use tidemill_tests::load::JobLoadGenerator;
 
 use crate::JOB;
@@ -22,12 +22,12 @@ fn placements(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {
 }
 
 /// A running job with its initial details, for comparison at the end.
-struct UndisturbedJob {
-    job: GatedJob,
+struct JobWithBaseline {
+    job: ManuallyEndedJob,
     before: JobDetails,
 }
 
-impl UndisturbedJob {
+impl JobWithBaseline {
     async fn start(cluster: &TestCluster) -> Result<Self> {
         let job = cluster.submit_held(Path::new(JOB), "sums", NUMBERS).await?;
         let before = cluster.until_flowing(job.job, 1_000).await?;
@@ -93,7 +93,7 @@ async fn until_equal(client: &JobClient, count: usize) -> Result<()> {
 #[tokio::test]
 async fn a_cluster_grows_from_one_to_five_and_back_while_a_job_runs() -> Result<()> {
     let mut cluster = TestCluster::start(1, 2, 2, &[]).await?;
-    let undisturbed = UndisturbedJob::start(&cluster).await?;
+    let undisturbed = JobWithBaseline::start(&cluster).await?;
     let load = JobLoadGenerator::start(cluster.client());
     for _ in 0..4 {
         let name = cluster.processes.start_another_coordinator().await?;
@@ -121,7 +121,7 @@ async fn a_cluster_grows_from_one_to_five_and_back_while_a_job_runs() -> Result<
 #[tokio::test]
 async fn a_rolling_restart_of_all_coordinators_leaves_a_job_untouched() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
-    let undisturbed = UndisturbedJob::start(&cluster).await?;
+    let undisturbed = JobWithBaseline::start(&cluster).await?;
     let load = JobLoadGenerator::start(cluster.client());
     let mut led = 0;
     for name in (1..=3).map(ProcessName::Coordinator) {
@@ -162,7 +162,7 @@ async fn a_new_member_gets_a_snapshot_while_writes_go_on() -> Result<()> {
 #[tokio::test]
 async fn wiped_coordinator_is_replaced_under_a_new_node_id() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
-    let undisturbed = UndisturbedJob::start(&cluster).await?;
+    let undisturbed = JobWithBaseline::start(&cluster).await?;
     let leader = cluster.leader().await?;
     let wiped = (1..=3).map(ProcessName::Coordinator).find(|name| *name != leader).context("a follower")?;
     let number = |members: &[tidemill::job_client::MemberStatus]| {

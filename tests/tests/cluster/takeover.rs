@@ -9,7 +9,7 @@ use tidemill_model::execution::ExecutionState;
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_model::job::JobStatus;
 use tidemill_test_servers::poll;
-use tidemill_tests::cluster::{GatedJob, GatedJobInput, TestCluster, expected_sums, is_alive, sorted_lines};
+use tidemill_tests::cluster::{GatedJobInput, ManuallyEndedJob, TestCluster, expected_sums, is_alive, sorted_lines};
 
 use crate::JOB;
 
@@ -20,11 +20,11 @@ fn placements(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {
     details.attempts.iter().map(|attempt| (attempt.report.attempt, attempt.process_id)).collect()
 }
 
-async fn submit(cluster: &TestCluster) -> Result<GatedJob> {
+async fn submit(cluster: &TestCluster) -> Result<ManuallyEndedJob> {
     cluster.submit_held(Path::new(JOB), "sums", NUMBERS).await
 }
 
-async fn check_result(submitted: GatedJob) -> Result<()> {
+async fn check_result(submitted: ManuallyEndedJob) -> Result<()> {
     let output = submitted.output.clone();
     let ended = submitted.release().await?;
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);

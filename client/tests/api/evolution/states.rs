@@ -50,7 +50,7 @@ impl Aggregate<i64> for Sum {
 
 /// Adds each record to every kind of state and emits the states' contents.
 #[derive(Clone, Default)]
-struct AllStateKinds {
+struct AllStateKindsFunction {
     time_to_live: Option<TimeToLive>,
     value: ValueState<Account>,
     list: ListState<Account>,
@@ -62,7 +62,7 @@ struct AllStateKinds {
 /// Amounts in the list and the map, and the totals of the other three states.
 type StateContents = (Vec<i64>, Vec<i64>, [i64; 3]);
 
-impl KeyedProcessFunction<(), i64> for AllStateKinds {
+impl KeyedProcessFunction<(), i64> for AllStateKindsFunction {
     type Out = StateContents;
 
     fn open(&mut self, states: &mut StateRegistry<'_, ()>) -> Result<(), UserError> {
@@ -111,7 +111,10 @@ fn everything(
     amounts: TestStream<i64>,
     time_to_live: Option<TimeToLive>,
 ) -> DataStream<impl Pipe<Out = StateContents> + use<>> {
-    amounts.key_by(|_| ()).process(AllStateKinds { time_to_live, ..AllStateKinds::default() }).uid("everything")
+    amounts
+        .key_by(|_| ())
+        .process(AllStateKindsFunction { time_to_live, ..AllStateKindsFunction::default() })
+        .uid("everything")
 }
 
 #[test]

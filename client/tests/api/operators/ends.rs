@@ -7,9 +7,9 @@ use tidemill::{
 
 /// Sets a timer 10 ms after each record and emits the timer's time.
 #[derive(Clone)]
-struct DelayedTimer;
+struct DelayedTimerFunction;
 
-impl KeyedProcessFunction<i64, i64> for DelayedTimer {
+impl KeyedProcessFunction<i64, i64> for DelayedTimerFunction {
     type Out = i64;
 
     fn process(
@@ -38,7 +38,7 @@ fn records_of_an_idle_input_are_not_late_because_another_has_ended() -> Result<(
     let mut job = TestJob::new()?;
     let (short, short_stream) = job.input::<i64>();
     let (long, long_stream) = job.input::<i64>();
-    let output = job.output(short_stream.union(long_stream).key_by(|_| 0).process(DelayedTimer));
+    let output = job.output(short_stream.union(long_stream).key_by(|_| 0).process(DelayedTimerFunction));
     job.idle(&long)?;
     job.push(&short, 1, 1)?;
     job.end_input(&short)?;

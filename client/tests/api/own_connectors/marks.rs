@@ -11,7 +11,7 @@ use super::numbers::{COUNT, NumberSource};
 use super::{with_checkpoints, without_checkpoints};
 
 #[derive(Default)]
-struct Destination {
+struct FakeSinkDatabase {
     /// Each name's number of take-overs, and its mark.
     writers: BTreeMap<String, (u32, Option<u64>)>,
     transactions: Vec<Vec<u64>>,
@@ -24,14 +24,14 @@ struct Destination {
 
 #[derive(Clone, Default)]
 struct InMemoryMarkedSink {
-    destination: Arc<Mutex<Destination>>,
+    destination: Arc<Mutex<FakeSinkDatabase>>,
     owns: (String, u32),
     record_bytes: usize,
     gathering: Gathering,
 }
 
 impl InMemoryMarkedSink {
-    fn new(destination: Destination) -> Self {
+    fn new(destination: FakeSinkDatabase) -> Self {
         Self { destination: Arc::new(Mutex::new(destination)), record_bytes: 100, ..Self::default() }
     }
 
@@ -93,19 +93,22 @@ impl MarkedSink<u64> for InMemoryMarkedSink {
 #[test]
 fn failed_write_is_retried_but_a_committed_one_is_not() {
     for faults in [(2, 6), (2, 3), (10, 11)] {
-        assert_eq!(InMemoryMarkedSink::new(Destination { faults, ..Destination::default() }).run(), [100; 10]);
+        assert_eq!(
+            InMemoryMarkedSink::new(FakeSinkDatabase { faults, ..FakeSinkDatabase::default() }).run(),
+            [100; 10]
+        );
     }
 }
 
 #[test]
 fn restore_with_reused_buffers_writes_no_duplicates() {
-    let ledger = InMemoryMarkedSink::new(Destination { faults: (7, 12), ..Destination::default() });
+    let ledger = InMemoryMarkedSink::new(FakeSinkDatabase { faults: (7, 12), ..FakeSinkDatabase::default() });
     assert_eq!(InMemoryMarkedSink { record_bytes: 200_000, ..ledger }.run(), [84, 16].repeat(10));
 }
 
 #[test]
 fn staged_records_survive_in_incremental_checkpoints() {
-    let ledger = InMemoryMarkedSink::new(Destination { bad_number: Some(350), ..Destination::default() });
+    let ledger = InMemoryMarkedSink::new(FakeSinkDatabase { bad_number: Some(350), ..FakeSinkDatabase::default() });
     let gathering = Gathering { bytes: 50_000, age: Duration::MAX };
     assert_eq!(InMemoryMarkedSink { gathering, ..ledger }.run(), [300, 500, 200]);
 }
@@ -113,12 +116,13 @@ fn staged_records_survive_in_incremental_checkpoints() {
 #[test]
 fn staged_records_are_flushed_by_age() {
     let gathering = Gathering { bytes: usize::MAX, age: Duration::from_millis(1) };
-    assert!(InMemoryMarkedSink { gathering, ..InMemoryMarkedSink::new(Destination::default()) }.run().len() > 2);
+    assert!(InMemoryMarkedSink { gathering, ..InMemoryMarkedSink::new(FakeSinkDatabase::default()) }.run().len() > 2);
 }
 
 #[test]
 fn batch_job_spills_to_disk_and_writes_at_its_end() {
-    let ledger = InMemoryMarkedSink { record_bytes: 128 * 1024, ..InMemoryMarkedSink::new(Destination::default()) };
+    let ledger =
+        InMemoryMarkedSink { record_bytes: 128 * 1024, ..InMemoryMarkedSink::new(FakeSinkDatabase::default()) };
     let env = without_checkpoints();
     env.generate_sequence(0..COUNT, None).sink_with_marks(ledger.clone());
     env.execute("marks").unwrap();
@@ -136,7 +140,7 @@ fn an_unbounded_job_without_checkpoints_is_refused() {
 #[test]
 fn a_batch_job_restarts_only_before_its_first_write() {
     let run = |faults| {
-        let ledger = InMemoryMarkedSink::new(Destination { faults, ..Destination::default() });
+        let ledger = InMemoryMarkedSink::new(FakeSinkDatabase { faults, ..FakeSinkDatabase::default() });
         let restarts =
             ["-p", "1", "-D", "restart-strategy.type=fixed-delay", "-D", "restart-strategy.fixed-delay.delay=1 ms"];
         let env = tidemill::Environment::with_arguments(restarts).unwrap();

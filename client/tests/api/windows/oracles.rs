@@ -7,7 +7,7 @@ use tidemill::{
     DataStream, Environment, Evictor, KeyedStream, OutputTag, Pipe, RuntimeMode, TimeWindow, Trigger, Windows,
 };
 
-use super::{Event, FiredWindow, ListWindowValues, Mean, environment, event, ms, timed};
+use super::{Event, FiredWindow, Mean, WindowValuesFunction, environment, event, ms, timed};
 use crate::support::SplitMix64;
 
 impl SplitMix64 {
@@ -81,13 +81,13 @@ impl WindowSpec {
 }
 
 #[derive(Default)]
-struct OracleWindows {
+struct ReferenceWindowModel {
     windows: BTreeMap<(i64, i64), Vec<u64>>,
 }
 
 /// Returns the expected window firings and late records.
 fn oracle(events: &[Event], shape: WindowSpec, lateness: i64) -> (Vec<FiredWindow>, Vec<u64>) {
-    let (mut keys, mut watermark) = (BTreeMap::<u64, OracleWindows>::new(), i64::MIN);
+    let (mut keys, mut watermark) = (BTreeMap::<u64, ReferenceWindowModel>::new(), i64::MIN);
     let mut fired = Vec::new();
     let mut late = Vec::new();
     for event in events {
@@ -130,7 +130,7 @@ fn oracle(events: &[Event], shape: WindowSpec, lateness: i64) -> (Vec<FiredWindo
 }
 
 fn advance(
-    keys: &mut BTreeMap<u64, OracleWindows>,
+    keys: &mut BTreeMap<u64, ReferenceWindowModel>,
     now: &mut i64,
     to: i64,
     lateness: i64,
@@ -165,9 +165,9 @@ pub(crate) fn run(events: &[Event], shape: WindowSpec, lateness: i64, env: &Envi
                 let keyed = stream.stream().key_by(|event| event.key);
                 keyed.window($windows).allowed_lateness(length(lateness)).late_output(&late)
             };
-            let values = windowed().process(ListWindowValues);
+            let values = windowed().process(WindowValuesFunction);
             let late = values.side_output(&late).map(|event: Event| event.value).collect();
-            let evicted = windowed().evictor(Evictor::count(usize::MAX)).process(ListWindowValues).collect();
+            let evicted = windowed().evictor(Evictor::count(usize::MAX)).process(WindowValuesFunction).collect();
             let triggered = windowed().trigger(Trigger::event_time()).aggregate_with(Mean, mean).collect();
             ([values.collect(), evicted], [windowed().aggregate_with(Mean, mean).collect(), triggered], late)
         }};

@@ -30,9 +30,9 @@ pub use self::copies::SavepointLease;
 pub use self::history::CheckpointActivity;
 
 use self::cleaning::CleanupState;
-pub(super) use self::copies::SavepointCopies;
+pub(super) use self::copies::SavepointCopyLeases;
 use self::history::CheckpointHistory;
-pub(super) use self::participants::Participants;
+pub(super) use self::participants::CheckpointParticipants;
 use self::pending::PendingCheckpoint;
 pub(super) use self::request::CheckpointRequest;
 use self::savepoint::SavepointRequestState;
@@ -71,7 +71,7 @@ pub(super) struct CheckpointCoordinator {
     notification: Option<CompletionNotification>,
     savepoint: SavepointRequestState,
     cleaning: CleanupState,
-    pub(super) copies: SavepointCopies,
+    pub(super) copies: SavepointCopyLeases,
     history: CheckpointHistory,
 }
 
@@ -80,7 +80,7 @@ impl CheckpointCoordinator {
         job: JobId,
         settings: CheckpointSettings,
         late_writes: Duration,
-        copies: SavepointCopies,
+        copies: SavepointCopyLeases,
     ) -> Self {
         Self {
             job,
@@ -315,7 +315,7 @@ impl CheckpointCoordinator {
         &mut self,
         now: Instant,
         replicated: &Checkpoints,
-        participants: Option<&Participants>,
+        participants: Option<&CheckpointParticipants>,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
         if let Some(participants) = participants {
@@ -332,7 +332,7 @@ impl CheckpointCoordinator {
         &mut self,
         now: Instant,
         replicated: &Checkpoints,
-        participants: &Participants,
+        participants: &CheckpointParticipants,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
         for (id, acknowledged) in self.inherited.take().into_iter().flatten() {
@@ -352,7 +352,7 @@ impl CheckpointCoordinator {
     fn make_known(
         &mut self,
         replicated: &Checkpoints,
-        participants: &Participants,
+        participants: &CheckpointParticipants,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
         let Some(latest) = replicated.latest().filter(|&latest| latest > replicated.notified) else { return };
@@ -382,7 +382,7 @@ impl CheckpointCoordinator {
         &mut self,
         now: Instant,
         replicated: &Checkpoints,
-        participants: &Participants,
+        participants: &CheckpointParticipants,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
         if !self.is_due(now) || participants.running.is_empty() {

@@ -32,18 +32,18 @@ use tidemill_model::status::ExecutorFigures;
 use tidemill_model::time::{Instant, Timestamp};
 
 pub use event::{
-    AttemptObservation, CheckpointTransition, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageAnswer,
+    AttemptObservation, CheckpointTransition, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageResponse,
 };
 
-use self::attempts::Attempts;
+use self::attempts::AttemptTracker;
 use self::committing::CommitProgress;
 use self::ending::TeardownProgress;
 pub use self::folders::MarkerFiles;
 use self::folders::SharedFolderCheck;
 use self::hosts::JobTaskManagers;
-use self::reconciliation::Reconciliation;
+use self::reconciliation::ReconciliationProgress;
 use self::scheduling::JobSlots;
-use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopies};
+use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopyLeases};
 use crate::engine::replicated::{CommandBody, JobState, Response};
 
 #[derive(Debug)]
@@ -52,11 +52,11 @@ pub struct JobMaster {
     /// This leader's copy, advanced by the same `apply` as the replicas'.
     job: JobState,
     hosts: JobTaskManagers,
-    attempts: Attempts,
+    attempts: AttemptTracker,
     /// A status change has been proposed. Further decisions wait until it is applied.
     deciding: bool,
     slots: JobSlots,
-    reconciliation: Option<Reconciliation>,
+    reconciliation: Option<ReconciliationProgress>,
     /// `None`: checkpointing is disabled.
     checkpoints: Option<CheckpointCoordinator>,
     /// The final checkpoint while its metadata is being written; otherwise `None`.
@@ -69,9 +69,9 @@ pub struct JobMaster {
 impl JobMaster {
     /// Creates the master from the replicated state of a new or inherited job.
     pub fn new(settings: JobMasterSettings, job: JobState, now: Instant) -> Self {
-        let attempts = Attempts::inherit(&job);
+        let attempts = AttemptTracker::inherit(&job);
         let inherits = attempts.are_reconciling();
-        let reconciliation = inherits.then(|| Reconciliation::new(now + settings.reconcile_timeout));
+        let reconciliation = inherits.then(|| ReconciliationProgress::new(now + settings.reconcile_timeout));
         let checkpoints = job.spec.settings.checkpointing.clone();
         let mut master = Self {
             settings,
@@ -85,7 +85,7 @@ impl JobMaster {
                     job.spec.id,
                     wanted,
                     settings.late_writes,
-                    SavepointCopies::inherit(now, &job),
+                    SavepointCopyLeases::inherit(now, &job),
                 )
             }),
             last_described: None,

@@ -12,7 +12,7 @@ const JUMP: Duration = Duration::from_secs(2);
 /// error would leave it ahead for a long time.
 const TRIAL: Duration = Duration::from_secs(60);
 
-/// Maximum deviation of stamps from their [`ClockSegment`] before a new course begins. This is also the precision of ages.
+/// Maximum deviation of stamps from their [`LinearClockMapping`] before a new one begins, and the precision of ages.
 const STRAY: Duration = Duration::from_millis(100);
 
 /// Number of retained courses. A new course begins when the wall clock is set or has drifted.
@@ -30,12 +30,12 @@ pub struct LeaderClock {
     /// Start of a forward jump that is not yet accepted; `None`: no such jump.
     trial: Option<Instant>,
     /// Invariant: never empty, and in chronological order.
-    courses: VecDeque<ClockSegment>,
+    courses: VecDeque<LinearClockMapping>,
 }
 
 /// A linear mapping from instants to stamps, starting at `from`.
 #[derive(Debug, Clone, Copy)]
-struct ClockSegment {
+struct LinearClockMapping {
     from: Instant,
     stamp: Timestamp,
     /// Elapsed seconds per second of stamp time.
@@ -45,7 +45,7 @@ struct ClockSegment {
 impl LeaderClock {
     /// Creates the clock for an epoch that begins `now`, with the replicated clock at `replicated`.
     pub fn new(now: Instant, replicated: Timestamp) -> Self {
-        let course = ClockSegment { from: now, stamp: replicated, slowness: 1 };
+        let course = LinearClockMapping { from: now, stamp: replicated, slowness: 1 };
         Self { since: (now, replicated), trial: None, courses: VecDeque::from([course]) }
     }
 
@@ -55,7 +55,7 @@ impl LeaderClock {
         let passed = then + now.since(since);
         if wall.since(passed) > JUMP {
             if now.since(*self.trial.get_or_insert(now)) < TRIAL {
-                self.keep(ClockSegment { from: now, stamp: passed, slowness: 1 });
+                self.keep(LinearClockMapping { from: now, stamp: passed, slowness: 1 });
                 return passed;
             }
             self.trial = None;
@@ -68,7 +68,7 @@ impl LeaderClock {
             self.since = (now, wall);
         }
         let stamp = wall.max(time);
-        self.keep(ClockSegment { from: now, stamp, slowness: if wall < stamp { 2 } else { 1 } });
+        self.keep(LinearClockMapping { from: now, stamp, slowness: if wall < stamp { 2 } else { 1 } });
         stamp
     }
 
@@ -88,7 +88,7 @@ impl LeaderClock {
     }
 
     /// Starts a course, unless the last course predicts the stamp within `STRAY`.
-    fn keep(&mut self, course: ClockSegment) {
+    fn keep(&mut self, course: LinearClockMapping) {
         let expected = self.courses.back().map(|last| last.stamp + course.from.since(last.from) / last.slowness);
         let strays = |expected: Timestamp| expected.since(course.stamp).max(course.stamp.since(expected)) > STRAY;
         if expected.is_none_or(strays) {

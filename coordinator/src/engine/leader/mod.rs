@@ -13,11 +13,11 @@ mod slot_pool;
 pub use checkpoint_coordinator::{CheckpointActivity, SavepointLease};
 pub use job_master::{
     AttemptObservation, CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings,
-    MarkerFiles, StorageAnswer,
+    MarkerFiles, StorageResponse,
 };
 pub use leader_clock::LeaderClock;
 pub use message::{JobReport, SessionId};
-pub use panic_response::{PanicResponse, calls_for_master};
+pub use panic_response::{JobMasterPanicPolicy, calls_for_master};
 #[cfg(test)]
 pub(crate) use placement::place;
 pub use resource_manager::{

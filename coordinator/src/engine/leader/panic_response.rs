@@ -7,14 +7,14 @@ use crate::engine::replicated::{CommandBody, Response};
 
 /// Response to a job master's repeated panics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PanicResponse {
+pub enum JobMasterPanicPolicy {
     /// Fail the job. A last master stops its tasks.
     Fail,
     /// Start another master after a pause.
     BeginAgain,
 }
 
-impl PanicResponse {
+impl JobMasterPanicPolicy {
     /// Chooses the response for a job's status. An active job fails, which frees its slots for other jobs
     /// (`job-isolation`). An ending job gets a new master. In particular, a committing job has completed its final
     /// checkpoint, so its output must be published despite the panics.

@@ -16,10 +16,10 @@ use tokio::sync::mpsc;
 
 use super::context::{LeaderContext, MAILBOX_CAPACITY, MAILBOX_PER_SUBTASK};
 use super::job_master::{
-    self, DecisionApplied, JobMasterActor, MasterReplacedFlag, PendingProposals, deliver, keeps_up,
+    self, JobCommandApplied, JobMasterActor, MasterReplacedFlag, PendingProposals, deliver, keeps_up,
 };
 use super::resource_manager::{self, ResourceManagerActor};
-use crate::engine::leader::{JobMasterEvent, PanicResponse, ResourceManagerEvent, calls_for_master};
+use crate::engine::leader::{JobMasterEvent, JobMasterPanicPolicy, ResourceManagerEvent, calls_for_master};
 use crate::engine::replicated::{ClusterState, CommandBody, Response};
 use crate::runtime::replicated_log::AppliedCommand;
 use crate::runtime::spawn::spawn;
@@ -53,7 +53,7 @@ pub(super) struct JobSubmitted(pub(super) JobId);
 /// Asks for a job's master.
 pub(super) struct FindJobMaster(pub(super) JobId);
 
-pub(super) struct GetMissingMasterReason(pub(super) JobId);
+pub(super) struct GetJobMasterAbsenceReason(pub(super) JobId);
 
 /// Starts a new master for an abandoned job that was not failed.
 struct RestartJobMaster(JobId);
@@ -184,7 +184,7 @@ impl Dispatcher {
     }
 }
 
-/// Fails the job or restarts its master after repeated panics, as [`PanicResponse`] decides.
+/// Fails the job or restarts its master after repeated panics, as [`JobMasterPanicPolicy`] decides.
 async fn succeed(
     context: Arc<LeaderContext>,
     job: JobId,
@@ -195,7 +195,7 @@ async fn succeed(
     // The master's last proposal may move the job to `Committing`.
     undecided.settled().await;
     let (_, state) = context.job(job);
-    if state.is_some_and(|state| PanicResponse::of(&state.status) == PanicResponse::Fail) {
+    if state.is_some_and(|state| JobMasterPanicPolicy::of(&state.status) == JobMasterPanicPolicy::Fail) {
         let cause = Failure { kind: FailureKind::Panic, vertex: None, operator: None, message };
         match context.propose(CommandBody::FailJob { job, cause }).await {
             // The dispatcher sees the applied command and starts a master to stop the job's tasks.
@@ -241,12 +241,12 @@ impl Message<MailboxOverflow> for Dispatcher {
     }
 }
 
-impl Message<GetMissingMasterReason> for Dispatcher {
+impl Message<GetJobMasterAbsenceReason> for Dispatcher {
     type Reply = Option<String>;
 
     async fn handle(
         &mut self,
-        GetMissingMasterReason(job): GetMissingMasterReason,
+        GetJobMasterAbsenceReason(job): GetJobMasterAbsenceReason,
         _: &mut Context<Self, Self::Reply>,
     ) -> Self::Reply {
         self.given_up.get(&job).cloned()
@@ -282,7 +282,7 @@ impl Message<AppliedCommand> for Dispatcher {
             (Some(job), _) => {
                 let Some(master) = self.masters.get(&job) else { return };
                 let event = JobMasterEvent::Applied { body, stamp: now, response };
-                if !keeps_up(master.actor.tell(DecisionApplied { index, event }).try_send()) {
+                if !keeps_up(master.actor.tell(JobCommandApplied { index, event }).try_send()) {
                     self.replace(job, context.actor_ref().downgrade());
                 }
             }

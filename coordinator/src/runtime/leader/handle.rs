@@ -310,7 +310,7 @@ impl LeaderHandle {
     /// Returns the leader's observations of a job, or `None` if the dispatcher does not manage it.
     pub async fn observe_job(&self, job: JobId) -> Option<JobObservation> {
         let Some(master) = self.dispatcher.ask(dispatcher::FindJobMaster(job)).await.ok()? else {
-            let waiting_reason = Some(self.dispatcher.ask(dispatcher::GetMissingMasterReason(job)).await.ok()??);
+            let waiting_reason = Some(self.dispatcher.ask(dispatcher::GetJobMasterAbsenceReason(job)).await.ok()??);
             return Some(JobObservation { waiting_reason, ..JobObservation::default() });
         };
         let mut observation = master.ask(job_master::GetJobObservation).await.ok()?;

@@ -19,10 +19,10 @@ use super::dispatcher::{self, Dispatcher};
 use super::handle::JobObservation;
 use super::resource_manager::{self, ResourceManagerActor};
 use super::storage::{self, Request};
-use crate::engine::leader::{CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, StorageAnswer};
+use crate::engine::leader::{CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, StorageResponse};
 use crate::engine::replicated::{CommandBody, Garbage};
 use crate::runtime::codec;
-use crate::runtime::spawn::{OwnedTask, spawn};
+use crate::runtime::spawn::{AbortOnDropTask, spawn};
 
 /// Interval between two looks at the members' releases, while a command waits for their upgrade.
 const UPGRADE_POLL: std::time::Duration = std::time::Duration::from_secs(5);
@@ -86,13 +86,13 @@ pub(super) struct JobMasterActor {
     /// Applied index of the engine's initial state. Commands up to this index are skipped.
     started_at: u64,
     /// `None` while the engine needs no ticks. A restarted master spawns a new tick task.
-    ticks: Option<OwnedTask>,
+    ticks: Option<AbortOnDropTask>,
 }
 
 pub(super) struct EngineEvent(pub(super) JobMasterEvent);
 
 /// A decision about the job has been applied, at this index.
-pub(super) struct DecisionApplied {
+pub(super) struct JobCommandApplied {
     pub(super) index: u64,
     pub(super) event: JobMasterEvent,
 }
@@ -166,10 +166,10 @@ impl Message<EngineEvent> for JobMasterActor {
     }
 }
 
-impl Message<DecisionApplied> for JobMasterActor {
+impl Message<JobCommandApplied> for JobMasterActor {
     type Reply = ();
 
-    async fn handle(&mut self, DecisionApplied { index, event }: DecisionApplied, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, JobCommandApplied { index, event }: JobCommandApplied, context: &mut Context<Self, ()>) {
         if index > self.started_at {
             self.step(event, context.actor_ref());
         }
@@ -196,7 +196,7 @@ impl JobMasterActor {
             self.ticks = None;
         } else if self.ticks.is_none() {
             let ticks = tick(me.downgrade(), self.arguments.context.settings.tick);
-            self.ticks = Some(OwnedTask::spawn("job-master-tick", ticks));
+            self.ticks = Some(AbortOnDropTask::spawn("job-master-tick", ticks));
         }
     }
 
@@ -296,7 +296,7 @@ impl JobMasterActor {
         let events = self.arguments.context.events.clone();
         spawn("checkpoint-storage", async move {
             let answer = storage::answer(directory, job, request).await;
-            if let StorageAnswer::Deleted(garbage) = &answer {
+            if let StorageResponse::Deleted(garbage) = &answer {
                 note_deleted(&events, job, garbage);
             }
             if let Some(me) = me.upgrade() {

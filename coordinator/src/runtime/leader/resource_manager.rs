@@ -23,7 +23,7 @@ use crate::engine::leader::{
 use crate::engine::replicated::ClusterState;
 use crate::engine::replicated::{CommandBody, JobState};
 use crate::runtime::clock::until_next;
-use crate::runtime::spawn::{OwnedTask, spawn};
+use crate::runtime::spawn::{AbortOnDropTask, spawn};
 
 /// Timeout for probing a task manager's data port. A timeout does not prove that the process died.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -36,7 +36,7 @@ pub(super) struct ResourceManagerActor {
     /// Job masters that receive events.
     masters: BTreeMap<JobId, JobStarted>,
     last_session: u64,
-    _ticks: OwnedTask,
+    _ticks: AbortOnDropTask,
 }
 
 /// A task manager opens a session.
@@ -82,7 +82,7 @@ impl Actor for ResourceManagerActor {
                 .with_scheduled(state.scheduled_task_managers().cloned())
                 .with_draining(state.draining.keys().copied())
         });
-        let ticks = OwnedTask::spawn("resource-manager-tick", tick(me.downgrade(), Arc::clone(&context)));
+        let ticks = AbortOnDropTask::spawn("resource-manager-tick", tick(me.downgrade(), Arc::clone(&context)));
         let sessions = BTreeMap::new();
         let masters = BTreeMap::new();
         Ok(Self { context, engine, sessions, masters, last_session: 0, _ticks: ticks })

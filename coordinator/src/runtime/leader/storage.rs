@@ -8,7 +8,7 @@ use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_model::savepoint::Savepoint;
 use tidemill_storage::{CheckpointStorage, Error, JobStorage, RetryBudget};
 
-use crate::engine::leader::{MarkerFiles, StorageAnswer};
+use crate::engine::leader::{MarkerFiles, StorageResponse};
 use crate::engine::replicated::Garbage;
 
 /// A request about one job's folder.
@@ -31,7 +31,7 @@ const LOOKS: u32 = 5;
 const LOOK_AGAIN: Duration = Duration::from_millis(300);
 
 /// Performs a request and waits for its result.
-pub(super) async fn answer(directory: String, job: JobId, request: Request) -> StorageAnswer {
+pub(super) async fn answer(directory: String, job: JobId, request: Request) -> StorageResponse {
     let answered = match request {
         Request::Delete(garbage) => delete(directory, job, garbage).await,
         Request::List => list(directory, job).await,
@@ -41,11 +41,11 @@ pub(super) async fn answer(directory: String, job: JobId, request: Request) -> S
     };
     answered.unwrap_or_else(|error| {
         tracing::warn!(job_id = %job, %error, "checkpoint storage failed; retrying");
-        StorageAnswer::Failed
+        StorageResponse::Failed
     })
 }
 
-async fn delete(directory: String, job: JobId, garbage: Garbage) -> Result<StorageAnswer, Error> {
+async fn delete(directory: String, job: JobId, garbage: Garbage) -> Result<StorageResponse, Error> {
     let storage = open(directory, RetryBudget::Long).await?.job(job);
     FailPoint::GarbagePreDelete.hit();
     match &garbage {
@@ -53,14 +53,14 @@ async fn delete(directory: String, job: JobId, garbage: Garbage) -> Result<Stora
         Garbage::Folder => storage.delete_all().await?,
     }
     tracing::debug!(job_id = %job, %garbage, "deleted in the checkpoint storage");
-    Ok(StorageAnswer::Deleted(garbage))
+    Ok(StorageResponse::Deleted(garbage))
 }
 
-async fn list(directory: String, job: JobId) -> Result<StorageAnswer, Error> {
+async fn list(directory: String, job: JobId) -> Result<StorageResponse, Error> {
     let storage = open(directory, RetryBudget::Long).await?.job(job);
     let mut paths = storage.list_unfinished().await?;
     paths.extend(storage.list().await?.into_iter().map(|(path, _)| path));
-    Ok(StorageAnswer::Listed(paths))
+    Ok(StorageResponse::Listed(paths))
 }
 
 /// Writes checkpoint metadata. Any error is returned in the answer and fails the checkpoint.
@@ -70,7 +70,7 @@ async fn describe(
     checkpoint: &Savepoint,
     marks: &MarkerFiles,
     coordinator: &str,
-) -> StorageAnswer {
+) -> StorageResponse {
     let describe = async {
         let storage = open(directory.clone(), RetryBudget::Long).await.map_err(|error| error.to_string())?.job(job);
         let elsewhere = unseen(&storage, &marks.unseen).await.map_err(|error| error.to_string())?;
@@ -82,7 +82,7 @@ async fn describe(
     };
     let too_long = || format!("writing the checkpoint's metadata took over {DESCRIPTION_LIMIT:?}");
     let outcome = tokio::time::timeout(DESCRIPTION_LIMIT, describe).await.unwrap_or_else(|_| Err(too_long()));
-    StorageAnswer::Described(checkpoint.checkpoint, outcome)
+    StorageResponse::Described(checkpoint.checkpoint, outcome)
 }
 
 /// Returns the task managers whose files this coordinator cannot see.

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::types::LogId;
 
 #[derive(Debug, Default)]
-pub(super) struct AppliedTerms(Mutex<TermHistory>);
+pub(super) struct SharedTermHistory(Mutex<TermHistory>);
 
 #[derive(Debug, Default)]
 struct TermHistory {
@@ -16,7 +16,7 @@ struct TermHistory {
     begin: BTreeMap<u64, u64>,
 }
 
-impl AppliedTerms {
+impl SharedTermHistory {
     /// Records an applied entry. Entries must be recorded in log order.
     pub(super) fn note(&self, id: LogId) {
         let mut terms = self.terms();
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn only_a_different_term_at_an_applied_index_is_a_divergence() {
-        let applied = AppliedTerms::default();
+        let applied = SharedTermHistory::default();
         assert_eq!(applied.contradicted_by(1, [id(1, 0)]), None, "nothing is applied");
         applied.restart(id(2, 4));
         for next in [id(2, 5), id(3, 6), id(3, 7)] {

@@ -145,12 +145,14 @@ impl SyncThreadState {
         let took = self.open.age();
         self.times.observe(took.as_secs_f64());
         match pace.note(took) {
-            Some(SyncSpeed::Slow) => tracing::warn!(
+            Some(FsyncLatencyClass::Slow) => tracing::warn!(
                 average = ?pace.average,
                 "syncs of the Raft log are slow, which delays every decision; see \"The disk of a coordinator\" in \
                  docs/operating.md"
             ),
-            Some(SyncSpeed::Usual) => tracing::info!(average = ?pace.average, "syncs of the Raft log are fast again"),
+            Some(FsyncLatencyClass::Usual) => {
+                tracing::info!(average = ?pace.average, "syncs of the Raft log are fast again")
+            }
             None => {}
         }
         Ok(())
@@ -169,19 +171,19 @@ struct SlowDiskDetector {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum SyncSpeed {
+enum FsyncLatencyClass {
     Slow,
     Usual,
 }
 
 impl SlowDiskDetector {
     /// Records a sync time. Returns the new pace, or `None` if it is unchanged.
-    fn note(&mut self, took: Duration) -> Option<SyncSpeed> {
+    fn note(&mut self, took: Duration) -> Option<FsyncLatencyClass> {
         self.average = (self.average * 7 + took) / 8;
         let slow = self.average > if self.slow { USUAL } else { SLOW };
         let changed = slow != self.slow;
         self.slow = slow;
-        changed.then_some(if slow { SyncSpeed::Slow } else { SyncSpeed::Usual })
+        changed.then_some(if slow { FsyncLatencyClass::Slow } else { FsyncLatencyClass::Usual })
     }
 }
 
@@ -216,6 +218,6 @@ mod tests {
         for (sync, took) in millis.into_iter().enumerate() {
             changes.extend(pace.note(Duration::from_millis(took)).map(|change| (sync, change)));
         }
-        assert_eq!(changes, [(7, SyncSpeed::Slow), (21, SyncSpeed::Usual)]);
+        assert_eq!(changes, [(7, FsyncLatencyClass::Slow), (21, FsyncLatencyClass::Usual)]);
     }
 }

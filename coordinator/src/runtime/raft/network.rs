@@ -15,19 +15,19 @@ use tidemill_proto::convert::uuid_bytes;
 use tidemill_proto::pb;
 use tidemill_proto::pb::raft_client::RaftClient;
 use tidemill_proto::version::PROTOCOL_VERSION;
-use tidemill_security::Channels;
+use tidemill_security::ChannelPool;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use super::commit_news::with_later_entries;
+use super::lost_writes::{DurableWriteTracker, ReplicaLostWritesError};
 use super::member::Member;
 use super::refusals::PeerRejections;
-use super::standing::{RolledBackReplica, WriteCounts};
 use super::types::{
     AppendEntriesRequest, AppendEntriesResponse, RpcError, Snapshot, SnapshotResponse, StreamAppendResult,
     StreamingError, TransferLeaderRequest, TransferLeaderResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
 };
-use super::votes::TermReservations;
+use super::votes::TermReservationStore;
 use crate::runtime::codec;
 
 /// Maximum size of a message between replicas. Individual entries are far smaller.
@@ -37,7 +37,7 @@ pub(crate) const RAFT_MESSAGE_BYTES_MAX: usize = 64 << 20;
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
 /// Returns a Raft client for `address`, or `None` if the address is invalid.
-pub(crate) fn raft_client(channels: &Channels, address: &str) -> Option<RaftClient<Channel>> {
+pub(crate) fn raft_client(channels: &ChannelPool, address: &str) -> Option<RaftClient<Channel>> {
     let channel = channels.shared(address).inspect_err(|status| tracing::error!("{}", status.message())).ok()?;
     let client = RaftClient::new(channel).max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX);
     Some(client.max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX))
@@ -48,16 +48,16 @@ pub(crate) struct Network {
     /// Template addressed to this replica. Each peer gets a copy with its own node id.
     frames: FrameBuilder,
     refusals: PeerRejections,
-    channels: Channels,
-    reservations: TermReservations,
+    channels: ChannelPool,
+    reservations: TermReservationStore,
 }
 
 impl Network {
     pub(crate) fn new(
         frames: FrameBuilder,
         refusals: PeerRejections,
-        channels: Channels,
-        reservations: TermReservations,
+        channels: ChannelPool,
+        reservations: TermReservationStore,
     ) -> Self {
         Self { frames, refusals, channels, reservations }
     }
@@ -78,7 +78,7 @@ pub(crate) struct FrameBuilder {
     pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
-    pub(super) standings: WriteCounts,
+    pub(super) standings: DurableWriteTracker,
 }
 
 impl FrameBuilder {
@@ -103,7 +103,7 @@ pub(crate) struct Peer {
     client: Option<RaftClient<Channel>>,
     frames: FrameBuilder,
     refusals: PeerRejections,
-    reservations: TermReservations,
+    reservations: TermReservationStore,
 }
 
 impl Peer {
@@ -130,7 +130,7 @@ impl Peer {
 
     fn answer<T: DeserializeOwned>(&self, what: &'static str, frame: &pb::RaftFrame) -> Result<T, RpcError> {
         let peer = self.frames.to;
-        if let Err(RolledBackReplica::Peer(shortfall)) = self.frames.standings.hear(peer, None, &frame.standings) {
+        if let Err(ReplicaLostWritesError::Peer(shortfall)) = self.frames.standings.hear(peer, None, &frame.standings) {
             let error = super::rpc_error::RpcError::Outdated { peer, reason: shortfall.to_string() };
             self.refusals.refused(peer, &error.to_string());
             return Err(RpcError::Unreachable(Unreachable::new(&error)));

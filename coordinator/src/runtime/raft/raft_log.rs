@@ -12,26 +12,26 @@ use openraft::errors::{ClientWriteError, ForwardReason, InitializeError, RaftErr
 use prometheus_client::metrics::histogram::Histogram;
 use tidemill_event_log::EventLog;
 use tidemill_model::id::{ClusterId, NodeId};
-use tidemill_security::Channels;
+use tidemill_security::ChannelPool;
 use tokio::sync::watch;
 
-use super::applied::AppliedTerms;
+use super::applied::SharedTermHistory;
 use super::dead_leader::{LeaderContact, replace_dead_leaders};
 use super::elections::pace_elections;
 use super::health::Health;
 use super::identify::identify_all;
 use super::leadership::{LeadershipChannels, MetricSubscriptions, watch_leadership};
 use super::log_store::LogStore;
+use super::lost_writes::DurableWriteTracker;
 use super::member::Member;
 use super::network::{FrameBuilder, Network};
 use super::reads::{LastLeaderContact, ReadIndexPolicy};
 use super::refusals::PeerRejections;
 use super::settings::RaftSettings;
-use super::standing::WriteCounts;
 use super::state_machine::{CommandRecorder, StateMachine};
 use super::storage::{Storage, WeakStorage};
 use super::types::{Metrics, TypeConfig};
-use super::votes::TermReservations;
+use super::votes::TermReservationStore;
 use crate::engine::replicated::{Command, Response};
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::replicated_log::{self, ApplyResult, Leadership, ReplicatedLog, SharedState};
@@ -58,10 +58,10 @@ pub struct RaftLog {
     node: NodeId,
     shared: SharedState,
     refusals: PeerRejections,
-    standings: WriteCounts,
-    channels: Channels,
-    applied: Arc<AppliedTerms>,
-    reservations: TermReservations,
+    standings: DurableWriteTracker,
+    channels: ChannelPool,
+    applied: Arc<SharedTermHistory>,
+    reservations: TermReservationStore,
     /// Used only for inspection.
     storage: WeakStorage,
     heard: LastLeaderContact,
@@ -91,7 +91,7 @@ impl RaftLog {
         settings: RaftSettings,
         events: EventLog,
         audit: AuditTrail,
-        channels: Channels,
+        channels: ChannelPool,
     ) -> Result<Arc<Self>, Error> {
         let config = Arc::new(settings.config(cluster)?);
         let closed = storage.closed();
@@ -103,9 +103,9 @@ impl RaftLog {
         let witness = CommandRecorder { node, events, audit };
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness);
         let machine = machine.map_err(super::storage::Error::from)?;
-        let standings = WriteCounts::begin(&storage, node).await.map_err(super::storage::Error::from)?;
+        let standings = DurableWriteTracker::begin(&storage, node).await.map_err(super::storage::Error::from)?;
         let frames = FrameBuilder { cluster, from: node, to: node, standings: standings.clone() };
-        let reservations = TermReservations { node, storage: weak_storage.clone() };
+        let reservations = TermReservationStore { node, storage: weak_storage.clone() };
         let network = Network::new(frames, refusals.clone(), channels.clone(), reservations.clone());
         let log = LogStore::new(storage);
         log.verify(machine.snapshot_index()).map_err(super::storage::Error::from)?;
@@ -162,7 +162,7 @@ impl RaftLog {
         self.node
     }
 
-    pub(crate) fn channels(&self) -> &Channels {
+    pub(crate) fn channels(&self) -> &ChannelPool {
         &self.channels
     }
 
@@ -174,7 +174,7 @@ impl RaftLog {
         &self.refusals
     }
 
-    pub(super) fn standings(&self) -> &WriteCounts {
+    pub(super) fn standings(&self) -> &DurableWriteTracker {
         &self.standings
     }
 
@@ -183,11 +183,11 @@ impl RaftLog {
         self.sync_times.clone()
     }
 
-    pub(super) fn reservations(&self) -> &TermReservations {
+    pub(super) fn reservations(&self) -> &TermReservationStore {
         &self.reservations
     }
 
-    pub(super) fn applied(&self) -> &AppliedTerms {
+    pub(super) fn applied(&self) -> &SharedTermHistory {
         &self.applied
     }
 

@@ -11,10 +11,10 @@ use tidemill_proto::version::check_version;
 use tidemill_proto::{convert, pb};
 use tonic::{Status, Streaming};
 
+use super::lost_writes::ReplicaLostWritesError;
 use super::network::FrameBuilder;
 use super::raft_log::RaftLog;
 use super::rpc_error::RpcError;
-use super::standing::RolledBackReplica;
 use super::storage::diverged;
 use super::types::{
     AppendEntriesRequest, AppendEntriesResponse, LogId, Snapshot, SnapshotMeta, StreamAppendError, Vote, VoteRequest,
@@ -61,13 +61,13 @@ impl RaftLog {
             Leadership::Leader { .. } => None,
         };
         match self.standings().hear(from, leader, &frame.standings) {
-            Err(RolledBackReplica::Peer(shortfall)) => {
+            Err(ReplicaLostWritesError::Peer(shortfall)) => {
                 let error = RpcError::Outdated { peer: from, reason: shortfall.to_string() };
                 self.noted_refusals().refused(from, &error.to_string());
                 Err(error)
             }
-            Err(RolledBackReplica::Own(_)) if goes_on() => Ok(()),
-            Err(RolledBackReplica::Own(shortfall) | RolledBackReplica::Rewound(shortfall)) => {
+            Err(ReplicaLostWritesError::Own(_)) if goes_on() => Ok(()),
+            Err(ReplicaLostWritesError::Own(shortfall) | ReplicaLostWritesError::Rewound(shortfall)) => {
                 self.give_up(shortfall.to_string());
                 Err(RpcError::Raft(shortfall.to_string()))
             }

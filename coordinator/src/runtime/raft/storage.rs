@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use tidemill_model::id::{ClusterId, NodeId};
 use tokio::sync::{oneshot, watch};
 
-use super::applied::AppliedTerms;
+use super::applied::SharedTermHistory;
 use super::format::{self, DurableLogId, DurableLogOwner};
 use super::group_commit::{PendingSync, SyncInProgress, SyncThreadState, UnsyncedMetadata, identity};
 use super::torn_log;
@@ -101,7 +101,7 @@ struct StorageInner {
     durable: Arc<AtomicU64>,
     sync_times: Histogram,
     open_sync: Arc<SyncInProgress>,
-    applied: Arc<AppliedTerms>,
+    applied: Arc<SharedTermHistory>,
     /// Highest term with a synced vote or reservation. Votes up to this term need no sync.
     reserved_term: Mutex<u64>,
     _closed: watch::Sender<()>,
@@ -321,7 +321,7 @@ impl Storage {
         self.inner.reserved_term.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn applied(&self) -> &Arc<AppliedTerms> {
+    pub(super) fn applied(&self) -> &Arc<SharedTermHistory> {
         &self.inner.applied
     }
 

@@ -65,18 +65,18 @@ impl Storage {
 }
 
 #[derive(Clone)]
-pub(super) struct TermReservations {
+pub(super) struct TermReservationStore {
     pub(super) node: NodeId,
     pub(super) storage: WeakStorage,
 }
 
-impl std::fmt::Debug for TermReservations {
+impl std::fmt::Debug for TermReservationStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Reservations").field("node", &self.node).finish_non_exhaustive()
     }
 }
 
-impl TermReservations {
+impl TermReservationStore {
     /// Waits until this replica can vote in `term` without a sync.
     ///
     /// # Cancel safety
@@ -103,7 +103,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let storage = Storage::create(dir.path(), ClusterId(Uuid::nil()), NodeId(1)).expect("a fresh folder");
         let stored = || storage.vote().expect("sound");
-        let reservations = TermReservations { node: NodeId(1), storage: storage.downgrade() };
+        let reservations = TermReservationStore { node: NodeId(1), storage: storage.downgrade() };
         storage.save_vote(&Vote::new(4, 2)).await.expect("written");
         reservations.reserve(4).await.expect("written");
         assert_eq!(stored(), Some(Vote::new(4, 2)), "the term has a vote");

@@ -18,7 +18,7 @@ const SOON: Duration = Duration::from_secs(1);
 
 /// The process that responds at this node's registered address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum AddressOwner {
+enum AddressProbeResult {
     /// This process, possibly under another host name.
     Itself,
     /// Another process with a copy of this data directory.
@@ -28,18 +28,18 @@ enum AddressOwner {
 }
 
 /// Returns the reason to exclude this node from elections, or `None` if it may take part.
-fn judge(node: NodeId, known: &Member, own: &Member, answer: AddressOwner) -> Option<String> {
+fn judge(node: NodeId, known: &Member, own: &Member, answer: AddressProbeResult) -> Option<String> {
     let there = &known.raft_address;
     let here = &own.raft_address;
     let place = format!("node {node} ({}) is registered at {there}, but this coordinator is at {here}", known.name);
     match answer {
-        AddressOwner::Itself => None,
-        AddressOwner::Absent if there == here => None,
-        AddressOwner::Another => Some(format!(
+        AddressProbeResult::Itself => None,
+        AddressProbeResult::Absent if there == here => None,
+        AddressProbeResult::Another => Some(format!(
             "{place}, with a copy of the data directory that another process has there: this coordinator neither \
              votes nor leads; stop it, and empty its data directory before it is started again"
         )),
-        AddressOwner::Absent => Some(format!(
+        AddressProbeResult::Absent => Some(format!(
             "{place}: this coordinator neither votes nor leads; if it has moved, run `tidemill cluster add {here}`, \
              and if it is a copy of another machine, stop it and empty its data directory"
         )),
@@ -84,10 +84,10 @@ async fn look(own: &Member, replica: &Replica) -> bool {
         log.withhold(None);
     }
     let answer = match identify(replica.log.channels(), &known.raft_address).await {
-        Ok(found) if found.belongs != Some((replica.cluster, replica.node)) => AddressOwner::Absent,
-        Ok(found) if found.run == log.run() => AddressOwner::Itself,
-        Ok(_) => AddressOwner::Another,
-        Err(_) => AddressOwner::Absent,
+        Ok(found) if found.belongs != Some((replica.cluster, replica.node)) => AddressProbeResult::Absent,
+        Ok(found) if found.run == log.run() => AddressProbeResult::Itself,
+        Ok(_) => AddressProbeResult::Another,
+        Err(_) => AddressProbeResult::Absent,
     };
     let reason = judge(replica.node, &known, own, answer);
     let withheld = reason.is_some();
@@ -102,24 +102,28 @@ async fn look(own: &Member, replica: &Replica) -> bool {
 mod tests {
     use super::*;
 
-    fn judged(here: &str, answer: AddressOwner) -> String {
+    fn judged(here: &str, answer: AddressProbeResult) -> String {
         let at = |raft: &str| Member { name: "c2".into(), raft_address: raft.into(), client_address: "c2:6123".into() };
         judge(NodeId(2), &at("c2:6124"), &at(here), answer).unwrap_or_else(|| "takes part".to_owned())
     }
 
     #[test]
     fn node_participates_only_at_its_registered_address() {
-        assert_eq!(judged("c2:6124", AddressOwner::Itself), "takes part");
-        assert_eq!(judged("c2:6124", AddressOwner::Absent), "takes part", "not every machine can dial itself");
-        assert_eq!(judged("10.0.0.2:6124", AddressOwner::Itself), "takes part", "another name for the same place");
+        assert_eq!(judged("c2:6124", AddressProbeResult::Itself), "takes part");
+        assert_eq!(judged("c2:6124", AddressProbeResult::Absent), "takes part", "not every machine can dial itself");
+        assert_eq!(
+            judged("10.0.0.2:6124", AddressProbeResult::Itself),
+            "takes part",
+            "another name for the same place"
+        );
     }
 
     #[test]
     fn moved_or_copied_node_reports_both_addresses() {
-        let moved = judged("c9:6124", AddressOwner::Absent);
+        let moved = judged("c9:6124", AddressProbeResult::Absent);
         assert!(moved.contains("c2:6124") && moved.contains("`tidemill cluster add c9:6124`"), "{moved}");
         for here in ["c9:6124", "c2:6124"] {
-            let copy = judged(here, AddressOwner::Another);
+            let copy = judged(here, AddressProbeResult::Another);
             assert!(copy.contains("c2:6124") && copy.contains(here) && copy.contains("copy"), "{copy}");
         }
     }

@@ -12,7 +12,7 @@ use tidemill_model::id::{ClusterId, DirectoryId, NodeId};
 use tidemill_proto::pb::raft_client::RaftClient;
 use tidemill_proto::version::check_version;
 use tidemill_proto::{convert, pb};
-use tidemill_security::{Channels, describe};
+use tidemill_security::{ChannelPool, describe};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -107,7 +107,7 @@ pub enum Error {
 
 /// A failed `Identify` call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UnidentifiedCoordinators {
+pub enum IdentifyPeerError {
     /// The coordinator is unreachable, or its response is unusable.
     #[error("no answer from {address} ({reason}): start it")]
     Silent { address: String, reason: String },
@@ -210,19 +210,15 @@ impl Node {
 }
 
 /// Requests a coordinator's identity.
-pub(super) async fn identify(channels: &Channels, address: &str) -> Result<PeerIdentity, UnidentifiedCoordinators> {
-    let failed = |reason: String| UnidentifiedCoordinators::Silent { address: address.to_owned(), reason };
+pub(super) async fn identify(channels: &ChannelPool, address: &str) -> Result<PeerIdentity, IdentifyPeerError> {
+    let failed = |reason: String| IdentifyPeerError::Silent { address: address.to_owned(), reason };
     let channel = channels.dedicated(address).map_err(|status| failed(describe(&status)))?;
     let asked = async { RaftClient::new(channel).identify(pb::IdentifyRequest {}).await };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, asked).await;
     let answer = answer.map_err(|_| failed("silent".to_owned()))?;
     let answer = answer.map_err(|status| {
         let not_raft = status.code() == Code::Unimplemented;
-        if not_raft {
-            UnidentifiedCoordinators::NotRaft { address: address.to_owned() }
-        } else {
-            failed(describe(&status))
-        }
+        if not_raft { IdentifyPeerError::NotRaft { address: address.to_owned() } } else { failed(describe(&status)) }
     });
     let answer = answer?.into_inner();
     check_version(answer.protocol_version, || format!("coordinator {}", answer.name))
@@ -271,7 +267,7 @@ fn allot(found: &[PeerIdentity]) -> Result<BTreeMap<NodeId, PeerIdentity>, Error
 /// Makes a coordinator's directory a member. Retries unanswered calls: only the response may have been lost, and
 /// adoption is idempotent.
 pub(super) async fn adopt(
-    channels: &Channels,
+    channels: &ChannelPool,
     coordinator: &PeerIdentity,
     cluster: ClusterId,
     node: NodeId,
@@ -296,7 +292,7 @@ pub(super) async fn adopt(
 }
 
 async fn ask_to_adopt(
-    channels: &Channels,
+    channels: &ChannelPool,
     coordinator: &PeerIdentity,
     cluster: ClusterId,
     node: NodeId,

@@ -7,7 +7,7 @@ use tonic::Status;
 
 use super::node::{Node, Replica};
 use super::refusal;
-use super::settings::ChaosApi;
+use super::settings::ChaosApiMode;
 use crate::engine::replicated::{ChaosAnswer, ChaosCommand};
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -18,7 +18,7 @@ pub(super) async fn serve(
     (replica, handle): (Replica, LeaderHandle),
     request: pb::ChaosRequest,
 ) -> Result<pb::ChaosResponse, Status> {
-    if node.settings().chaos_api == ChaosApi::Closed {
+    if node.settings().chaos_api == ChaosApiMode::Closed {
         return Err(refusal::user(
             "cannot use the chaos API: the API is disabled; start the coordinators with coordinator.chaos-api=true",
         ));

@@ -19,7 +19,7 @@ use super::membership::MembershipChange;
 use super::node::Node;
 use super::reads::ReadView;
 use super::security::CallerContext;
-use super::status::{MetricsDetail, summary};
+use super::status::{MetricsDetailLevel, summary};
 use super::{chaos, draining, logs, refusal, rest, submission};
 use crate::engine::leader::SavepointLease;
 use crate::runtime::leader::LeaderHandle;
@@ -64,7 +64,7 @@ impl ClientService {
                 _ = applied.changed() => {}
                 () = tokio::time::sleep(WATCH_INTERVAL) => {}
             }
-            let (details, ended) = self.node.read_job(&view, job, MetricsDetail::Omitted).await?;
+            let (details, ended) = self.node.read_job(&view, job, MetricsDetailLevel::Omitted).await?;
             self.node.admit_again(&call)?;
             if !same(&details, &last) {
                 last.clone_from(&details);
@@ -132,7 +132,8 @@ impl pb::client_server::Client for ClientService {
         let request = request.into_inner();
         let job = convert::job_id(&request.id, "ReadJobRequest.id")?;
         let view = self.node.read(request.consistency, pb::ReadConsistency::Linearizable).await?;
-        let figures = if request.with_figures { self.node.figures_for(&call, job) } else { MetricsDetail::Omitted };
+        let figures =
+            if request.with_figures { self.node.figures_for(&call, job) } else { MetricsDetailLevel::Omitted };
         let (details, _) = self.node.read_job(&view, job, figures).await?;
         Ok(Response::new(details))
     }
@@ -152,7 +153,7 @@ impl pb::client_server::Client for ClientService {
         let request = request.into_inner();
         let job = convert::job_id(&request.id, "ReadJobRequest.id")?;
         let view = self.node.read(request.consistency, pb::ReadConsistency::Linearizable).await?;
-        let (details, ended) = self.node.read_job(&view, job, MetricsDetail::Omitted).await?;
+        let (details, ended) = self.node.read_job(&view, job, MetricsDetailLevel::Omitted).await?;
         let (sender, receiver) = mpsc::channel(WATCH_QUEUE);
         let first = futures::stream::once(std::future::ready(Ok(details.clone())));
         if !ended {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tidemill_model::time::Timestamp;
 use tidemill_proto::{convert, pb};
-use tidemill_security::{Channels, NOT_VALID_YET, describe};
+use tidemill_security::{ChannelPool, NOT_VALID_YET, describe};
 use tokio::sync::watch;
 
 use super::node::Replica;
@@ -34,7 +34,7 @@ impl Replica {
 
     /// Returns the leader's time, or `None` if it is unavailable. Followers also copy the counts of failed checkpoints,
     /// so that they survive a leader change.
-    async fn cluster_time(&self, channels: &Channels) -> Option<Timestamp> {
+    async fn cluster_time(&self, channels: &ChannelPool) -> Option<Timestamp> {
         if let Some(leader) = self.leader.borrow().as_ref() {
             return Some(leader.time());
         }
@@ -51,7 +51,7 @@ impl Replica {
 
     /// Returns the alarm text if certificates fail by their start dates between this coordinator and all others. Such a
     /// coordinator cannot ask for the time.
-    async fn shut_out_by_clock(&self, name: &str, channels: &Channels) -> Option<String> {
+    async fn shut_out_by_clock(&self, name: &str, channels: &ChannelPool) -> Option<String> {
         let mut side = None;
         for (_, member) in self.log.members().into_iter().filter(|(id, _)| *id != self.node) {
             let mut client = raft_client(channels, &member.raft_address)?;
@@ -69,7 +69,7 @@ impl Replica {
 pub(super) async fn watch_clock(
     name: String,
     replica: Replica,
-    channels: Channels,
+    channels: ChannelPool,
     clock: Clock,
     mut stopping: watch::Receiver<bool>,
 ) {

@@ -14,7 +14,7 @@ use tidemill_model::backoff::Backoff;
 use tidemill_model::id::NodeId;
 use tidemill_proto::pb;
 use tidemill_proto::pb::client_client::ClientClient;
-use tidemill_security::Channels;
+use tidemill_security::ChannelPool;
 use tokio::sync::watch;
 
 use super::node::Replica;
@@ -36,7 +36,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 type StateChecksum = (u64, u64);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum ReplicaComparison {
+enum ChecksumComparisonResult {
     Agrees,
     /// The listed nodes differ from this replica, but no majority shares another state.
     Differs(Vec<NodeId>),
@@ -45,16 +45,16 @@ enum ReplicaComparison {
 }
 
 /// Compares checksums. `others` holds the voters that responded at the same index as `own`.
-fn judge(own: u64, others: &BTreeMap<NodeId, u64>, voters: usize) -> ReplicaComparison {
+fn judge(own: u64, others: &BTreeMap<NodeId, u64>, voters: usize) -> ChecksumComparisonResult {
     let mut by_state: BTreeMap<u64, Vec<NodeId>> = BTreeMap::new();
     for (&node, &checksum) in others.iter().filter(|(_, checksum)| **checksum != own) {
         by_state.entry(checksum).or_default().push(node);
     }
     let majority = by_state.values().find(|nodes| nodes.len() > voters / 2);
     match majority {
-        Some(nodes) => ReplicaComparison::Outvoted(nodes.clone()),
-        None if by_state.is_empty() => ReplicaComparison::Agrees,
-        None => ReplicaComparison::Differs(
+        Some(nodes) => ChecksumComparisonResult::Outvoted(nodes.clone()),
+        None if by_state.is_empty() => ChecksumComparisonResult::Agrees,
+        None => ChecksumComparisonResult::Differs(
             others.iter().filter(|(_, state)| **state != own).map(|(node, _)| *node).collect(),
         ),
     }
@@ -88,7 +88,7 @@ fn read_program() -> u64 {
 }
 
 /// Compares periodically until the coordinator or the replica stops.
-pub(super) async fn compare_regularly(replica: Replica, channels: Channels, mut stopping: watch::Receiver<bool>) {
+pub(super) async fn compare_regularly(replica: Replica, channels: ChannelPool, mut stopping: watch::Receiver<bool>) {
     let reading = tokio::task::spawn_blocking(|| PROGRAM.get_or_init(read_program)).await;
     if reading.is_err() || program() == 0 {
         return;
@@ -103,7 +103,7 @@ pub(super) async fn compare_regularly(replica: Replica, channels: Channels, mut 
     }
 }
 
-async fn compare(replica: &Replica, channels: &Channels) {
+async fn compare(replica: &Replica, channels: &ChannelPool) {
     let voters = replica.log.voters();
     let members = replica.log.members();
     let others: BTreeMap<NodeId, Member> =
@@ -128,12 +128,12 @@ async fn compare(replica: &Replica, channels: &Channels) {
         names.collect::<Vec<_>>().join(" and ")
     };
     match judge(own.1, &found, voters.len()) {
-        ReplicaComparison::Agrees => replica.log.note_difference(None),
-        ReplicaComparison::Differs(nodes) => {
+        ChecksumComparisonResult::Agrees => replica.log.note_difference(None),
+        ChecksumComparisonResult::Differs(nodes) => {
             let reason = format!("this replica's state at log index {} differs from that of {}", own.0, names(&nodes));
             replica.log.note_difference(Some(reason));
         }
-        ReplicaComparison::Outvoted(nodes) => {
+        ChecksumComparisonResult::Outvoted(nodes) => {
             let names = names(&nodes);
             replica.log.give_up(format!("its state at log index {} differs from the majority's ({names})", own.0));
         }
@@ -142,7 +142,12 @@ async fn compare(replica: &Replica, channels: &Channels) {
 
 /// Requests a peer's applied index and checksum. Returns `None` if the peer does not respond or runs another
 /// executable.
-async fn ask(id: NodeId, member: &Member, replica: &Replica, channels: &Channels) -> Option<(NodeId, StateChecksum)> {
+async fn ask(
+    id: NodeId,
+    member: &Member,
+    replica: &Replica,
+    channels: &ChannelPool,
+) -> Option<(NodeId, StateChecksum)> {
     let mut client = ClientClient::new(channels.shared(&member.client_address).ok()?);
     let request = pb::ClusterStatusRequest { consistency: pb::ReadConsistency::Stale.into() };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.cluster_status(request)).await.ok()?.ok()?.into_inner();
@@ -154,19 +159,19 @@ async fn ask(id: NodeId, member: &Member, replica: &Replica, channels: &Channels
 mod tests {
     use super::*;
 
-    fn judged(others: &[(u64, u64)], voters: usize) -> ReplicaComparison {
+    fn judged(others: &[(u64, u64)], voters: usize) -> ChecksumComparisonResult {
         judge(7, &others.iter().map(|&(node, checksum)| (NodeId(node), checksum)).collect(), voters)
     }
 
     #[test]
     fn replica_stops_only_if_a_majority_agrees_on_another_state() {
         let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        assert_eq!(judged(&[(2, 7), (3, 7)], 3), ReplicaComparison::Agrees);
-        assert_eq!(judged(&[], 3), ReplicaComparison::Agrees);
-        assert_eq!(judged(&[(2, 8), (3, 7)], 3), ReplicaComparison::Differs(nodes(&[2])));
-        assert_eq!(judged(&[(2, 8)], 3), ReplicaComparison::Differs(nodes(&[2])));
-        assert_eq!(judged(&[(2, 8), (3, 9)], 3), ReplicaComparison::Differs(nodes(&[2, 3])));
-        assert_eq!(judged(&[(2, 8), (3, 8)], 3), ReplicaComparison::Outvoted(nodes(&[2, 3])));
-        assert_eq!(judged(&[(2, 8), (3, 8)], 4), ReplicaComparison::Differs(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 7), (3, 7)], 3), ChecksumComparisonResult::Agrees);
+        assert_eq!(judged(&[], 3), ChecksumComparisonResult::Agrees);
+        assert_eq!(judged(&[(2, 8), (3, 7)], 3), ChecksumComparisonResult::Differs(nodes(&[2])));
+        assert_eq!(judged(&[(2, 8)], 3), ChecksumComparisonResult::Differs(nodes(&[2])));
+        assert_eq!(judged(&[(2, 8), (3, 9)], 3), ChecksumComparisonResult::Differs(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 8), (3, 8)], 3), ChecksumComparisonResult::Outvoted(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 8), (3, 8)], 4), ChecksumComparisonResult::Differs(nodes(&[2, 3])));
     }
 }

@@ -15,7 +15,7 @@ use tidemill_proto::pb::raft_server::RaftServer;
 use tidemill_proto::pb::security_server::SecurityServer;
 use tidemill_proto::pb::task_manager_server::TaskManagerServer;
 use tidemill_proto::version::CheckVersionInterceptor;
-use tidemill_security::{Channels, Port, serve_grpc, serve_http};
+use tidemill_security::{ChannelPool, Port, serve_grpc, serve_http};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -251,7 +251,7 @@ async fn grpc_port(node: Arc<Node>, port: Port, routes: Routes, stopped: impl Fu
         let node = node.clone();
         let routes = routes.clone();
         // Forwarded calls of different clients share no connection, so a stalled client delays no other.
-        let channels = Channels::new(node.keys().guard.clone());
+        let channels = ChannelPool::new(node.keys().guard.clone());
         serve_grpc(accepted, move |peer, request| {
             security::answer_grpc(node.clone(), routes.clone(), channels.clone(), peer, request)
         })

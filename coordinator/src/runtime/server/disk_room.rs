@@ -10,7 +10,7 @@ use tidemill_metrics::free_bytes;
 use tidemill_model::backoff::Backoff;
 use tidemill_model::id::NodeId;
 use tidemill_proto::pb;
-use tidemill_security::Channels;
+use tidemill_security::ChannelPool;
 use tokio::sync::watch;
 
 use super::node::Replica;
@@ -34,7 +34,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn watch_room(
     (name, dir): (String, PathBuf),
     replica: Replica,
-    channels: Channels,
+    channels: ChannelPool,
     mut stopping: watch::Receiver<bool>,
 ) {
     let mut pause = Backoff::new(INTERVAL, PAUSE_MAX);
@@ -70,7 +70,7 @@ fn judge(name: &str, dir: &Path, free: u64) -> Option<String> {
 }
 
 /// Returns the responsive voter with the most free space, or `None` if no voter has enough.
-async fn with_room(replica: &Replica, channels: &Channels) -> Option<NodeId> {
+async fn with_room(replica: &Replica, channels: &ChannelPool) -> Option<NodeId> {
     let mut best = None;
     for (id, view) in replica.log.member_views() {
         if view.voter && view.answered.is_some_and(|ago| ago < ANSWER_TIMEOUT) {
@@ -82,7 +82,7 @@ async fn with_room(replica: &Replica, channels: &Channels) -> Option<NodeId> {
 }
 
 /// Requests a peer's free space. Returns `None` if the peer does not respond or runs an earlier release.
-async fn free_bytes_of(address: &str, channels: &Channels) -> Option<u64> {
+async fn free_bytes_of(address: &str, channels: &ChannelPool) -> Option<u64> {
     let mut client = raft_client(channels, address)?;
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await.ok()?.ok()?;
     answer.into_inner().free_bytes

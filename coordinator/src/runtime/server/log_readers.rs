@@ -24,9 +24,9 @@ pub(super) struct LogRequest {
 
 /// Request queues of the task managers with a log stream to this coordinator.
 #[derive(Default)]
-pub(super) struct LogReaders(watch::Sender<BTreeMap<TaskManagerId, mpsc::Sender<LogRequest>>>);
+pub(super) struct LogStreamRegistry(watch::Sender<BTreeMap<TaskManagerId, mpsc::Sender<LogRequest>>>);
 
-impl LogReaders {
+impl LogStreamRegistry {
     /// Registers a task manager's stream, and ends its previous stream.
     pub(super) fn enter(&self, task_manager: TaskManagerId) -> mpsc::Receiver<LogRequest> {
         let (sender, inbox) = mpsc::channel(QUESTIONS_MAX);

@@ -40,7 +40,7 @@ pub enum MembershipChange {
 
 /// The member that was added, removed or made leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChangedMember {
+pub struct MembershipChangeResult {
     pub node: NodeId,
     pub name: String,
 }
@@ -51,7 +51,10 @@ impl Node {
     /// # Errors
     ///
     /// Fails if the change is refused or interrupted. A retry resumes the change.
-    pub async fn change_membership(self: &Arc<Self>, change: MembershipChange) -> Result<ChangedMember, Error> {
+    pub async fn change_membership(
+        self: &Arc<Self>,
+        change: MembershipChange,
+    ) -> Result<MembershipChangeResult, Error> {
         let node = Arc::clone(self);
         let changing = spawn("change-membership", async move {
             let _only = node.membership_lock().try_lock().map_err(|_| Error::Busy)?;
@@ -69,21 +72,21 @@ impl Node {
     }
 }
 
-async fn carry_out(node: &Node, replica: &Replica, change: MembershipChange) -> Result<ChangedMember, Error> {
+async fn carry_out(node: &Node, replica: &Replica, change: MembershipChange) -> Result<MembershipChangeResult, Error> {
     match change {
         MembershipChange::Add(address) => {
             let (id, found) = admit(node, replica, &address, None).await?;
             // A re-added member already has its node id and data.
             replica.log.promote(id).await?;
             settle_in(replica, id, &found).await;
-            Ok(ChangedMember { node: id, name: found.member.name })
+            Ok(MembershipChangeResult { node: id, name: found.member.name })
         }
         MembershipChange::Remove(name) => {
             let (id, view) = find(replica, &name)?;
             check_quorum_without(replica, id, &view).await?;
             step_aside(replica, id).await?;
             replica.log.remove_member(id).await?;
-            Ok(ChangedMember { node: id, name: view.member.name })
+            Ok(MembershipChangeResult { node: id, name: view.member.name })
         }
         MembershipChange::Replace { member, raft_address } => {
             let (old, view) = find(replica, &member)?;
@@ -92,12 +95,12 @@ async fn carry_out(node: &Node, replica: &Replica, change: MembershipChange) -> 
             check_quorum_without(replica, old, &view).await?;
             replica.log.promote_replacing(id, old).await?;
             settle_in(replica, id, &found).await;
-            Ok(ChangedMember { node: id, name: found.member.name })
+            Ok(MembershipChangeResult { node: id, name: found.member.name })
         }
         MembershipChange::TransferLeader(name) => {
             let wanted = name.map(|name| find(replica, &name)).transpose()?;
             if let Some((id, view)) = wanted.clone().filter(|(id, _)| *id == replica.node) {
-                return Ok(ChangedMember { node: id, name: view.member.name });
+                return Ok(MembershipChangeResult { node: id, name: view.member.name });
             }
             if let Some((_, view)) = wanted.as_ref().filter(|(_, view)| !view.voter) {
                 return Err(Error::Learner { name: view.member.name.clone() });
@@ -111,7 +114,7 @@ async fn carry_out(node: &Node, replica: &Replica, change: MembershipChange) -> 
             }
             let id = replica.log.transfer_leadership_to(wanted.map(|(id, _)| id)).await?;
             let name = replica.log.members().remove(&id).map(|member| member.name).unwrap_or_default();
-            Ok(ChangedMember { node: id, name })
+            Ok(MembershipChangeResult { node: id, name })
         }
     }
 }

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::savepoint::Savepoint;
-use tidemill_storage::{CheckpointStorage, Error, FoundCheckpoints};
+use tidemill_storage::{CheckpointListing, CheckpointStorage, Error};
 
 use crate::engine::replicated::{ClusterState, JobState};
 
@@ -19,7 +19,7 @@ const GONE: &str = "its checkpoints are gone, so it has probably ended since";
 
 /// The operator's decisions about unfinished jobs.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub struct JobRecoveryChoices {
+pub struct JobRecoveryArguments {
     /// Do not start this job again; may be given several times.
     #[arg(long, value_name = "JOB_ID")]
     pub abandon: Vec<JobId>,
@@ -32,7 +32,7 @@ pub struct JobRecoveryChoices {
 /// checkpoints are gone. Returns a description of each job's fate.
 pub(super) async fn go_on_from_newest(
     state: &mut ClusterState,
-    choices: &JobRecoveryChoices,
+    choices: &JobRecoveryArguments,
 ) -> BTreeMap<JobId, String> {
     state.jobs.values_mut().filter(|job| !job.status.is_terminal()).for_each(JobState::skip_attempts);
     let folders = state.jobs.values().filter_map(|job| {
@@ -52,12 +52,12 @@ pub(super) async fn go_on_from_newest(
         let Some(job) = state.jobs.get_mut(&id) else { continue };
         let known = job.checkpoints.latest();
         let from = match found {
-            Ok(FoundCheckpoints { complete, highest }) if job.go_on_from(&complete, highest) => {
+            Ok(CheckpointListing { complete, highest }) if job.go_on_from(&complete, highest) => {
                 let newest = complete.last().map(|newest| newest.checkpoint).unwrap_or_default();
                 format!("resumes from checkpoint {newest}, the newest in its folder")
             }
             // A job's end deletes its checkpoints. Running it again would repeat its output.
-            Ok(FoundCheckpoints { highest: CheckpointId(0), .. })
+            Ok(CheckpointListing { highest: CheckpointId(0), .. })
                 if job.checkpoints.completed_count > 0 && !choices.resume.contains(&id) =>
             {
                 abandoned.insert(id, GONE);
@@ -88,7 +88,7 @@ pub(super) async fn go_on_from_newest(
     told
 }
 
-async fn find(directory: &str, job: JobId, retained: usize) -> Result<FoundCheckpoints, Error> {
+async fn find(directory: &str, job: JobId, retained: usize) -> Result<CheckpointListing, Error> {
     // Open it as a savepoint, so that an unmounted folder is reported instead of created.
     CheckpointStorage::open_savepoint(directory)?.job(job).find_checkpoints(retained).await
 }

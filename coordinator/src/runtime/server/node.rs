@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidemill_event_log::EventLog;
 use tidemill_model::id::{ClusterId, DirectoryId, NodeId};
-use tidemill_security::Channels;
+use tidemill_security::ChannelPool;
 use tokio::sync::{Mutex, watch};
 
 use super::blob_store::BlobStore;
 use super::data_directory::{self, DataDirectory, Identity};
-use super::installations::TaskManagerInstallations;
-use super::log_readers::LogReaders;
-use super::security::{KeyStore, RecentRequests, TaskManagerSecurityReports};
+use super::installations::InstallationRegistry;
+use super::log_readers::LogStreamRegistry;
+use super::security::{AuditDeduplicator, KeyStore, TaskManagerSecurityReports};
 use super::settings::CoordinatorSettings;
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::clock::Clock;
@@ -71,14 +71,14 @@ pub struct Node {
     /// Lock that allows one membership change at a time.
     membership: Mutex<()>,
     /// Channels to the other coordinators.
-    channels: Channels,
-    log_readers: LogReaders,
-    pub(super) installations: TaskManagerInstallations,
+    channels: ChannelPool,
+    log_readers: LogStreamRegistry,
+    pub(super) installations: InstallationRegistry,
     clock: Clock,
     keys: KeyStore,
     audit: AuditTrail,
     reports: TaskManagerSecurityReports,
-    notes: RecentRequests,
+    notes: AuditDeduplicator,
 }
 
 impl Node {
@@ -108,12 +108,12 @@ impl Node {
             leader_changes: Arc::default(),
             events,
             membership: Mutex::new(()),
-            channels: Channels::new(keys.guard.clone()),
+            channels: ChannelPool::new(keys.guard.clone()),
             keys,
             reports: TaskManagerSecurityReports::default(),
-            notes: RecentRequests::default(),
-            log_readers: LogReaders::default(),
-            installations: TaskManagerInstallations::default(),
+            notes: AuditDeduplicator::default(),
+            log_readers: LogStreamRegistry::default(),
+            installations: InstallationRegistry::default(),
             clock: Clock::default(),
         };
         match identity.member {
@@ -140,7 +140,7 @@ impl Node {
         self.clock
     }
 
-    pub(super) fn channels(&self) -> &Channels {
+    pub(super) fn channels(&self) -> &ChannelPool {
         &self.channels
     }
 
@@ -152,7 +152,7 @@ impl Node {
         &self.audit
     }
 
-    pub(super) fn notes(&self) -> &RecentRequests {
+    pub(super) fn notes(&self) -> &AuditDeduplicator {
         &self.notes
     }
 
@@ -160,7 +160,7 @@ impl Node {
         &self.reports
     }
 
-    pub(super) fn log_readers(&self) -> &LogReaders {
+    pub(super) fn log_readers(&self) -> &LogStreamRegistry {
         &self.log_readers
     }
 
@@ -247,7 +247,7 @@ impl Node {
     }
 
     async fn run(&self, storage: Storage, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
-        let channels = Channels::new(self.keys.guard.clone());
+        let channels = ChannelPool::new(self.keys.guard.clone());
         let events = self.events.clone();
         let log =
             RaftLog::start(storage, cluster, node, self.settings.raft, events, self.audit.clone(), channels).await?;

@@ -16,7 +16,7 @@ use crate::engine::leader::SavepointLease;
 use crate::engine::replicated::{JobState, Operation, OperationCommand, OperationKind, Outcome};
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::replicated_log::ReplicatedLog;
-use crate::runtime::spawn::OwnedTask;
+use crate::runtime::spawn::AbortOnDropTask;
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -59,12 +59,14 @@ pub(super) async fn carry_out_operations(replica: Replica) {
 async fn supervise(worker: OperationRunner) {
     let state = worker.replica.log.state();
     let mut applied = state.applied_index();
-    let mut tasks: BTreeMap<Uuid, OwnedTask> = BTreeMap::new();
+    let mut tasks: BTreeMap<Uuid, AbortOnDropTask> = BTreeMap::new();
     loop {
         let pending: Vec<Operation> = state.read(|state| state.operations.pending().cloned().collect());
         tasks.retain(|id, _| pending.iter().any(|operation| operation.id == *id));
         for operation in pending {
-            tasks.entry(operation.id).or_insert_with(|| OwnedTask::spawn("operation", worker.clone().run(operation)));
+            tasks
+                .entry(operation.id)
+                .or_insert_with(|| AbortOnDropTask::spawn("operation", worker.clone().run(operation)));
         }
         if applied.changed().await.is_err() {
             return;

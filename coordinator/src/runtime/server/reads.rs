@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::node::{Node, Replica};
 use super::refusal;
-use super::status::MetricsDetail;
+use super::status::MetricsDetailLevel;
 use crate::engine::replicated::JobState;
 use crate::runtime::leader;
 use crate::runtime::raft::ReadIndexPolicy;
@@ -58,18 +58,18 @@ impl Node {
         &self,
         view: &ReadView,
         job: JobId,
-        figures: MetricsDetail,
+        figures: MetricsDetailLevel,
     ) -> Result<(pb::JobDetails, bool), Status> {
         let leads = view.replica.leader.borrow().is_some();
         let unknown = || self.refused_by_leader(&leader::Error::UnknownJob(job));
         let (mut details, index) = view.replica.job_details(job, figures).await.ok_or_else(unknown)?;
         if !leads && !details.status.is_terminal() && view.consistency != pb::ReadConsistency::Stale {
             // Use the leader's response only if it is at least as recent as the local state.
-            let observed = self.observed_by_leader(&view.replica, job, figures != MetricsDetail::Omitted).await;
+            let observed = self.observed_by_leader(&view.replica, job, figures != MetricsDetailLevel::Omitted).await;
             let observed = observed.filter(|observed| observed.read.is_some_and(|read| read.applied_index >= index));
             if let Some(observed) = observed.and_then(|observed| observed.try_into().ok()) {
                 details = observed;
-                if figures == MetricsDetail::Public {
+                if figures == MetricsDetailLevel::Public {
                     details.hide_keys();
                 }
             }

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::backup::{self, Backup};
 use super::blob_store::{self, BlobStore};
 use super::data_directory::{self, DataDirectory};
-use super::newest_checkpoints::{JobRecoveryChoices, go_on_from_newest};
+use super::newest_checkpoints::{JobRecoveryArguments, go_on_from_newest};
 use super::security::RestoredKeys;
 use crate::engine::replicated::{ClusterState, JobState};
 use crate::runtime::clock::Clock;
@@ -92,7 +92,7 @@ pub struct RecoveredCluster {
 
 impl Plan {
     /// Plans a recovery from a survivor's data directory. First rolls back any interrupted recovery.
-    pub async fn recover(dir: &Path, choices: &JobRecoveryChoices) -> Result<Self, Error> {
+    pub async fn recover(dir: &Path, choices: &JobRecoveryArguments) -> Result<Self, Error> {
         let no_member = || Error::NoMember { dir: dir.to_owned() };
         if DataDirectory::lacks_identity(dir) {
             return Err(no_member());
@@ -120,7 +120,12 @@ impl Plan {
     }
 
     /// Plans restoring a backup into the empty data directory of `member`.
-    pub async fn restore(file: &Path, dir: &Path, member: Member, choices: &JobRecoveryChoices) -> Result<Self, Error> {
+    pub async fn restore(
+        file: &Path,
+        dir: &Path,
+        member: Member,
+        choices: &JobRecoveryArguments,
+    ) -> Result<Self, Error> {
         let mut backup = Backup::open(file)?;
         let directory = if DataDirectory::lacks_identity(dir) { None } else { Some(open_empty(dir)?) };
         let jobs = plan_jobs(&mut backup.state, choices).await?;
@@ -184,7 +189,7 @@ fn open_empty(dir: &Path) -> Result<DataDirectory, Error> {
 }
 
 /// Decides the fate of each unfinished job, and describes it.
-async fn plan_jobs(state: &mut ClusterState, choices: &JobRecoveryChoices) -> Result<BTreeMap<JobId, String>, Error> {
+async fn plan_jobs(state: &mut ClusterState, choices: &JobRecoveryArguments) -> Result<BTreeMap<JobId, String>, Error> {
     let is_unfinished = |job: &&JobId| state.unfinished().any(|unfinished| unfinished.spec.id == **job);
     match choices.abandon.iter().chain(&choices.resume).find(|job| !is_unfinished(job)) {
         Some(&job) => Err(Error::UnknownJob { job }),

@@ -54,7 +54,7 @@ pub struct CoordinatorSettings {
     pub blob_size_max: u64,
     /// The largest message of clients and task managers, in bytes.
     pub message_size_max: usize,
-    pub chaos_api: ChaosApi,
+    pub chaos_api: ChaosApiMode,
     pub security: tidemill_security::Settings,
     pub certificate_lifetime: Duration,
     /// The cluster's defaults for jobs, as `key=value`.
@@ -63,7 +63,7 @@ pub struct CoordinatorSettings {
 
 /// Whether operations of the chaos harness are accepted (`coordinator.chaos-api`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChaosApi {
+pub enum ChaosApiMode {
     /// Refused, as in production.
     Closed,
     /// Accepted, for tests.
@@ -114,9 +114,9 @@ impl CoordinatorSettings {
             blob_size_max: configuration.get(&config::BLOB_MAX_SIZE),
             message_size_max: usize::try_from(configuration.get(&config::RPC_MAX_MESSAGE_SIZE)).unwrap_or(usize::MAX),
             chaos_api: if configuration.get(&config::COORDINATOR_CHAOS_API) {
-                ChaosApi::Open
+                ChaosApiMode::Open
             } else {
-                ChaosApi::Closed
+                ChaosApiMode::Closed
             },
         })
     }

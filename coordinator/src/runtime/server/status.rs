@@ -23,7 +23,7 @@ const STOP_SLOW: Duration = Duration::from_secs(10);
 
 /// Whether a job's details include figures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum MetricsDetail {
+pub(super) enum MetricsDetailLevel {
     Omitted,
     /// Without the text of keys.
     Public,
@@ -42,18 +42,18 @@ pub(super) fn summary(cluster: &ClusterState, job: &JobState) -> JobSummary {
 
 impl Replica {
     /// Returns a job's details and the applied index, or `None` for an unknown job. Only a leader adds observations.
-    pub(super) async fn job_details(&self, job: JobId, figures: MetricsDetail) -> Option<(JobDetails, u64)> {
+    pub(super) async fn job_details(&self, job: JobId, figures: MetricsDetailLevel) -> Option<(JobDetails, u64)> {
         let handle = self.leader.borrow().clone();
         let mut observation = match &handle {
             Some(handle) => handle.observe_job(job).await.unwrap_or_default(),
             None => JobObservation::default(),
         };
-        if figures == MetricsDetail::Omitted {
+        if figures == MetricsDetailLevel::Omitted {
             observation.figures.clear();
         }
         let read = |index, state: &ClusterState| Some((self.details(state, state.jobs.get(&job)?, observation), index));
         let (mut details, index) = self.log.state().read_with_index(read)?;
-        if figures == MetricsDetail::Public {
+        if figures == MetricsDetailLevel::Public {
             details.hide_keys();
         }
         Some((details, index))

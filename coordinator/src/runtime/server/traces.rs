@@ -12,7 +12,7 @@ use opentelemetry_sdk::trace::{BatchConfigBuilder, BatchSpanProcessor, SpanData,
 use uuid::Uuid;
 
 use super::node::Replica;
-use crate::runtime::journal::JobSpan;
+use crate::runtime::journal::JobTraceSpan;
 use crate::runtime::replicated_log::ReplicatedLog;
 
 const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"];
@@ -54,7 +54,7 @@ pub(super) async fn export_traces(name: String, replica: Replica) {
     }
 }
 
-fn span(step: JobSpan) -> SpanData {
+fn span(step: JobTraceSpan) -> SpanData {
     let root = SpanId::from(step.job.0.as_u64_pair().1);
     let (own, parent) =
         if step.name == "submission" { (root, SpanId::INVALID) } else { (Uuid::new_v4().as_u64_pair().1.into(), root) };

@@ -9,7 +9,7 @@ use tidemill::job_client::SavepointError;
 use super::{Run, RunContinuation, Runner, STUCK, has_started};
 use crate::cluster::runs;
 use crate::program::disturbance::ProgramFault;
-use crate::program::outcome::{FiredFault, Outcome, RunEnd};
+use crate::program::outcome::{FiredFault, Outcome, RunExitStatus};
 use crate::program::output::PartialLinePolicy;
 use crate::record::FaultEvidence;
 use crate::{clock, nemesis};
@@ -122,7 +122,7 @@ impl Runner<'_> {
         let resumed = stopped.and_then(|()| {
             self.submit(new, Some(&path), (&run.output, &run.id)).map_err(|error| format!("{}", error.root_cause()))
         });
-        let going = resumed.map(|job| (run.job, run.parallelism) = (job, new)).map_err(RunEnd::Broke);
+        let going = resumed.map(|job| (run.job, run.parallelism) = (job, new)).map_err(RunExitStatus::Broke);
         Ok((Some((format!("from {old} to {new}"), format!("savepoint {path}"))), going))
     }
 }

@@ -106,12 +106,12 @@ struct ProbeDeserializer<'a> {
 
 impl<'a> ProbeDeserializer<'a> {
     /// Returns the way to the next part. At the path's end, notes the request and fails.
-    fn step<T>(self, request: RequestedShape) -> Result<ProbeAccess<'a>, Error> {
+    fn step<T>(self, request: RequestedShape) -> Result<ProbeSeqMapAccess<'a>, Error> {
         let Some((step, path)) = self.path.split_first() else {
             *self.notes.request.borrow_mut() = Some((request, type_name::<T>()));
             return Err(Error::new("probed"));
         };
-        Ok(ProbeAccess {
+        Ok(ProbeSeqMapAccess {
             before: step.before.iter(),
             index: step.index,
             name: None,
@@ -204,7 +204,7 @@ impl<'de> Deserializer<'de> for ProbeDeserializer<'_> {
     ) -> Result<V::Value, Error> {
         // A struct's variant has its enum's type, but a visitor of its own.
         let parts = self.step::<(V, V::Value)>(RequestedShape::Struct(fields))?;
-        visitor.visit_map(ProbeAccess { name: fields.get(parts.index).copied(), ..parts })
+        visitor.visit_map(ProbeSeqMapAccess { name: fields.get(parts.index).copied(), ..parts })
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -214,12 +214,12 @@ impl<'de> Deserializer<'de> for ProbeDeserializer<'_> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         let parts = self.step::<V::Value>(RequestedShape::Enum(name, variants))?;
-        visitor.visit_enum(ProbeAccess { name: variants.get(parts.index).copied(), ..parts })
+        visitor.visit_enum(ProbeSeqMapAccess { name: variants.get(parts.index).copied(), ..parts })
     }
 }
 
 /// Offers the samples of a step, and then the probe.
-struct ProbeAccess<'a> {
+struct ProbeSeqMapAccess<'a> {
     before: std::slice::Iter<'a, Value<'static>>,
     index: usize,
     /// The name of the field or variant. `None` in a list or map.
@@ -227,7 +227,7 @@ struct ProbeAccess<'a> {
     next: ProbeDeserializer<'a>,
 }
 
-impl ProbeAccess<'_> {
+impl ProbeSeqMapAccess<'_> {
     fn next<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         match (self.name.take(), self.before.next()) {
             (Some(name), _) => seed.deserialize(StrDeserializer::new(name)),
@@ -238,7 +238,7 @@ impl ProbeAccess<'_> {
     }
 }
 
-impl<'de> de::SeqAccess<'de> for ProbeAccess<'_> {
+impl<'de> de::SeqAccess<'de> for ProbeSeqMapAccess<'_> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
@@ -246,7 +246,7 @@ impl<'de> de::SeqAccess<'de> for ProbeAccess<'_> {
     }
 }
 
-impl<'de> de::MapAccess<'de> for ProbeAccess<'_> {
+impl<'de> de::MapAccess<'de> for ProbeSeqMapAccess<'_> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
@@ -263,7 +263,7 @@ impl<'de> de::MapAccess<'de> for ProbeAccess<'_> {
     }
 }
 
-impl<'de, 'a> de::EnumAccess<'de> for ProbeAccess<'a> {
+impl<'de, 'a> de::EnumAccess<'de> for ProbeSeqMapAccess<'a> {
     type Error = Error;
     type Variant = ProbeDeserializer<'a>;
 

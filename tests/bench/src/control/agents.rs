@@ -33,12 +33,12 @@ pub(super) struct CommandCounts {
 }
 
 /// Running agents, aborted on drop.
-pub(super) struct Agents {
+pub(super) struct AgentTasks {
     pub(super) counts: Arc<CommandCounts>,
     _tasks: JoinSet<()>,
 }
 
-impl Agents {
+impl AgentTasks {
     /// Starts agents that look for the leader among the coordinators.
     pub(super) fn start(count: u32, slots: u32, coordinators: &[String]) -> Self {
         let counts = Arc::new(CommandCounts::default());

@@ -11,7 +11,7 @@ use tidemill_model::id::JobId;
 use tidemill_test_servers::poll;
 
 use super::ControlBench;
-use super::agents::Agents;
+use super::agents::AgentTasks;
 use super::events::{EventFileTailer, monotonic_ns};
 use super::figures::SortedSamples;
 use super::jobs;
@@ -29,7 +29,7 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let dir = bench.fresh("takeover-events")?;
     let mut cluster = bench.cluster("takeover", 0, &[format!("events.dir={}", dir.display())]).await?;
     let slots = (bench.jobs * PARALLELISM).div_ceil(AGENTS) + PARALLELISM;
-    let agents = Agents::start(AGENTS, slots, &cluster.addresses());
+    let agents = AgentTasks::start(AGENTS, slots, &cluster.addresses());
     let tasks = u64::from(bench.jobs * PARALLELISM * 2);
     start_jobs(bench, &cluster).await?;
     poll("every task is deployed", || async {

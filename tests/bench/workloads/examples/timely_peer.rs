@@ -27,13 +27,13 @@ struct TimelyDriver {
 }
 
 /// An operator with the events that wait for their epoch to be complete.
-struct HostedOperator<O: Operator> {
+struct EpochBufferedOperator<O: Operator> {
     operator: O,
     waiting: BTreeMap<u64, Vec<O::Event>>,
     results: Results,
 }
 
-impl<O: Operator> HostedOperator<O> {
+impl<O: Operator> EpochBufferedOperator<O> {
     fn add(&mut self, epoch: u64, events: &mut Vec<O::Event>) {
         match O::ORDER {
             Some(_) => self.waiting.entry(epoch).or_default().append(events),
@@ -61,8 +61,11 @@ impl OperatorDriver for TimelyDriver {
         operator: O,
     ) -> Digest {
         let workers = timely::execute(timely::Config::process(self.workers), move |worker| {
-            let hosted =
-                HostedOperator { operator: operator.clone(), waiting: BTreeMap::new(), results: Results::default() };
+            let hosted = EpochBufferedOperator {
+                operator: operator.clone(),
+                waiting: BTreeMap::new(),
+                results: Results::default(),
+            };
             let hosted = Rc::new(RefCell::new(hosted));
             let mut input = InputHandle::<u64, Batches<O::Event>>::new();
             let probe = ProbeHandle::new();

@@ -90,7 +90,7 @@ pub(super) const ROWS: &[Row] = &[
             job.write(
                 job.events("left")
                     .connect_broadcast(job.events("right"))
-                    .process(BroadcastTracker::default())
+                    .process(BroadcastCountingFunction::default())
                     .uid("seen"),
             )
         },
@@ -108,7 +108,7 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["KeyedStream::connect_broadcast", "KeyedBroadcastConnectedStreams::process"],
         run: |job| {
             let both = job.events("left").key_by(|event| event.key).connect_broadcast(job.events("right"));
-            job.write(both.process(BroadcastTracker::default()).uid("seen"))
+            job.write(both.process(BroadcastCountingFunction::default()).uid("seen"))
         },
         expected: |_| lines(by_key().into_iter().map(|(key, all)| (key, all.len(), events().len()))),
         ..ROW
@@ -196,7 +196,7 @@ impl KeyedCoProcessFunction<u64, Event, Text> for TotalsCoProcess {
 
 /// Keeps the numbers of all broadcast events, and counts the others by their keys.
 #[derive(Clone, Default)]
-struct BroadcastTracker {
+struct BroadcastCountingFunction {
     count: ValueState<usize>,
 }
 
@@ -204,7 +204,7 @@ fn insert(event: Event, seen: &mut BTreeSet<u64>) -> Result<(), UserError> {
     if seen.insert(event.number) { Ok(()) } else { Err(format!("{event:?} comes again").into()) }
 }
 
-impl BroadcastProcessFunction<Event, Event> for BroadcastTracker {
+impl BroadcastProcessFunction<Event, Event> for BroadcastCountingFunction {
     type State = BTreeSet<u64>;
     type Out = BTreeSet<u64>;
 
@@ -240,7 +240,7 @@ impl BroadcastProcessFunction<Event, Event> for BroadcastTracker {
     }
 }
 
-impl KeyedBroadcastProcessFunction<u64, Event, Event> for BroadcastTracker {
+impl KeyedBroadcastProcessFunction<u64, Event, Event> for BroadcastCountingFunction {
     type State = BTreeSet<u64>;
     type Out = (u64, usize, usize);
 

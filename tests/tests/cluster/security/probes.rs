@@ -5,7 +5,7 @@ use prost::Message;
 use tidemill_model::id::JobId;
 use tidemill_proto::pb::join_client::JoinClient;
 use tidemill_proto::{convert, pb};
-use tidemill_security::{Channels, ExpectedMember, PrivateKey, SecurityContext, Tls, Token};
+use tidemill_security::{ChannelPool, ExpectedMember, PrivateKey, SecurityContext, Tls, Token};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::client::Grpc;
 use tonic::{Code, Request};
@@ -52,7 +52,7 @@ impl TestCaller {
         let request =
             &pb::EnrollRequest { name: name.into(), host: "localhost".into(), join_secret, ..Default::default() };
         let call = |channel| async move { JoinClient::new(channel).enroll(request.clone()).await };
-        let answer = Channels::new(self.guard.clone()).ask(&site.coordinators(), call).await?;
+        let answer = ChannelPool::new(self.guard.clone()).ask(&site.coordinators(), call).await?;
         Ok(answer.certificate.context("a certificate")?.chain.into_iter().map(Into::into).collect())
     }
 
@@ -69,7 +69,7 @@ impl TestCaller {
     }
 
     pub(crate) async fn call_at<M: Message + 'static>(&self, address: &str, path: &str, message: M) -> Result<Code> {
-        let mut client = Grpc::new(Channels::new(self.guard.clone()).dedicated(address)?);
+        let mut client = Grpc::new(ChannelPool::new(self.guard.clone()).dedicated(address)?);
         let mut request = Request::new(message);
         for (name, value) in &self.headers {
             request.metadata_mut().insert(*name, value.parse()?);

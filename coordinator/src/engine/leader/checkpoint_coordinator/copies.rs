@@ -27,14 +27,14 @@ pub struct SavepointLease {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::engine::leader) struct SavepointCopies {
+pub(in crate::engine::leader) struct SavepointCopyLeases {
     /// Each copy's checkpoint and lease expiry.
     under_way: BTreeMap<Uuid, (CheckpointId, Instant)>,
     /// Until this time, leases granted by an earlier leader may exist; `None`: there are none.
     unknown_until: Option<Instant>,
 }
 
-impl SavepointCopies {
+impl SavepointCopyLeases {
     /// Allows for leases granted by an earlier leader. The newest savepoint is retained until the whole folder is
     /// garbage. So a job with neither has never taken a savepoint.
     pub(in crate::engine::leader) fn inherit(now: Instant, job: &JobState) -> Self {

@@ -9,12 +9,12 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Instant;
 
 use super::pending::AcknowledgedCheckpoint;
-use super::{CheckpointCoordinator, CheckpointRequest, Participants};
+use super::{CheckpointCoordinator, CheckpointParticipants, CheckpointRequest};
 use crate::engine::replicated::{Checkpoints, CommandBody};
 
 impl CheckpointCoordinator {
     /// Requests the metadata write for each fully acknowledged checkpoint.
-    pub(super) fn complete(&mut self, participants: &Participants, wishes: &mut Vec<CheckpointRequest>) {
+    pub(super) fn complete(&mut self, participants: &CheckpointParticipants, wishes: &mut Vec<CheckpointRequest>) {
         for (&id, pending) in &mut self.pending {
             if pending.proposed || !pending.is_complete(participants) {
                 continue;

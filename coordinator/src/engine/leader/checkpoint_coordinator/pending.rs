@@ -8,7 +8,7 @@ use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, Execut
 use tidemill_model::status::SubtaskSnapshot;
 use tidemill_model::time::Instant;
 
-use super::Participants;
+use super::CheckpointParticipants;
 
 /// Attempts and states of a fully acknowledged checkpoint.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl PendingCheckpoint {
     pub(super) fn triggered(
         now: Instant,
         kind: CheckpointKind,
-        participants: &Participants,
+        participants: &CheckpointParticipants,
         base: CheckpointId,
     ) -> Self {
         let expected = participants.running.clone();
@@ -51,7 +51,7 @@ impl PendingCheckpoint {
     /// becomes a periodic checkpoint and must be requested again.
     pub(super) fn inherited(
         now: Instant,
-        participants: &Participants,
+        participants: &CheckpointParticipants,
         acknowledged: BTreeMap<ExecutionAttemptId, SubtaskState>,
     ) -> Self {
         let mut pending = Self::triggered(now, CheckpointKind::Periodic, participants, CheckpointId::default());
@@ -80,7 +80,7 @@ impl PendingCheckpoint {
     }
 
     /// Tells whether every subtask has acknowledged the checkpoint or finished.
-    pub(super) fn is_complete(&self, participants: &Participants) -> bool {
+    pub(super) fn is_complete(&self, participants: &CheckpointParticipants) -> bool {
         let there = |vertex: &ExecutionVertexId| {
             self.acknowledged.contains_key(vertex) || participants.finished.contains_key(vertex)
         };
@@ -91,7 +91,7 @@ impl PendingCheckpoint {
         self.expected.len() - self.acknowledged.len()
     }
 
-    pub(super) fn states(&self, participants: &Participants) -> BTreeMap<ExecutionVertexId, SubtaskState> {
+    pub(super) fn states(&self, participants: &CheckpointParticipants) -> BTreeMap<ExecutionVertexId, SubtaskState> {
         let finished = participants.finished.iter().map(|(&vertex, (_, state))| (vertex, state.clone()));
         let mut states: BTreeMap<ExecutionVertexId, SubtaskState> = finished.collect();
         // An acknowledgement overrides the subtask's final snapshot, which belongs to later checkpoints.

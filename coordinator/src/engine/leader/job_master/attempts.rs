@@ -15,7 +15,7 @@ use super::{JobMaster, JobMasterAction};
 use crate::engine::replicated::{CommandBody, JobState};
 
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
+pub(super) struct AttemptTracker {
     /// Last reported states. Invariant: the keys are the subtasks of the replicated schedule.
     executions: BTreeMap<ExecutionVertexId, ExecutionState>,
     /// Replaced attempts under cancellation. Their replacements wait while the task manager is registered.
@@ -25,7 +25,7 @@ pub(super) struct Attempts {
     failing: UnhandledFailures,
 }
 
-impl Attempts {
+impl AttemptTracker {
     pub(super) fn inherit(job: &JobState) -> Self {
         let inherited = |vertex: ExecutionVertexId| match job.terminal.get(&vertex) {
             Some(state) => ExecutionState::Terminal(state.clone()),

@@ -9,9 +9,9 @@ use tidemill_model::job::{JobStatus, StopMode};
 use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;
 
-use super::{CheckpointTransition, JobMaster, JobMasterAction, StorageAnswer};
+use super::{CheckpointTransition, JobMaster, JobMasterAction, StorageResponse};
 use crate::engine::leader::checkpoint_coordinator::{
-    CheckpointActivity, CheckpointRequest, Participants, SavepointLease,
+    CheckpointActivity, CheckpointParticipants, CheckpointRequest, SavepointLease,
 };
 use crate::engine::replicated::{CommandBody, Response};
 
@@ -142,8 +142,13 @@ impl JobMaster {
         self.fulfil(wishes, actions);
     }
 
-    pub(super) fn storage_answered(&mut self, now: Instant, answer: StorageAnswer, actions: &mut Vec<JobMasterAction>) {
-        if let StorageAnswer::Described(id, outcome) = &answer {
+    pub(super) fn storage_answered(
+        &mut self,
+        now: Instant,
+        answer: StorageResponse,
+        actions: &mut Vec<JobMasterAction>,
+    ) {
+        if let StorageResponse::Described(id, outcome) = &answer {
             self.folders.looked(*id, outcome.is_ok());
             if self.last_described.take_if(|last| last == id).is_some() {
                 return self.last_described(*id, outcome.clone(), actions);
@@ -152,10 +157,10 @@ impl JobMaster {
         let Some(checkpoints) = &mut self.checkpoints else { return };
         let mut wishes = Vec::new();
         match answer {
-            StorageAnswer::Described(id, outcome) => checkpoints.described(now, id, outcome, &mut wishes),
-            StorageAnswer::Deleted(garbage) => checkpoints.deleted(now, &self.job.checkpoints, garbage, &mut wishes),
-            StorageAnswer::Listed(paths) => checkpoints.listed(now, &self.job.checkpoints, paths, &mut wishes),
-            StorageAnswer::Failed => checkpoints.cleaning_failed(now),
+            StorageResponse::Described(id, outcome) => checkpoints.described(now, id, outcome, &mut wishes),
+            StorageResponse::Deleted(garbage) => checkpoints.deleted(now, &self.job.checkpoints, garbage, &mut wishes),
+            StorageResponse::Listed(paths) => checkpoints.listed(now, &self.job.checkpoints, paths, &mut wishes),
+            StorageResponse::Failed => checkpoints.cleaning_failed(now),
         }
         self.fulfil(wishes, actions);
     }
@@ -176,13 +181,13 @@ impl JobMaster {
     }
 
     /// Returns the checkpoint participants; `None` if they are not needed now or not all ready.
-    fn participants(&self, now: Instant) -> Option<Participants> {
+    fn participants(&self, now: Instant) -> Option<CheckpointParticipants> {
         let checkpoints = self.checkpoints.as_ref()?;
         let finished = self.finished_of_ready()?;
         if !checkpoints.asks_for_participants(now, &self.job.checkpoints, finished) {
             return None;
         }
-        let mut participants = Participants::default();
+        let mut participants = CheckpointParticipants::default();
         let schedule = self.job.schedule.as_ref()?;
         for (attempt, slot) in schedule.attempt_ids(self.job.spec.id) {
             match self.attempts.state(attempt.vertex) {

@@ -15,7 +15,7 @@ use crate::engine::replicated::{CommandBody, TerminalJobStatus};
 #[derive(Debug, Default)]
 pub(super) struct TeardownProgress {
     finalizing: FinalizationProgress,
-    released: ReleasedResources,
+    released: ResourceReleaseStage,
     /// A task manager reported attempts after the job's end. The attempts may have written to the storage.
     straggled: bool,
 }
@@ -52,7 +52,7 @@ pub(super) struct FinalizationProgress {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum ReleasedResources {
+enum ResourceReleaseStage {
     #[default]
     Nothing,
     /// Slots and executors. Checkpoint files may remain.
@@ -85,7 +85,7 @@ impl JobMaster {
             JobStatus::Failing(_) | JobStatus::Failed(_) if self.job.is_unpublished() => None,
             JobStatus::Cancelling | JobStatus::Failing(_) => Some(FinalizationKind::Abort),
             // Removes output that was staged while `EndJob` was being replicated.
-            JobStatus::Canceled | JobStatus::Failed(_) if self.teardown.released == ReleasedResources::Nothing => {
+            JobStatus::Canceled | JobStatus::Failed(_) if self.teardown.released == ResourceReleaseStage::Nothing => {
                 Some(FinalizationKind::Abort)
             }
             JobStatus::Created
@@ -266,11 +266,11 @@ impl JobMaster {
     /// Releases the job on every task manager and frees its slots (`nothing-left`).
     pub(super) fn release(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
-        if self.teardown.released == ReleasedResources::Nothing {
+        if self.teardown.released == ResourceReleaseStage::Nothing {
             if self.removes_late(actions) {
                 return;
             }
-            self.teardown.released = ReleasedResources::TaskManagers;
+            self.teardown.released = ResourceReleaseStage::TaskManagers;
             for &task_manager in self.hosts.registered() {
                 actions.push(JobMasterAction::Send { task_manager, command: TaskManagerCommand::Release { job } });
             }
@@ -282,8 +282,8 @@ impl JobMaster {
         if std::mem::take(&mut self.teardown.straggled) && self.job.cleans_up_after_stragglers() {
             return self.decide(CommandBody::RecordStraggler { job }, actions);
         }
-        if std::mem::replace(&mut self.teardown.released, ReleasedResources::Everything)
-            != ReleasedResources::Everything
+        if std::mem::replace(&mut self.teardown.released, ResourceReleaseStage::Everything)
+            != ResourceReleaseStage::Everything
         {
             actions.push(JobMasterAction::Ended);
         }

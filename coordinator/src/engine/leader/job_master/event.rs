@@ -90,7 +90,7 @@ pub enum JobMasterEvent {
     SavepointKept(SavepointLease),
     /// A client has cancelled the job while its output was being published.
     CommitUnwanted,
-    StorageAnswered(StorageAnswer),
+    StorageAnswered(StorageResponse),
     Tick,
 }
 
@@ -104,7 +104,7 @@ pub enum CheckpointTransition {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum StorageAnswer {
+pub enum StorageResponse {
     Deleted(Garbage),
     /// Files in the job's folder.
     Listed(Vec<String>),
@@ -122,7 +122,7 @@ pub enum JobMasterAction {
     Ask(ResourceManagerEvent),
     DeleteFiles(Garbage),
     /// Write a checkpoint's metadata, after verifying that the executors wrote to the same folder. The answer is always
-    /// [`StorageAnswer::Described`], even on failure.
+    /// [`StorageResponse::Described`], even on failure.
     Describe {
         checkpoint: CheckpointId,
         states: BTreeMap<ExecutionVertexId, SubtaskState>,

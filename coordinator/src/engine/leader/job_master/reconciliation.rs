@@ -12,7 +12,7 @@ use crate::engine::leader::message::JobReport;
 use crate::engine::replicated::CommandBody;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Reconciliation {
+pub(super) struct ReconciliationProgress {
     /// Task managers that have not reported by this time count as lost.
     deadline: Instant,
     /// Attempts found running as scheduled.
@@ -21,7 +21,7 @@ pub(super) struct Reconciliation {
     restarted: u32,
 }
 
-impl Reconciliation {
+impl ReconciliationProgress {
     pub(super) fn new(deadline: Instant) -> Self {
         Self { deadline, adopted: 0, restarted: 0 }
     }

@@ -26,7 +26,7 @@ use tidemill_model::protocol::{FinalizationKind, FinalizationReport};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::{Instant, Timestamp};
 
-use super::{JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageAnswer};
+use super::{JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageResponse};
 use crate::engine::fixture::{attempt, failure, report, schedule, spec, task_manager};
 use crate::engine::leader::message::JobReport;
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
@@ -108,7 +108,7 @@ impl Harness {
                     self.request = request;
                 }
                 if let JobMasterAction::Describe { checkpoint, .. } = action {
-                    let described = StorageAnswer::Described(checkpoint, Ok(()));
+                    let described = StorageResponse::Described(checkpoint, Ok(()));
                     events.insert(0, JobMasterEvent::StorageAnswered(described));
                     continue;
                 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidemill_model::id::{ClusterId, NodeId};
 
-use super::super::bootstrap::{self, UnidentifiedCoordinators};
+use super::super::bootstrap::{self, IdentifyPeerError};
 use crate::runtime::raft::MembershipError;
 
 /// Time without progress after which the leader stops waiting for a learner. The learner remains a member.
@@ -29,7 +29,7 @@ pub enum Error {
         "cannot add coordinator: {0}, then retry; a new one needs an empty data directory, and in a secured cluster a \
          token from `tidemill security join-token coordinator`"
     )]
-    Unidentified(#[from] UnidentifiedCoordinators),
+    Unidentified(#[from] IdentifyPeerError),
     /// The new coordinator's directory belongs to another cluster.
     #[error(
         "cannot add coordinator {name}: its data directory is node {node} of cluster {theirs}, this is cluster \

@@ -17,7 +17,7 @@ use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::node::{Node, Replica};
 use crate::runtime::server::refusal;
 use crate::runtime::server::security::CallerContext;
-use crate::runtime::server::status::MetricsDetail;
+use crate::runtime::server::status::MetricsDetailLevel;
 
 pub(super) type Answer = Result<pb::RestResponse, Status>;
 
@@ -93,7 +93,8 @@ impl<'a> Context<'a> {
         let ids: Vec<JobId> = self.replica.log.state().read(|state| state.jobs.keys().rev().copied().collect());
         let mut views = Vec::new();
         for job in ids {
-            let figures = if with_figures { self.node.figures_for(self.call, job) } else { MetricsDetail::Omitted };
+            let figures =
+                if with_figures { self.node.figures_for(self.call, job) } else { MetricsDetailLevel::Omitted };
             views.extend(self.replica.job_details(job, figures).await.map(|(details, _)| view(&details)));
         }
         views

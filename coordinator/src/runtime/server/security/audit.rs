@@ -27,9 +27,9 @@ const REPETITION: Duration = Duration::from_secs(60);
 
 /// Recently recorded requests, with their times.
 #[derive(Debug, Default)]
-pub(crate) struct RecentRequests(Mutex<BTreeMap<String, Instant>>);
+pub(crate) struct AuditDeduplicator(Mutex<BTreeMap<String, Instant>>);
 
-impl RecentRequests {
+impl AuditDeduplicator {
     fn recent(&self, now: Instant) -> MutexGuard<'_, BTreeMap<String, Instant>> {
         let mut notes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         notes.retain(|_, recorded| now.since(*recorded) < REPETITION);

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderValue, Request, Response};
 use tidemill_model::security::{ANONYMOUS, Digest, LOCAL, Role};
 use tidemill_proto::calls::FORWARD_HEADER;
 use tidemill_security::access::{Access, Caller};
-use tidemill_security::{AccessDenied, Accounts, Channels, FORWARDING_AGENT, Member, MemberRole, Peer, PublicKey};
+use tidemill_security::{AccessDenied, Accounts, ChannelPool, FORWARDING_AGENT, Member, MemberRole, Peer, PublicKey};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};
@@ -114,7 +114,7 @@ impl Accounts for Node {
 pub(crate) async fn answer_grpc(
     node: Arc<Node>,
     routes: Routes,
-    channels: Channels,
+    channels: ChannelPool,
     peer: Arc<Peer>,
     mut request: Request<Body>,
 ) -> Response<Body> {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tidemill_proto::pb;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::join_client::JoinClient;
-use tidemill_security::{Channels, SecurityContext, Tls, Token, files};
+use tidemill_security::{ChannelPool, SecurityContext, Tls, Token, files};
 use tonic::Status;
 
-use super::key_store::{FailureWarning, TICK, shares_authority};
+use super::key_store::{TICK, WarnOnceLogger, shares_authority};
 use crate::runtime::server::Node;
 use crate::runtime::server::refusal::{failed, internal};
 
@@ -21,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until the coordinator stops.
 pub(crate) async fn join(node: Arc<Node>) {
-    let mut complaint = FailureWarning::default();
+    let mut complaint = WarnOnceLogger::default();
     loop {
         let failure = node.join_once().await.err();
         let pause = if failure.is_some() { RETRY_PAUSE } else { TICK };
@@ -67,7 +67,7 @@ impl Node {
         let call = |channel| async move {
             JoinClient::new(channel).get_keys(pb::GetKeysRequest { join_secret: token.secret.clone().into() }).await
         };
-        let answer = Channels::new(SecurityContext::client(tls)).ask(&token.coordinators, call).await?;
+        let answer = ChannelPool::new(SecurityContext::client(tls)).ask(&token.coordinators, call).await?;
         let unknown = || internal("the keys are of a newer release; upgrade this coordinator");
         store.adopt(files::decode(&answer.keyring).ok_or_else(unknown)?).map_err(failed)
     }

@@ -8,7 +8,7 @@ use tidemill_proto::{convert, pb};
 use tidemill_security::Keyring;
 use tonic::Status;
 
-use super::key_store::{FailureWarning, TICK};
+use super::key_store::{TICK, WarnOnceLogger};
 use crate::engine::replicated::{KeyChange, RequestOrigin, SecurityCommand};
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
@@ -168,7 +168,7 @@ impl Node {
 
 /// Runs until the coordinator stops. Each leader continues its predecessor's work.
 pub(crate) async fn advance_keys(node: Arc<Node>) {
-    let mut complaint = FailureWarning::default();
+    let mut complaint = WarnOnceLogger::default();
     while node.rest(TICK).await {
         node.reports().expire(node.clock().now());
         complaint.note("change the keys", node.advance_keys().await.err().map(|status| status.message().to_owned()));

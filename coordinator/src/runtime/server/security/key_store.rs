@@ -163,9 +163,9 @@ impl Node {
 
 /// Warns once about a lasting failure of a background task.
 #[derive(Default)]
-pub(super) struct FailureWarning(Option<String>);
+pub(super) struct WarnOnceLogger(Option<String>);
 
-impl FailureWarning {
+impl WarnOnceLogger {
     pub(super) fn note(&mut self, action: &str, failure: Option<String>) {
         if let Some(reason) = failure.as_ref().filter(|_| failure != self.0) {
             tracing::warn!("cannot {action}: {reason}");
@@ -176,7 +176,7 @@ impl FailureWarning {
 
 /// Follows the replicated keys and renews the certificate, until the coordinator stops.
 pub(crate) async fn follow_keys(node: Arc<Node>) {
-    let mut complaint = FailureWarning::default();
+    let mut complaint = WarnOnceLogger::default();
     while node.rest(TICK).await {
         let settings = node.keys().guard.settings();
         if let Some(replica) =

@@ -11,7 +11,7 @@ mod restore;
 mod service;
 mod survey;
 
-pub(super) use audit::RecentRequests;
+pub(super) use audit::AuditDeduplicator;
 pub(super) use gate::{CallerContext, answer_grpc, answer_http};
 pub(super) use join_service::{JOIN_MESSAGE_BYTES_MAX, JoinService};
 pub(super) use joining::join;

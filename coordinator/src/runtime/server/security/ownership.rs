@@ -12,7 +12,7 @@ use super::CallerContext;
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::raft::ReadIndexPolicy;
 use crate::runtime::replicated_log::ReplicatedLog;
-use crate::runtime::server::status::MetricsDetail;
+use crate::runtime::server::status::MetricsDetailLevel;
 use crate::runtime::server::{Node, Replica};
 
 impl CallerContext {
@@ -50,8 +50,8 @@ impl Node {
         Access::JobOwner.admits(&call.caller) && call.limited_to().is_none_or(owns)
     }
 
-    pub(in crate::runtime::server) fn figures_for(&self, call: &CallerContext, job: JobId) -> MetricsDetail {
-        if self.may_control(call, job) { MetricsDetail::All } else { MetricsDetail::Public }
+    pub(in crate::runtime::server) fn figures_for(&self, call: &CallerContext, job: JobId) -> MetricsDetailLevel {
+        if self.may_control(call, job) { MetricsDetailLevel::All } else { MetricsDetailLevel::Public }
     }
 
     pub(crate) fn check_owner(&self, call: &CallerContext, job: JobId) -> Result<(), Status> {

@@ -12,7 +12,7 @@ use tidemill_benchmarks::usage::{ProcessUsage, disk_bytes};
 
 const MB: u64 = 1 << 20;
 
-struct Peak {
+struct PeakWithLimit {
     value: u64,
     bound: u64,
 }
@@ -20,7 +20,7 @@ struct Peak {
 pub(crate) struct Peaks {
     dir: PathBuf,
     executable_bytes: u64,
-    by_figure: BTreeMap<String, Peak>,
+    by_figure: BTreeMap<String, PeakWithLimit>,
 }
 
 impl Peaks {
@@ -34,7 +34,7 @@ impl Peaks {
         let mut record = |process: &str, figure: &str, value: u64, bound: u64| {
             lines += &format!("{minute},{process},{figure},{value}\n");
             let kind = process.split('-').next().unwrap_or(process);
-            let peak = self.by_figure.entry(format!("{kind}: {figure}")).or_insert(Peak { value, bound });
+            let peak = self.by_figure.entry(format!("{kind}: {figure}")).or_insert(PeakWithLimit { value, bound });
             peak.value = peak.value.max(value);
         };
         let mut processes = Vec::new();
@@ -70,7 +70,7 @@ impl Peaks {
 
     /// Prints the peaks, and fails if one exceeds its bound.
     pub(crate) fn report(&self) -> Result<()> {
-        for (figure, Peak { value, bound }) in &self.by_figure {
+        for (figure, PeakWithLimit { value, bound }) in &self.by_figure {
             println!("{figure:<40}{value:>6} of {bound}{}", if value > bound { "  EXCEEDED" } else { "" });
         }
         ensure!(self.by_figure.values().all(|peak| peak.value <= peak.bound), "a resource exceeded its bound");

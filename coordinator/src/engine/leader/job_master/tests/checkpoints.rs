@@ -14,7 +14,7 @@ use tidemill_model::time::{Instant, Timestamp};
 
 use super::{CommandBody, Harness, JobMasterAction, JobMasterEvent, Response, describe};
 use crate::engine::fixture::{attempt, spec, task_manager};
-use crate::engine::leader::job_master::StorageAnswer;
+use crate::engine::leader::job_master::StorageResponse;
 use crate::engine::leader::message::JobReport;
 use crate::engine::replicated::Garbage;
 
@@ -158,7 +158,7 @@ fn subsumed_files_are_deleted_once_the_successor_is_confirmed() {
     let garbage = harness.master.job().checkpoints.garbage.keys().cloned();
     let paths: Vec<String> = [description(CheckpointId(1))].into_iter().chain(garbage).collect();
     for pause in [100, 200, 400] {
-        assert_eq!(harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Failed)), "");
+        assert_eq!(harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Failed)), "");
         let pause = Duration::from_millis(pause);
         assert_eq!(harness.tick_after(pause - Duration::from_millis(1)), "", "not at once");
         assert_eq!(
@@ -167,7 +167,7 @@ fn subsumed_files_are_deleted_once_the_successor_is_confirmed() {
             "tried again"
         );
     }
-    let gone = JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(Garbage::Files(paths)));
+    let gone = JobMasterEvent::StorageAnswered(StorageResponse::Deleted(Garbage::Files(paths)));
     assert_eq!(harness.step(gone), "propose deleted 1/0-0 1/0-1 1/1-0 1/1-1\n");
     assert!(harness.master.job().checkpoints.garbage.is_empty());
 }
@@ -390,11 +390,11 @@ fn bounded_job_ends_with_a_final_checkpoint() {
         delete the folder
     "#]]
     .assert_eq(&finished);
-    assert_eq!(harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(Garbage::Folder))), "");
+    assert_eq!(harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Deleted(Garbage::Folder))), "");
     assert_eq!(harness.tick_after(SECOND * 2), "delete the folder\n", "what a snapshot under way wrote late goes, too");
     expect![[r#"
         propose deleted the folder
         ended
     "#]]
-    .assert_eq(&harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(Garbage::Folder))));
+    .assert_eq(&harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Deleted(Garbage::Folder))));
 }

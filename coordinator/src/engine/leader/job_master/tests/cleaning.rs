@@ -8,7 +8,7 @@ use tidemill_model::time::Timestamp;
 
 use super::checkpoints::{ALL, SECOND, checkpointed};
 use super::{CommandBody, FinalizationKind, Harness, JobMasterEvent, Response};
-use crate::engine::leader::job_master::StorageAnswer;
+use crate::engine::leader::job_master::StorageResponse;
 use crate::engine::replicated::Garbage;
 
 #[test]
@@ -25,10 +25,10 @@ fn files_of_an_aborted_checkpoint_are_deleted() {
     // Files of the aborted checkpoint, a retained checkpoint, a future checkpoint and a final snapshot, plus foreign
     // files.
     let there = ["2/0-0", "2/0-1#1", "3/0-0", "4/0-0", "last/x", "lost+found/x", "2"].map(str::to_owned).to_vec();
-    let found = harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Listed(there)));
+    let found = harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Listed(there)));
     assert_eq!(found, "delete 2/0-0 2/0-1#1\n");
     let found = Garbage::Files(["2/0-0", "2/0-1#1"].map(str::to_owned).to_vec());
-    let gone = harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(found)));
+    let gone = harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Deleted(found)));
     assert_eq!(gone, "", "no list had them, and nothing else is to be done");
     let heard: String = ALL.iter().map(|&place| harness.notified(place, 3)).collect();
     assert_eq!(heard, "propose notified 3\ndelete 1/_metadata 1/0-0 1/0-1 1/1-0 1/1-1\n");
@@ -54,7 +54,7 @@ fn cancelled_with_retained_checkpoint() -> Harness {
     );
     let garbage = harness.master.job().checkpoints.garbage.keys().cloned();
     let gone = Garbage::Files([description(CheckpointId(1))].into_iter().chain(garbage).collect());
-    let gone = harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(gone)));
+    let gone = harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Deleted(gone)));
     assert_eq!(gone, "propose deleted 1/0-0 1/0-1 1/1-0 1/1-1\nlist files\n");
     assert_eq!(harness.latest(), Some(2));
     harness
@@ -65,11 +65,11 @@ fn owned(paths: &[&str]) -> Vec<String> {
 }
 
 fn listed(harness: &mut Harness, paths: &[&str]) -> String {
-    harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Listed(owned(paths))))
+    harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Listed(owned(paths))))
 }
 
 fn deleted(harness: &mut Harness, paths: &[&str]) -> String {
-    harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(Garbage::Files(owned(paths)))))
+    harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Deleted(Garbage::Files(owned(paths)))))
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn cancelled_job_keeps_only_its_retained_checkpoint_files() {
 #[test]
 fn a_failed_listing_of_an_ended_jobs_folder_is_repeated() {
     let mut harness = cancelled_with_retained_checkpoint();
-    assert_eq!(harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Failed)), "");
+    assert_eq!(harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Failed)), "");
     assert_eq!(harness.tick_after(SECOND), "list files\n");
     assert_eq!(listed(&mut harness, &["3/0-0"]), "delete 3/0-0\n");
 }
@@ -111,7 +111,7 @@ fn files_written_after_the_jobs_end_are_deleted() {
     let ended = harness.finalized(1, FinalizationKind::Abort, None);
     assert!(ended.ends_with("release slots\ndelete the folder\n"), "{ended}");
     let emptied = |harness: &mut Harness| {
-        let gone = StorageAnswer::Deleted(Garbage::Folder);
+        let gone = StorageResponse::Deleted(Garbage::Folder);
         harness.step(JobMasterEvent::StorageAnswered(gone))
     };
     assert_eq!(emptied(&mut harness), "", "another time, for what is written late");

@@ -10,7 +10,7 @@ use tidemill_model::restart::RestartStrategy;
 use super::checkpoints::{ALL, SECOND, checkpointed, last_snapshot};
 use super::{FinalizationKind, FinalizationReport, Harness, JobMasterEvent};
 use crate::engine::fixture::{failure, finished, spec, task_manager};
-use crate::engine::leader::job_master::StorageAnswer;
+use crate::engine::leader::job_master::StorageResponse;
 use crate::engine::leader::message::JobReport;
 
 /// The pause of the fixture's restart strategy, which allows three restarts.
@@ -71,7 +71,7 @@ fn commit_is_retried_at_least_five_times() {
     assert!(given_up.ends_with("release slots\nlist files\n"), "{given_up}");
     let checkpoints = harness.master.job().checkpoints.completed.values();
     let files: Vec<String> = checkpoints.flat_map(CompletedCheckpoint::paths).map(str::to_owned).collect();
-    let listing = || JobMasterEvent::StorageAnswered(StorageAnswer::Listed(files.clone()));
+    let listing = || JobMasterEvent::StorageAnswered(StorageResponse::Listed(files.clone()));
     assert_eq!(harness.step(listing()), "", "nothing is deleted");
     assert_eq!(harness.tick_after(SECOND * 2), "list files\n");
     assert_eq!(harness.step(listing()), "ended\n", "nothing is deleted");

@@ -5,7 +5,7 @@ use tidemill_model::savepoint::description;
 
 use super::checkpoints::{ALL, SECOND, checkpointed};
 use super::{Harness, JobMasterAction, JobMasterEvent, describe};
-use crate::engine::leader::job_master::StorageAnswer;
+use crate::engine::leader::job_master::StorageResponse;
 use crate::engine::replicated::Garbage;
 
 impl Harness {
@@ -26,7 +26,7 @@ impl Harness {
 
 fn described(id: u64, outcome: Result<(), &str>) -> JobMasterEvent {
     let outcome = outcome.map_err(str::to_owned);
-    JobMasterEvent::StorageAnswered(StorageAnswer::Described(CheckpointId(id), outcome))
+    JobMasterEvent::StorageAnswered(StorageResponse::Described(CheckpointId(id), outcome))
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn metadata_is_deleted_with_its_checkpoint() {
     harness.tick_after(SECOND);
     assert_eq!(harness.complete_inline(2), "propose notified 2\ndelete 1/_metadata\n");
     let gone = Garbage::Files(vec![description(CheckpointId(1))]);
-    let gone = harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(gone)));
+    let gone = harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Deleted(gone)));
     assert_eq!(gone, "", "nothing replicated says that it was there");
 }
 

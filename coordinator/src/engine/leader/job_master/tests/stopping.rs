@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::checkpoints::{ALL, SECOND, checkpointed};
 use super::{CommandBody, Harness, JobMasterEvent, JobState, Response};
 use crate::engine::leader::checkpoint_coordinator::SavepointLease;
-use crate::engine::leader::job_master::StorageAnswer;
+use crate::engine::leader::job_master::StorageResponse;
 use crate::engine::replicated::{Garbage, TerminalJobStatus};
 
 const SAVEPOINT_WANTED: JobMasterEvent = JobMasterEvent::SavepointWanted { newer_than: None };
@@ -114,7 +114,7 @@ fn savepoint_is_retained_until_its_copy_completes() {
     harness.step(SAVEPOINT_WANTED);
     harness.complete(2);
     let gone = ["1/_metadata", "1/0-0", "1/0-1", "1/1-0", "1/1-1"].map(str::to_owned).to_vec();
-    harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(Garbage::Files(gone))));
+    harness.step(JobMasterEvent::StorageAnswered(StorageResponse::Deleted(Garbage::Files(gone))));
     let copy =
         |time| JobMasterEvent::SavepointKept(SavepointLease { copy: Uuid::nil(), checkpoint: CheckpointId(2), time });
     harness.step(copy(SECOND * 30));

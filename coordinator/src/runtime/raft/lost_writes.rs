@@ -18,9 +18,9 @@ use super::storage::{Storage, WeakStorage};
 
 const STANDINGS: &str = "standings";
 
-/// The replica that has lost writes.
+/// Says which replica has lost acknowledged writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RolledBackReplica {
+pub(super) enum ReplicaLostWritesError {
     /// This replica: a peer knows of an earlier run's writes that it lacks.
     Own(WriteCountRegression),
     /// This process: its machine was rolled back to an earlier image.
@@ -49,20 +49,20 @@ impl std::fmt::Display for WriteCountRegression {
 
 /// Durable write counts of this replica and its peers.
 #[derive(Clone)]
-pub(super) struct WriteCounts {
+pub(super) struct DurableWriteTracker {
     node: NodeId,
     run: u64,
     storage: WeakStorage,
     known: Arc<Mutex<BTreeMap<NodeId, DurableWriteCount>>>,
 }
 
-impl std::fmt::Debug for WriteCounts {
+impl std::fmt::Debug for DurableWriteTracker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Standings").field("node", &self.node).field("run", &self.run).finish_non_exhaustive()
+        f.debug_struct("DurableWriteTracker").field("node", &self.node).field("run", &self.run).finish_non_exhaustive()
     }
 }
 
-impl WriteCounts {
+impl DurableWriteTracker {
     /// Loads the peers' standings and starts a new run with a synced write.
     pub(super) async fn begin(storage: &Storage, node: NodeId) -> io::Result<Self> {
         let known = storage.get::<BTreeMap<NodeId, DurableWriteCount>>(STANDINGS, STANDINGS)?.unwrap_or_default();
@@ -96,7 +96,7 @@ impl WriteCounts {
         from: NodeId,
         leader: Option<NodeId>,
         told: &BTreeMap<u64, pb::Standing>,
-    ) -> Result<(), RolledBackReplica> {
+    ) -> Result<(), ReplicaLostWritesError> {
         let mut changed = false;
         let mut known = self.known();
         for (&node, &pb::Standing { run, writes }) in told {
@@ -104,8 +104,8 @@ impl WriteCounts {
             let told = DurableWriteCount { run, writes };
             if node == self.node {
                 match self.own().and_then(|own| own.falls_short_of(told)) {
-                    Some(shortfall) if run == self.run => return Err(RolledBackReplica::Rewound(shortfall)),
-                    Some(shortfall) => return Err(RolledBackReplica::Own(shortfall)),
+                    Some(shortfall) if run == self.run => return Err(ReplicaLostWritesError::Rewound(shortfall)),
+                    Some(shortfall) => return Err(ReplicaLostWritesError::Own(shortfall)),
                     None => continue,
                 }
             }
@@ -116,7 +116,7 @@ impl WriteCounts {
             // Messages of the same run may be reordered.
             let other_run = before.filter(|before| node == from && before.run != run);
             if let Some(shortfall) = other_run.and_then(|before| told.falls_short_of(before)) {
-                return Err(RolledBackReplica::Peer(shortfall));
+                return Err(ReplicaLostWritesError::Peer(shortfall));
             }
             if before.is_none_or(|before| before.writes < writes) {
                 known.insert(node, told);
@@ -159,9 +159,9 @@ mod tests {
     const PEER: NodeId = NodeId(2);
     const THIRD: NodeId = NodeId(3);
 
-    async fn begin(dir: &TempDir) -> (Storage, WriteCounts) {
+    async fn begin(dir: &TempDir) -> (Storage, DurableWriteTracker) {
         let storage = Storage::create(dir.path(), ClusterId(Uuid::nil()), OWN).expect("a fresh folder, or its own");
-        let standings = WriteCounts::begin(&storage, OWN).await.expect("writable");
+        let standings = DurableWriteTracker::begin(&storage, OWN).await.expect("writable");
         (storage, standings)
     }
 
@@ -192,10 +192,13 @@ mod tests {
         assert_eq!(standings.hear(PEER, None, &told(OWN, 7, own.writes - 1)), Ok(()));
         let short = |had| WriteCountRegression { has: own.writes, had };
         for writes in [own.writes, own.writes + 1] {
-            assert_eq!(standings.hear(PEER, None, &told(OWN, 7, writes)), Err(RolledBackReplica::Own(short(writes))));
+            assert_eq!(
+                standings.hear(PEER, None, &told(OWN, 7, writes)),
+                Err(ReplicaLostWritesError::Own(short(writes)))
+            );
         }
         let rewound = standings.hear(PEER, None, &told(OWN, own.run, own.writes + 1));
-        assert_eq!(rewound, Err(RolledBackReplica::Rewound(short(own.writes + 1))));
+        assert_eq!(rewound, Err(ReplicaLostWritesError::Rewound(short(own.writes + 1))));
     }
 
     #[tokio::test]
@@ -212,7 +215,7 @@ mod tests {
 
         let (_storage, standings) = begin(&dir).await;
         let older = standings.hear(PEER, None, &told(PEER, 6, 119));
-        assert_eq!(older, Err(RolledBackReplica::Peer(WriteCountRegression { has: 119, had: 120 })));
+        assert_eq!(older, Err(ReplicaLostWritesError::Peer(WriteCountRegression { has: 119, had: 120 })));
         assert_eq!(standings.hear(PEER, None, &told(PEER, 6, 121)), Ok(()), "it was only started again");
         assert_eq!(standings.hear(PEER, None, &BTreeMap::new()), Ok(()), "an earlier release");
     }
