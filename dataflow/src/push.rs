@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn panic_message_shows_a_consumed_record_only_if_small_and_heap_free() {
+    fn panic_message_shows_a_moved_record_only_if_small_and_without_heap_data() {
         fn record_of<T: Clone + Serialize>(record: T) -> Option<String> {
             let operator: OperatorName = OperatorName::new("operator");
             let user_code = |_: T| std::panic::resume_unwind(Box::new("on purpose"));

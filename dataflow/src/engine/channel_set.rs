@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn search_crosses_64_bit_word_boundaries() {
+    fn next_channel_is_found_across_bitset_words() {
         let mut set = ChannelSet::all(130);
         (1..129).filter(|channel| *channel != 64).for_each(|channel| set.remove(channel));
         assert_eq!(

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn extra_credits_are_temporary() {
+    fn lent_credits_are_not_granted_again_after_use() {
         let mut producer = SenderCredits::new(CHANNEL);
         let mut consumer = ReceiverCredits::new(CHANNEL);
         for sequence in 0..8 {
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn release_on_an_empty_channel_returns_no_credit() {
+    fn receiver_grants_no_credit_before_it_receives_data() {
         let mut consumer = ReceiverCredits::new(CHANNEL);
         assert_eq!([(); 8].map(|()| consumer.release()), [None; 8]);
     }

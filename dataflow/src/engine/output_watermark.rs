@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_final_watermarks_wait_for_the_end_of_input() {
+    fn finishing_source_defers_watermarks_to_the_end_of_input() {
         let mut watermark = OutputWatermark::default();
         assert_eq!(
             passed(&mut watermark, &[Watermark(1), Ending, Watermark(5), Watermark(END_OF_TIME)]),

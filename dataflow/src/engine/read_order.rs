@@ -75,14 +75,14 @@ mod tests {
     }
 
     #[test]
-    fn channels_take_turns_unless_a_lagging_channel_has_input() {
+    fn channels_take_turns_unless_one_with_a_lagging_watermark_has_input() {
         assert_eq!(turns(6, &[], &[]), "012012");
         assert_eq!(turns(6, &[1], &[1]), "020202");
         assert_eq!(turns(6, &[1], &[0, 1, 2]), "");
     }
 
     #[test]
-    fn a_lagging_channel_comes_first_and_starves_no_other() {
+    fn lowest_watermark_channel_is_preferred_but_starves_no_other() {
         assert_eq!(turns(24, &[1], &[]), "111111101111111111111112");
     }
 }

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn unbounded_range_ends_at_the_largest_number() {
+    fn unbounded_sequence_ends_without_overflowing_u64() {
         let mut share = Share::new(u64::MAX - 3..u64::MAX, 1, 2);
         assert_eq!(share.take(10).map(|run| run.numbers().collect()), Some(vec![u64::MAX - 2]));
         assert_eq!(share.take(10), None);

@@ -317,7 +317,7 @@ mod tests {
 
     /// Durable bytes: a change here is a new version of the format.
     #[test]
-    fn the_format_of_an_index_does_not_change() {
+    fn snapshot_index_encoding_is_stable() {
         let bytes = index().encode().unwrap();
         expect!["02000505636f756e740473756d73010375363400000107090102ac02effdb6f50d05636f756e74066f66667365740001010202ac02effdb6f50d05636f756e7406636f756e74730000020300062473746f726500000304010a3030303030382e7373740102ac02effdb6f50d05636f756e7404706172740001040102ac02effdb6f50d010102ac02effdb6f50d"].assert_eq(&hex(&bytes));
         assert_eq!(SnapshotIndex::decode(&bytes).unwrap(), index());
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_and_another_version_are_errors() {
+    fn truncated_index_or_unknown_version_is_refused() {
         let bytes = index().encode().unwrap();
         for length in 0..bytes.len() {
             assert!(matches!(SnapshotIndex::decode(&bytes[..length]), Err(Error::Damaged)));

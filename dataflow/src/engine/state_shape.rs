@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn only_same_typed_value_states_are_convertible() {
+    fn value_state_restores_as_reducing_state_only_with_the_same_type() {
         let of = StateShape::of;
         assert!(of(StateKind::Value).becomes(&of(StateKind::Value), false));
         assert!(of(StateKind::Value).becomes(&of(StateKind::Reducing), true));

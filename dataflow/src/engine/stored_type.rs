@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moved_type_keeps_its_name_inside_other_types() {
+    fn moved_type_keeps_its_stored_name_as_a_type_parameter() {
         assert_eq!(
             stored_name("(shop::Order<tidemill_dataflow::files::FileSplit>, [alloc::moved::Vec<u8>; 2])"),
             "(shop::Order<tidemill_dataflow::runtime::source::files::FileSplit>, [alloc::vec::Vec<u8>; 2])"
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn unpinned_type_names_are_stored_unchanged() {
+    fn type_names_without_a_fixed_alias_are_stored_unchanged() {
         let similar = ["shop::PartsState", "shop::tidemill_dataflow::Share", "tidemill_dataflow::a::Shares"];
         for name in similar.into_iter().chain(["", "()", "value with time to live", "läden::main::{{closure}}::Größe"])
         {

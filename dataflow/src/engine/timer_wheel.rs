@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_are_due_as_in_an_ordered_map_at_every_scale() {
+    fn timer_wheel_agrees_with_an_ordered_map_for_short_and_long_delays() {
         for seed in 0..200 {
             let mut random = fastrand::Rng::with_seed(seed);
             let mut limit = random.choice([i64::MIN, -100, 1_700_000_000_000, i64::MAX - 5_000]).unwrap();

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_of_many_keys_at_one_time_stay_together() {
+    fn timers_with_equal_time_and_hash_are_kept_once_per_key() {
         let mut timers = TimerQueue::default();
         for key in 0..1_000 {
             timers.set(7, KeyHash(7), key);

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn member_too_far_ahead_waits_for_the_slowest() {
+    fn source_too_far_ahead_waits_for_the_slowest() {
         let (mut group, fast, slow) = group_of_two();
         assert_eq!(group.pace(fast, 10), ReadPermission::Go, "no member is ahead");
         assert_eq!(group.advance(slow, 0), []);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_members_are_ignored_until_they_resume() {
+    fn idle_source_pauses_no_other_until_it_is_active_again() {
         let (mut group, fast, slow) = group_of_two();
         assert_eq!(group.advance(slow, 0), []);
         assert_eq!(group.advance(fast, 100), []);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn last_member_of_a_group_never_waits() {
+    fn paused_sources_resume_as_slower_ones_leave_the_group() {
         let mut group = WatermarkGroup::default();
         let [lowest, middle, highest] = [(); 3].map(|()| group.join());
         for (member, watermark) in [(lowest, 0), (middle, 50), (highest, 100)] {

@@ -176,7 +176,7 @@ fn deploying_an_unknown_subtask_fails_with_a_graph_mismatch() {
 }
 
 #[test]
-fn a_restart_publishes_its_own_output_and_leaves_no_part_behind() {
+fn restart_publishes_and_leaves_no_files_of_the_failed_attempt() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("out");
     {

@@ -43,7 +43,7 @@ fn sinks_that_would_write_over_each_other_are_refused() {
 }
 
 #[test]
-fn sinks_with_linked_equal_paths_are_refused() {
+fn sinks_sharing_a_path_through_a_symlink_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join("a")).unwrap();
     std::os::unix::fs::symlink("a", folder.path().join("b")).unwrap();
@@ -55,7 +55,7 @@ fn sinks_with_linked_equal_paths_are_refused() {
 }
 
 #[test]
-fn non_rolling_file_sinks_of_an_unbounded_job_are_listed() {
+fn file_sinks_that_never_publish_in_an_unbounded_job_are_detected() {
     let unseen = |sinks| files(sinks).unwrap().unseen_outputs().map(|(sink, _)| sink.to_owned()).collect::<Vec<_>>();
     assert_eq!(unseen(&[("/a", false), ("/b", true)]), [""; 0]);
     let of_all_sources = unseen(&[("/a", false), ("/b", true), ("/endless", true)]);
@@ -64,7 +64,7 @@ fn non_rolling_file_sinks_of_an_unbounded_job_are_listed() {
 }
 
 #[test]
-fn process_local_paths_are_detected() {
+fn stdin_and_fd_paths_are_refused_as_cluster_inputs() {
     let reads = |path: &str| {
         let mut builder = FlowBuilder::new(Counters::default());
         let vertex = builder.add_vertex(1);
@@ -84,7 +84,7 @@ fn process_local_paths_are_detected() {
 }
 
 #[test]
-fn link_targets_do_not_change_the_fingerprint() {
+fn symlinked_output_path_keeps_the_graph_fingerprint() {
     let folder = tempfile::tempdir().unwrap();
     let link = folder.path().join("latest");
     let overwriting = || {

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn message_round_trips_before_the_end_of_stream() {
+    fn message_round_trips_and_a_clean_eof_is_no_error() {
         let mut bytes = Vec::new();
         write(&mut bytes, &answer(), 100).expect("fits");
         let mut stream = &bytes[..];

@@ -293,7 +293,7 @@ fn a_broken_connection_ends_every_channel_on_both_sides() {
 }
 
 #[test]
-fn closing_one_network_ends_the_channels_of_the_other() {
+fn closing_an_executors_network_ends_its_peers_channels() {
     let pair = ExecutorPair::new(2);
     let (mut sender, receiver) = pair.open(channel(0, 1));
     send(&mut sender, batch(1));

@@ -352,7 +352,7 @@ fn finished_attempt_with_an_oversized_collect_result_fails() {
 }
 
 #[test]
-fn relative_path_is_refused_without_the_clients_folder() {
+fn relative_path_fails_if_the_clients_working_directory_is_missing() {
     let built = |input: &str| {
         let mut builder = FlowBuilder::new(Counters::default());
         let vertex = builder.add_vertex(1);

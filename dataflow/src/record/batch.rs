@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_batches_of_large_records_shrink() {
+    fn batch_capacity_shrinks_as_record_size_grows() {
         let limit = crate::engine::width::ChannelCount(2).batch_bytes(None);
         assert_eq!(learned_capacity::<String>(limit, 30), 1365);
         assert_eq!(learned_capacity::<String>(limit, 10_000), 104);

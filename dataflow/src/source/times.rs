@@ -164,7 +164,7 @@ mod tests {
     use crate::function::BoundedOutOfOrderness;
 
     #[test]
-    fn higher_parallelism_emits_fewer_watermarks_per_split() {
+    fn record_count_watermarks_get_rarer_as_parallelism_grows() {
         let generator = BoundedOutOfOrderness::new(Duration::ZERO);
         let times = WithTimes::new(
             |time: &Timestamp| *time,

@@ -333,7 +333,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn key_of_another_key_group_is_an_error() {
+    fn decoding_a_key_in_the_wrong_key_group_fails() {
         let mut table = KeyedTable::<u32, u8>::of(&KeyGroupRange::of(SubtaskIndex(0), 1, 16), 16);
         (0..100u32).for_each(|key| table.put(key.key_hash(), &key, 1));
         for (section, _) in sections(table.freeze().as_ref(), ValueEncoding::Described, 16) {

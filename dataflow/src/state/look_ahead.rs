@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefetch_uses_the_table_of_each_key() {
+    fn prefetched_slots_match_direct_lookups_across_hash_tables() {
         let hashes: Vec<_> = (0..200u32).map(|key| key.key_hash()).collect();
         let mut tables = [Table::new(), Table::new()];
         hashes.iter().enumerate().for_each(|(index, hash)| tables[index % 3 % 2].put(*hash, index, ()));

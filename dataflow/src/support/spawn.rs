@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn thread_holds_its_wait_group_until_its_resources_close() {
+    fn thread_drops_its_resources_before_leaving_its_wait_group() {
         for panics in [false, true] {
             let (seen, closed) = bounded(1);
             let witness = WaitGroupDropProbe { threads: WaitGroup::new(), seen };

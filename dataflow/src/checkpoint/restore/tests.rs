@@ -54,7 +54,7 @@ fn kept(shape: Option<StateShape>, types: &[&str], form: ValueEncoding) -> Previ
 }
 
 #[test]
-fn state_of_another_kind_is_refused() {
+fn restoring_list_state_as_another_kind_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap();
     let storage = storage.job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap());

@@ -98,7 +98,7 @@ fn superseded_checkpoints_are_not_written() {
 }
 
 #[test]
-fn aborted_checkpoints_queued_snapshot_is_not_written() {
+fn abort_discards_the_checkpoints_queued_snapshot() {
     let subtask = Subtask::new().checkpoint(1).checkpoint(2);
     assert_eq!(subtask.hears(WriterCommand::Aborted(CheckpointId(1))).acknowledged(5), [2]);
 }

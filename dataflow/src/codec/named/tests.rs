@@ -43,7 +43,7 @@ fn self_describing_encoding_is_stable() {
 }
 
 #[test]
-fn self_describing_types_decode_as_from_json() {
+fn self_describing_encoding_decodes_to_the_same_json_value() {
     let text = serde_json::to_value([Status::Open, Status::Paid { cents: 5 }, Status::Sent(Some(Some(1)))]).unwrap();
     let bytes = encode(&[Status::Open, Status::Paid { cents: 5 }, Status::Sent(Some(Some(1)))], Vec::new()).unwrap();
     assert_eq!(decode::<Value>(&bytes).unwrap(), text);

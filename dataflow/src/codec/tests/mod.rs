@@ -148,7 +148,7 @@ fn state_round_trips_through_rocksdb() {
 }
 
 #[test]
-fn subtask_values_round_trip() {
+fn operator_state_values_round_trip() {
     types::plain(&mut SubtaskRoundTrip);
     types::described(&mut SubtaskRoundTrip);
 }

@@ -38,7 +38,7 @@ impl Serialize for EvenOnlyNumber {
 }
 
 #[test]
-fn one_unserializable_value_does_not_affect_others() {
+fn encoding_fails_per_value_and_not_for_the_whole_type() {
     check::<EvenOnlyNumber>().unwrap();
     assert_eq!(decode::<EvenOnlyNumber>(&encode(&vec![EvenOnlyNumber(2)]).unwrap()).unwrap(), [EvenOnlyNumber(2)]);
     let error = encode(&vec![EvenOnlyNumber(1)]).unwrap_err().to_string();

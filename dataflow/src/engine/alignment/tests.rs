@@ -52,7 +52,7 @@ fn at_least_once_barriers_block_no_channel() {
 }
 
 #[test]
-fn a_newer_barrier_ends_the_wait_for_an_older_one() {
+fn newer_barrier_aborts_an_older_barriers_alignment() {
     let mut alignment = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     assert_eq!(alignment.step(1, Barrier(2)), vec![]);
@@ -99,7 +99,7 @@ fn a_gate_is_idle_when_all_its_channels_are() {
 }
 
 #[test]
-fn ended_input_emits_no_final_watermark_while_another_is_idle() {
+fn idle_channel_holds_back_the_final_watermark() {
     let mut alignment = GateAlignment::new(3, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Idle), vec![]);
@@ -188,7 +188,7 @@ fn aborted_checkpoint_has_no_in_flight_data() {
 }
 
 #[test]
-fn ended_input_takes_no_unaligned_snapshot() {
+fn ended_gate_starts_no_unaligned_snapshot() {
     let mut alignment = GateAlignment::new(1, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 0);
     assert_eq!(alignment.step(0, EndOfInput), vec![EndOfInput]);
@@ -299,7 +299,7 @@ impl GateModel {
 }
 
 #[test]
-fn snapshot_has_each_pre_barrier_record_once_in_any_order() {
+fn pre_barrier_records_are_snapshotted_once_in_every_interleaving() {
     use Element::{Control as Said, Record};
     let barrier = [Record(0), Said(Barrier(1)), Record(10)];
     for end in [Barrier(1), EndOfInput] {

@@ -57,7 +57,7 @@ fn barriers_and_idleness_wait_for_earlier_records_in_both_modes() {
 }
 
 #[test]
-fn control_event_is_emitted_at_once_if_no_record_is_pending() {
+fn watermark_is_emitted_at_once_if_no_async_call_is_pending() {
     let mut pending = PendingCalls::new(OutputOrder::Unordered, 1);
     pending.control(ControlElement::Watermark(1));
     assert_eq!(drain(&mut pending), [watermark(1)]);

@@ -122,7 +122,7 @@ fn source_paused_by_watermark_alignment_can_be_cancelled() {
 }
 
 #[test]
-fn aligned_source_resumes_when_its_peer_ends() {
+fn source_paused_by_watermark_alignment_resumes_when_the_slow_one_ends() {
     let flow = slow_and_fast();
     let deployment = deployment(&flow, AttemptNumber(0));
     let slow = readers(&flow, &deployment, "Slow");

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fallback_rename_never_overwrites_and_resumes() {
+    fn non_atomic_rename_never_overwrites_and_can_be_retried() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
         let taken = |from: &str, to: &str| rename_in_steps(&path(from), &path(to)).map_err(errno);

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn uploads_and_uncommitted_files_are_skipped() {
+    fn partial_uploads_and_uncommitted_spark_files_are_skipped() {
         let folder =
             folder(&["up/a", "up/b._COPYING_", "up/c.tmp", "up/_kind=x/d", "spark/a", "spark/b", "delta/_delta_log/0"]);
         assert_eq!(names(folder.path(), &["up"]), ["up/_kind=x/d", "up/a", "up/c.tmp"]);

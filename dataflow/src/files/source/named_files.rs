@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn file_with_a_new_inode_counts_as_read_only_after_a_restore() {
+    fn changed_inode_marks_a_file_as_changed_except_after_a_restore() {
         let mut seen = DiscoveredFiles::default();
         seen.remember(&[file("a", 1, 10)], 0);
         let mut copy = file("a", 2, 10);

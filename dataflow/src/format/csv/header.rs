@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn column_matches_only_an_unambiguous_field() {
+    fn header_matching_ignores_case_only_if_unambiguous() {
         assert_eq!(of("Item, COUNT ,other", &["item", "count"]).unwrap(), "item|count|other");
         assert_eq!(of("Item,item", &["item"]).unwrap(), "Item|item", "one has the very name");
         assert_eq!(of("ID,id ,x", &["Id", "x"]).unwrap(), "ID|id |x", "both could be meant");

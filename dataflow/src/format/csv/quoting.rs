@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn record_boundaries_are_stable_as_text_grows() {
+    fn truncated_text_never_yields_a_wrong_record_end() {
         let text = "a\u{a6}\"b\n\u{a5}\"\"\"\u{a6}c\r\nd".as_bytes();
         let quoting = QuotingRules { delimiter: '\u{a6}' };
         let whole = quoting.extent(text, true);

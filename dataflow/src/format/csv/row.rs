@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn trailing_empty_fields_are_added_or_dropped() {
+    fn row_is_padded_or_trimmed_of_empty_fields_to_the_column_count() {
         let mut row = Row::default();
         row.cut("a,,b,,", QuotingRules { delimiter: ',' }).unwrap();
         row.fit(2);

@@ -48,7 +48,7 @@ fn headed() -> CsvLines {
 }
 
 #[test]
-fn a_header_names_fields_in_any_order_and_in_errors() {
+fn columns_are_matched_by_header_name_and_named_in_errors() {
     let ann = Person { name: "Ann".into(), age: Some(30) };
     assert_eq!(read(&headed(), "age,name\n30,Ann"), Ok(vec![ann.clone()]));
     assert_eq!(read(&headed(), "\n Age ,NAME,\n30,Ann,"), Ok(vec![ann]));
@@ -114,7 +114,7 @@ fn local_number_date_and_boolean_formats_are_read() {
 }
 
 #[test]
-fn invalid_value_error_has_column_and_helpful_option() {
+fn invalid_value_error_names_the_column_and_a_remedy() {
     let error = read::<Order>(&headed(), "item,price\ntea,\"1,5\"").unwrap_err();
     assert_eq!(error, "\"price\": invalid float literal: \"1,5\"; for a decimal comma, call decimal_comma(true)");
     let error = read::<Order>(&headed(), "item,paid\ntea,18.12.2026").unwrap_err();

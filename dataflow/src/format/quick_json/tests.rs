@@ -87,7 +87,7 @@ fn mutated_json_parses_as_in_serde_json() {
 }
 
 #[test]
-fn ignored_errors_and_deep_nesting_fall_back_to_serde_json() {
+fn lenient_fields_and_deep_nesting_parse_as_in_serde_json() {
     for lenient in ["300", "\"a\"", "[1]", "1.5", "01", ""] {
         compare::<Record>(&format!(r#"{{"lenient":{lenient},"small":1}}"#));
     }

@@ -31,7 +31,7 @@ fn answer(dialler: &TcpStream) -> Answer {
 }
 
 #[test]
-fn two_executors_exchange_records_over_the_agents_ports() {
+fn executors_exchange_records_over_task_manager_data_ports() {
     const NUMBERS: u64 = 200_000;
     let flow = greatest(4, Some(NUMBERS));
     let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));

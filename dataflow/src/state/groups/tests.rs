@@ -188,7 +188,7 @@ fn write_after_a_finished_snapshot_copies_nothing() {
 }
 
 #[test]
-fn overlapping_snapshot_sees_intermediate_changes() {
+fn concurrent_snapshots_each_see_the_state_at_their_start() {
     let mut groups = groups();
     let all = keys().take(20_000).collect::<Vec<_>>();
     all.iter().for_each(|key| put(&mut groups, *key, 1));

@@ -58,7 +58,7 @@ fn stored(frozen: &dyn KeyedStateSnapshot, layout: &PaneLayout, passed: i64) -> 
 }
 
 #[test]
-fn windows_combine_their_panes_during_snapshots() {
+fn window_results_are_correct_while_a_snapshot_shares_their_panes() {
     for keys in [10, 5000] {
         for (size, slide, lateness) in [(10, 10, 0), (10, 2, 0), (10, 4, 0), (10, 2, 5)] {
             let mut tables = tables(size, slide, lateness);

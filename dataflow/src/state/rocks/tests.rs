@@ -214,7 +214,7 @@ fn snapshot_defers_rocksdb_writes_to_its_async_phase() {
 }
 
 #[test]
-fn frozen_store_is_immutable_and_deletes_its_files() {
+fn store_snapshot_is_immutable_and_deletes_its_files_on_drop() {
     let folder = TempDir::new().unwrap();
     let all = range(0, 1);
     let path = folder.path().join("state");
@@ -340,7 +340,7 @@ impl Serialize for SerializationCounter {
 }
 
 #[test]
-fn a_key_that_outgrows_the_memory_is_not_written_with_every_batch() {
+fn hot_value_larger_than_the_cache_is_not_written_with_every_batch() {
     const BATCHES: u32 = 1_000;
     let test = TestStore::of_groups(GROUPS);
     let mut table = test.table::<u64, SerializationCounter>("texts");

@@ -212,7 +212,7 @@ fn disk_tables_agree_with_a_map_across_backend_changes() {
 }
 
 #[test]
-fn byte_table_reads_once_per_batch_and_writes_changes() {
+fn serialized_table_reads_each_key_once_per_batch_and_keeps_updates() {
     let mut table = BytesTable::<u64>::new();
     let keys: Vec<_> = (0..10u64).map(|key| (key.key_hash(), key)).collect();
     for _ in 0..3 {

@@ -76,7 +76,7 @@ fn keys_with_one_hash_are_told_apart() {
 }
 
 #[test]
-fn retain_removes_all_rejected_keys_at_any_budget() {
+fn incremental_retain_removes_all_rejected_keys_at_any_step_size() {
     for (mask, budget) in [(u64::MAX, 1), (u64::MAX, 7), (0x3f, 3), (0x3f, 1000)] {
         let mut table = Table::new();
         for key in 0..500u64 {

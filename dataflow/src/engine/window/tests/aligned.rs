@@ -9,7 +9,7 @@ fn sorted(mut fired: Vec<FiredWindow>) -> Vec<FiredWindow> {
 }
 
 #[test]
-fn panes_and_single_windows_agree_on_random_streams() {
+fn windows_agree_with_an_oracle_with_and_without_shared_panes() {
     let shapes = [
         (1, 1, 0),
         (10, 10, 0),
@@ -123,7 +123,7 @@ fn windows_at_the_edges_of_time_fire_and_expire() {
 }
 
 #[test]
-fn session_windows_leave_tumbling_window_state_unchanged() {
+fn session_operator_refuses_and_preserves_tumbling_window_state() {
     let mut tumbling = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     tumbling.add(1, 1);
     let session = WindowDefinition::new(Assigner::session(10).unwrap(), None, 0, PaneSharingMode::Panes).unwrap();
@@ -138,7 +138,7 @@ fn session_windows_leave_tumbling_window_state_unchanged() {
 }
 
 #[test]
-fn pane_fast_path_applies_if_no_contents_need_merging() {
+fn overlapping_windows_take_the_fast_path_only_with_shared_panes() {
     let fast = |size, slide, sharing| {
         let windowing =
             WindowDefinition::<i64>::new(Assigner::sliding(size, slide, 0).unwrap(), None, 0, sharing).unwrap();

@@ -36,7 +36,7 @@ fn consist_of(windowing: &WindowDefinition<i64>, others: &WindowDefinition<i64>)
 }
 
 #[test]
-fn resizing_merges_open_windows_into_new_ones_or_keeps_them() {
+fn new_window_size_merges_open_windows_only_if_their_boundaries_align() {
     let shapes =
         [(10, 10, 0), (20, 20, 0), (20, 20, 10), (20, 20, 5), (20, 10, 0), (30, 20, 0), (10, 20, 5), (60, 20, 0)];
     for (one, other) in shapes.into_iter().flat_map(|one| shapes.map(|other| (one, other))) {
@@ -94,7 +94,7 @@ fn unmergeable_contents_keep_their_old_windows() {
 }
 
 #[test]
-fn windows_with_added_lateness_expire() {
+fn raised_allowed_lateness_applies_to_open_windows() {
     let windowing = |lateness| {
         WindowDefinition::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, PaneSharingMode::Panes).unwrap()
     };

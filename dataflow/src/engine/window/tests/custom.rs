@@ -171,7 +171,7 @@ impl Trigger<i64> for RepeatingTrigger {
 }
 
 #[test]
-fn end_of_time_fires_only_existing_trigger_timers() {
+fn timer_set_during_the_final_watermark_does_not_fire() {
     let Driver { windowing, mut keys, now, mut effects } =
         Driver::of(Assigner::global(), Some(AnyTrigger::Custom(Arc::new(RepeatingTrigger))), 0);
     windowing.add(&mut keys, 1, 0, now, &mut effects);

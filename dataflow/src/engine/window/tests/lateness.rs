@@ -99,7 +99,7 @@ fn a_window_of_endless_lateness_is_kept_to_the_end_of_time() {
 }
 
 #[test]
-fn reset_watermark_revives_no_expired_window() {
+fn expired_window_stays_expired_when_the_watermark_restarts() {
     for mut driver in drivers(10, 5, 0) {
         driver.add(1, 2);
         driver.add(2, 7);

@@ -80,7 +80,7 @@ fn processing_time_trigger_keeps_firing_an_open_event_time_window() {
 }
 
 #[test]
-fn timer_of_the_other_time_domain_is_ignored() {
+fn event_time_window_ignores_processing_time_timers() {
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     driver.add(1, 3);
     driver.effects.timers.insert((TimeDomain::Processing, 9));
@@ -91,7 +91,7 @@ fn timer_of_the_other_time_domain_is_ignored() {
 }
 
 #[test]
-fn continuous_processing_time_trigger_fires_past_event_time_windows() {
+fn processing_time_trigger_repeats_until_the_watermark_ends_the_window() {
     let trigger = AnyTrigger::ContinuousProcessingTime(100);
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
     driver.processing_time(100_050);

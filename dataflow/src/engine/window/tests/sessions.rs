@@ -27,7 +27,7 @@ fn sessions_agree_with_an_oracle_on_random_streams() {
 }
 
 #[test]
-fn a_record_between_two_sessions_joins_them() {
+fn record_between_two_sessions_merges_them() {
     let mut driver = driver(10, 0);
     for (value, time) in [(1, 0), (2, 18), (3, 9)] {
         assert_eq!(driver.add(value, time), AddRecordOutcome::Kept);

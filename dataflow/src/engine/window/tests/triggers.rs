@@ -87,7 +87,7 @@ fn count_trigger_fires_at_the_count_and_not_the_window_end() {
 }
 
 #[test]
-fn counts_of_joined_sessions_add_up() {
+fn count_trigger_sums_the_counts_of_merged_sessions() {
     let mut driver = with(Assigner::session(10).unwrap(), AnyTrigger::Count(4), 0);
     for (value, time) in [(1, 0), (2, 1), (3, 18)] {
         driver.add(value, time);

@@ -81,7 +81,7 @@ fn later_attempt_continues_numbering_and_removes_leftovers() {
 }
 
 #[test]
-fn checkpoints_publish_parts_and_unknown_parts_are_removed() {
+fn restore_publishes_checkpointed_parts_and_removes_later_ones() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), Duration::from_secs(10));
     let job = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();

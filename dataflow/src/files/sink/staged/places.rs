@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn links_resolve_to_one_output_path() {
+    fn symlinked_output_paths_resolve_to_one_path() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().canonicalize().unwrap().join(name);
         fs::create_dir(path("a")).unwrap();

@@ -40,7 +40,7 @@ fn tree(folder: &Path) -> Vec<String> {
 }
 
 #[test]
-fn a_commit_publishes_its_attempt_only_and_may_be_repeated() {
+fn commit_is_idempotent_and_publishes_no_other_attempts_files() {
     for parts in [&["a"][..], &["a", "b"]] {
         let folder = tempfile::tempdir().unwrap();
         let output = output(folder.path(), false);
@@ -253,7 +253,7 @@ fn output_is_renamed_after_its_parts_are_synced() {
 }
 
 #[test]
-fn restart_without_checkpoints_removes_earlier_attempts() {
+fn restart_without_checkpoints_removes_the_subtasks_old_staged_files() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), false);
     let second = FIRST.next();

@@ -41,7 +41,7 @@ fn each_line_is_read_once_for_any_split_and_line_ending() {
 }
 
 #[test]
-fn reading_resumes_at_its_position() {
+fn line_reader_resumes_at_the_first_unread_line() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
     fs::write(&path, "one\ntwo\nthree\n").unwrap();

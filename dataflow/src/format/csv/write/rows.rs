@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn ambiguous_fields_are_quoted() {
+    fn fields_with_special_characters_are_quoted() {
         let row = |fields: &[&str]| file(PLAIN, &[fields.iter().map(|field| field.to_string()).collect::<Vec<_>>()]);
         assert_eq!(row(&["a", "b c", "", "d'e"]).unwrap(), "a,b c,,d'e\n");
         assert_eq!(row(&["a,b", "say \"hi\"", "\""]).unwrap(), "\"a,b\",\"say \"\"hi\"\"\",\"\"\"\"\n");
