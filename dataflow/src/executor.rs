@@ -21,7 +21,7 @@ use tidemill_model::savepoint::SavepointRestore;
 use tidemill_storage::LocalCopy;
 
 use self::subtask::run_subtask;
-use crate::checkpoint::{self, CheckpointConfig, CheckpointNotifications, SavepointSource, SnapshotWriter};
+use crate::checkpoint::{self, CheckpointConfig, CheckpointNotifications, OpenedSavepoint, SnapshotWriter};
 use crate::flow::Flow;
 use crate::network::Network;
 use crate::network::wiring::ChannelRegistry;
@@ -31,7 +31,7 @@ use crate::support::counter::on_behalf_of;
 use crate::support::mailbox::{Mail, TaskWaker};
 pub use crate::support::progress::ProgressMonitor;
 use crate::support::spawn::{TaskKind, spawn_awaited};
-use crate::support::watermark_group::{AlignedSubtask, SharedAlignmentGroup};
+use crate::support::watermark_group::{SharedAlignmentGroup, WatermarkAlignedSubtask};
 use crate::task::{TaskEnvironment, TaskResources};
 
 /// Capacity of a task's mailbox. It can be small, because one pending cancellation suffices.
@@ -76,7 +76,7 @@ struct PreparedTask {
     mailbox: Arc<Sender<Mail>>,
     mails: Receiver<Mail>,
     waker: TaskWaker,
-    aligned: Option<AlignedSubtask>,
+    aligned: Option<WatermarkAlignedSubtask>,
 }
 
 /// All subtasks of one job and one attempt number on one task manager.
@@ -100,7 +100,7 @@ pub struct Executor {
     writers: BTreeMap<AttemptNumber, SnapshotWriter>,
     /// The savepoint to restore until the job has a checkpoint.
     savepoint: Option<SavepointRestore>,
-    savepoint_source: Option<SavepointSource>,
+    savepoint_source: Option<OpenedSavepoint>,
     state: StateBackend,
     state_folder: PathBuf,
     state_memory_bytes: u64,
@@ -211,7 +211,7 @@ impl Executor {
         let waker = TaskWaker::new(&mailbox);
         let aligned = self.flow.alignment(attempt.vertex.vertex).map(|alignment| {
             let group = self.groups.entry((attempt.attempt, alignment.group.clone())).or_default();
-            AlignedSubtask::new(group, alignment.drift_max_ms, waker.clone())
+            WatermarkAlignedSubtask::new(group, alignment.drift_max_ms, waker.clone())
         });
         PreparedTask { attempt, mailbox, mails, waker, aligned }
     }

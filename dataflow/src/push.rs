@@ -75,9 +75,9 @@ fn set_blamed(operator: &OperatorName, record: impl FnOnce() -> Option<String>) 
 }
 
 /// A guard that records the operator during unwinding. Forgotten on normal return.
-struct UnwindGuard<'a>(&'a OperatorName);
+struct OperatorPanicGuard<'a>(&'a OperatorName);
 
-impl Drop for UnwindGuard<'_> {
+impl Drop for OperatorPanicGuard<'_> {
     #[cold]
     fn drop(&mut self) {
         set_blamed(self.0, || None);
@@ -89,7 +89,7 @@ impl Drop for UnwindGuard<'_> {
 /// The guard runs only during unwinding, where the record needs a landing pad anyway.
 #[inline(always)]
 pub(crate) fn blame<R>(operator: &OperatorName, user_code: impl FnOnce() -> R) -> R {
-    let guard = UnwindGuard(operator);
+    let guard = OperatorPanicGuard(operator);
     let result = operator.running(user_code);
     std::mem::forget(guard);
     result

@@ -11,7 +11,7 @@ use tidemill_model::key_group::KeyGroupRange;
 use tidemill_model::savepoint::SavepointRestore;
 use uuid::Uuid;
 
-use crate::checkpoint::{RestoreSourceKind, SavepointSource};
+use crate::checkpoint::{OpenedSavepoint, RestoreSourceKind};
 use crate::executor::checkpoint_failure;
 use crate::flow::Flow;
 use crate::network::NoNetwork;
@@ -29,7 +29,7 @@ use crate::task::{KeyedStateLocation, RestoreSource, TaskContext, TaskEnvironmen
 /// # Errors
 /// Returns the failure that the job would hit at start-up. It names the operator, the state, both types and the reason.
 pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(), Failure> {
-    let source = SavepointSource::open(restore).map_err(|error| checkpoint_failure(&error))?;
+    let source = OpenedSavepoint::open(restore).map_err(|error| checkpoint_failure(&error))?;
     for vertex in &flow.graph().vertices {
         let earlier = source.of(vertex).map_err(|error| checkpoint_failure(&error))?;
         if earlier.is_empty() {

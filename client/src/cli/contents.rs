@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use tidemill_dataflow::engine::snapshot::{SnapshotIndex, StateDataLocation, StateIndex};
+use tidemill_dataflow::engine::snapshot::{SnapshotIndex, StateDataLocation, StateIndexEntry};
 use tidemill_model::savepoint::Savepoint;
 
 use super::error::Error;
@@ -33,7 +33,7 @@ pub(super) async fn show(path: &str, as_json: bool) -> Result<ExitCode, Error> {
     let savepoint = folder.read_savepoint().await?;
     let mut operators = Vec::new();
     for vertex in &savepoint.vertices {
-        let mut states: Vec<(StateIndex, Option<u64>)> = Vec::new();
+        let mut states: Vec<(StateIndexEntry, Option<u64>)> = Vec::new();
         for subtask in &vertex.subtasks {
             let Some(handle) = subtask.0.first() else { continue };
             for state in SnapshotIndex::decode(&folder.read(handle).await?)?.states {
@@ -64,7 +64,7 @@ fn entries(content: &StateDataLocation) -> Option<u64> {
     }
 }
 
-fn state((index, entries): &(StateIndex, Option<u64>)) -> StateSummary {
+fn state((index, entries): &(StateIndexEntry, Option<u64>)) -> StateSummary {
     StateSummary {
         name: index.id.name.to_string(),
         entries: *entries,

@@ -1,6 +1,6 @@
 //! Lookup of sink transactions that are prepared but not known to be committed.
 
-use tidemill_dataflow::engine::snapshot::{FileIndex, SnapshotIndex, StateDataLocation};
+use tidemill_dataflow::engine::snapshot::{InProgressFileLocation, SnapshotIndex, StateDataLocation};
 use tidemill_dataflow::sink::{PendingTransaction, pending_transactions, writes_later};
 use tidemill_model::checkpoint::{RestoreFrom, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, JobId};
@@ -151,8 +151,8 @@ async fn of_subtask(
     let mut found = Vec::new();
     let index = index.map_err(|error| garbled(error.to_string()))?;
     for state in &index.states {
-        let (StateDataLocation::Value(location) | StateDataLocation::File(FileIndex { value: location, .. })) =
-            &state.content
+        let (StateDataLocation::Value(location)
+        | StateDataLocation::File(InProgressFileLocation { value: location, .. })) = &state.content
         else {
             continue;
         };

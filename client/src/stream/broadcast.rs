@@ -2,7 +2,7 @@
 
 use tidemill_dataflow::flow::UnkeyedPartitioning;
 use tidemill_dataflow::function::{
-    BroadcastProcess, BroadcastProcessFunction, Either, KeyedBroadcastProcessFunction, MainStreamKeySelector,
+    BroadcastProcess, BroadcastProcessFunction, Either, KeyedBroadcastProcessFunction, NonBroadcastKeySelector,
 };
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::{KeyedBroadcastProcess, Process};
@@ -259,7 +259,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, Q: Pipe> KeyedBroadcastConnectedStreams<P,
         let parallelism = environment.parallelism();
         let (vertex, operator) = environment.build(|builder| {
             let target = builder.add_vertex(parallelism);
-            builder.exchange_hashed(stream.vertex, stream.pipe, MainStreamKeySelector(selector.clone()), target);
+            builder.exchange_hashed(stream.vertex, stream.pipe, NonBroadcastKeySelector(selector.clone()), target);
             builder.exchange(broadcast.vertex, broadcast.pipe, target, UnkeyedPartitioning::Broadcast);
             let operator = builder.add_operator(target, "Keyed Broadcast Process", types);
             builder.mark_needs_time(operator);

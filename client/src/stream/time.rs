@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidemill_dataflow::engine::watermark_clock::WatermarkTiming;
 use tidemill_dataflow::flow::{self, WatermarkAlignment};
 use tidemill_dataflow::function::{BoundedOutOfOrderness, WatermarkGenerator};
-use tidemill_dataflow::operator::{AssignTimestamps, UntimedPipe};
+use tidemill_dataflow::operator::{AssignTimestamps, NoEventTimePipe};
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::source::{SourceTime, WithTimes};
 
@@ -357,6 +357,6 @@ impl<P: Pipe> DataStream<P> {
     /// # }
     /// ```
     pub fn without_event_time(self) -> DataStream<impl Pipe<Out = P::Out> + use<P>> {
-        self.then("Without Event Time", types::<P::Out, P::Out>(), |pipe, _| UntimedPipe(pipe))
+        self.then("Without Event Time", types::<P::Out, P::Out>(), |pipe, _| NoEventTimePipe(pipe))
     }
 }

@@ -36,7 +36,7 @@ use crate::state::{KeyedStateSnapshot, ValueSnapshot};
 pub(crate) use notices::CheckpointNotifications;
 pub(crate) use piece::{LocalFileRange, StagedSinkBytes};
 pub(crate) use restore::{PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots};
-pub(crate) use savepoint::SavepointSource;
+pub(crate) use savepoint::OpenedSavepoint;
 pub(crate) use text::CheckpointedFilePrefix;
 pub(crate) use writer::{SnapshotWriter, WriterCommand};
 

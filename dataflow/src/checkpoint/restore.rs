@@ -13,10 +13,11 @@ use tidemill_storage::JobStorage;
 
 use super::{Error, StateName, waiting_runtime};
 use crate::engine::snapshot::{
-    FileIndex, Location, SnapshotIndex, StateDataLocation, StateId, StateIndex, StateType, ValueEncoding,
+    ExpectedStateType, HandleByteRange, InProgressFileLocation, SnapshotIndex, StateDataLocation, StateId,
+    StateIndexEntry, ValueEncoding,
 };
 #[cfg(feature = "rocksdb")]
-use crate::engine::snapshot::{StoreIndex, StoredFile};
+use crate::engine::snapshot::{StoreFileList, StoredFile};
 use crate::engine::state_shape::StateShape;
 use crate::engine::stored_type::stored_names;
 use crate::record;
@@ -51,7 +52,7 @@ pub(crate) enum RestoreSourceKind {
     Sample,
 }
 
-struct Snapshot {
+struct OpenedSubtaskSnapshot {
     subtask: u32,
     /// The vertex's parallelism at the time of the snapshot.
     parallelism: u32,
@@ -61,7 +62,7 @@ struct Snapshot {
     read: RefCell<BTreeMap<u32, Bytes>>,
 }
 
-impl Snapshot {
+impl OpenedSubtaskSnapshot {
     /// Locates a state and checks it against `wanted`. Returns `None` if the snapshot lacks the state.
     ///
     /// # Errors
@@ -69,10 +70,10 @@ impl Snapshot {
     fn content(
         &self,
         id: &StateId,
-        wanted: StateType<'_>,
+        wanted: ExpectedStateType<'_>,
     ) -> Result<Option<(ValueEncoding, &StateDataLocation)>, Error> {
         let Some(state) = self.index.state(id) else { return Ok(None) };
-        let StateType { types, shape } = wanted;
+        let ExpectedStateType { types, shape } = wanted;
         let types = stored_names(types);
         let same_type = state.types.last() == types.last();
         if let (Some(old), Some(new)) = (&state.shape, shape)
@@ -98,7 +99,7 @@ impl Snapshot {
 /// Keyed state is read from all snapshots, by key group. Each non-keyed value goes to exactly one new subtask.
 pub(crate) struct RestoredSnapshots {
     storage: JobStorage,
-    snapshots: Vec<Snapshot>,
+    snapshots: Vec<OpenedSubtaskSnapshot>,
     subtask: u32,
     parallelism: u32,
     origin: RestoreSourceKind,
@@ -112,8 +113,8 @@ pub(crate) struct RestoredStateStore<'a> {
     pub(crate) range: KeyGroupRange,
     /// Each state's number within the store.
     pub(crate) states: BTreeMap<StateId, u32>,
-    pub(crate) index: &'a StoreIndex,
-    snapshot: &'a Snapshot,
+    pub(crate) index: &'a StoreFileList,
+    snapshot: &'a OpenedSubtaskSnapshot,
 }
 
 impl RestoredSnapshots {
@@ -130,7 +131,7 @@ impl RestoredSnapshots {
                 // The subtask had no state.
                 None => SnapshotIndex::default(),
             };
-            Ok(Snapshot { subtask, parallelism, index, handles, read: RefCell::default() })
+            Ok(OpenedSubtaskSnapshot { subtask, parallelism, index, handles, read: RefCell::default() })
         };
         let snapshots = earlier.into_iter().map(open).collect::<Result<_, Error>>()?;
         // Sampling skips state that needs a store.
@@ -165,7 +166,7 @@ impl RestoredSnapshots {
     }
 
     /// Returns whether this subtask inherits the snapshot's non-keyed values.
-    fn owns(&self, snapshot: &Snapshot) -> bool {
+    fn owns(&self, snapshot: &OpenedSubtaskSnapshot) -> bool {
         snapshot.subtask % self.parallelism.max(1) == self.subtask
     }
 
@@ -182,7 +183,7 @@ impl RestoredSnapshots {
     /// Counts the keys or timers of the states with this name, of any operator. `None` if no state has it.
     pub(crate) fn count(&self, name: &str) -> Option<u64> {
         let states = self.snapshots.iter().flat_map(|snapshot| &snapshot.index.states);
-        let count = |state: &StateIndex| {
+        let count = |state: &StateIndexEntry| {
             if let StateDataLocation::Keyed(groups) = &state.content {
                 Some(groups.iter().map(|group| group.keys).sum::<u64>())
             } else {
@@ -201,7 +202,7 @@ impl RestoredSnapshots {
     pub(crate) fn sections(
         &self,
         id: &StateId,
-        wanted: StateType<'_>,
+        wanted: ExpectedStateType<'_>,
         (range, max_parallelism): (&KeyGroupRange, u32),
         take: &mut dyn FnMut(&EncodedKeyGroup) -> Result<(), record::Error>,
     ) -> Result<(), Error> {
@@ -236,7 +237,7 @@ impl RestoredSnapshots {
 
     /// Builds the error for an undecodable state. For the described form, the error names the old and new types.
     pub(crate) fn unreadable(&self, id: &StateId, types: &[&str], source: crate::record::Error) -> Error {
-        let described = |state: &&StateIndex| state.form == ValueEncoding::Described;
+        let described = |state: &&StateIndexEntry| state.form == ValueEncoding::Described;
         let old = self.snapshots.iter().filter_map(|snapshot| snapshot.index.state(id)).find(described);
         let state = StateName(id.clone());
         match old {
@@ -251,9 +252,9 @@ impl RestoredSnapshots {
     #[cfg(feature = "rocksdb")]
     pub(crate) fn stores(&self, range: &KeyGroupRange, max_parallelism: u32) -> Vec<RestoredStateStore<'_>> {
         self.store_is_open.set(true);
-        let store = |snapshot: &'_ Snapshot| {
+        let store = |snapshot: &'_ OpenedSubtaskSnapshot| {
             let of = KeyGroupRange::of(SubtaskIndex(snapshot.subtask), snapshot.parallelism, max_parallelism);
-            let number = |state: &StateIndex| match state.content {
+            let number = |state: &StateIndexEntry| match state.content {
                 StateDataLocation::Stored(number) => Some((state.id.clone(), number)),
                 StateDataLocation::Keyed(_)
                 | StateDataLocation::Value(_)
@@ -305,7 +306,7 @@ impl RestoredSnapshots {
     }
 
     fn check_values(&self, id: &StateId, types: &[&str]) -> Result<(), Error> {
-        self.snapshots.iter().try_for_each(|snapshot| snapshot.content(id, StateType::value(types)).map(|_| ()))
+        self.snapshots.iter().try_for_each(|snapshot| snapshot.content(id, ExpectedStateType::value(types)).map(|_| ()))
     }
 
     /// Returns the inherited values without a type check, for callers that already know the type.
@@ -316,14 +317,15 @@ impl RestoredSnapshots {
     fn values_of<'a>(
         &self,
         id: &StateId,
-        snapshots: impl Iterator<Item = &'a Snapshot>,
+        snapshots: impl Iterator<Item = &'a OpenedSubtaskSnapshot>,
     ) -> Result<Vec<EncodedOperatorState>, Error> {
         let mut values = Vec::new();
         for snapshot in snapshots {
             match snapshot.index.state(id).map(|state| (state.form, &state.content)) {
                 Some((
                     form,
-                    StateDataLocation::Value(location) | StateDataLocation::File(FileIndex { value: location, .. }),
+                    StateDataLocation::Value(location)
+                    | StateDataLocation::File(InProgressFileLocation { value: location, .. }),
                 )) => {
                     values.push(EncodedOperatorState { form, bytes: self.read(snapshot, id, *location)? });
                 }
@@ -336,7 +338,7 @@ impl RestoredSnapshots {
         Ok(values)
     }
 
-    fn read(&self, snapshot: &Snapshot, id: &StateId, location: Location) -> Result<Bytes, Error> {
+    fn read(&self, snapshot: &OpenedSubtaskSnapshot, id: &StateId, location: HandleByteRange) -> Result<Bytes, Error> {
         if location.length == 0 {
             return Ok(Bytes::new());
         }

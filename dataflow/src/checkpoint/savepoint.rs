@@ -9,12 +9,12 @@ use super::{Error, PreviousSubtaskSnapshot, waiting_runtime};
 use crate::engine::snapshot::SnapshotIndex;
 
 #[derive(Clone)]
-pub(crate) struct SavepointSource {
+pub(crate) struct OpenedSavepoint {
     pub(crate) storage: JobStorage,
     savepoint: Savepoint,
 }
 
-impl SavepointSource {
+impl OpenedSavepoint {
     /// Reads the savepoint's metadata. Blocks until done.
     pub(crate) fn open(restore: &SavepointRestore) -> Result<Self, Error> {
         let storage = CheckpointStorage::open_savepoint(&restore.path)?.folder();

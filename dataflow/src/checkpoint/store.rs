@@ -12,7 +12,7 @@ use super::Error;
 use super::file::{CheckpointFile, INLINE_BYTES_MAX};
 use super::subtask::CheckpointFileRange;
 use crate::engine::snapshot::{
-    Location, StateDataLocation, StateId, StateIndex, StoreIndex, StoredFile, ValueEncoding,
+    HandleByteRange, StateDataLocation, StateId, StateIndexEntry, StoreFileList, StoredFile, ValueEncoding,
 };
 use crate::state::StoreFiles;
 
@@ -25,7 +25,7 @@ const TABLE: &str = ".sst";
 /// Prefixes of the other files that RocksDB needs: the manifest and the pointer to it.
 const MANIFEST: [&str; 2] = ["CURRENT", "MANIFEST-"];
 
-pub(super) struct StoredFiles {
+pub(super) struct UploadedStoreFiles {
     next_state: u32,
     files: Vec<(String, StateHandle)>,
 }
@@ -35,7 +35,7 @@ pub(super) async fn keep(
     files: &StoreFiles,
     base: Option<&BTreeMap<String, CheckpointFileRange>>,
     (file, vertex): (&CheckpointFile, ExecutionVertexId),
-) -> Result<StoredFiles, Error> {
+) -> Result<UploadedStoreFiles, Error> {
     let wanted = |name: &&String| name.ends_with(TABLE) || MANIFEST.iter().any(|prefix| name.starts_with(prefix));
     let kept = files.names().iter().filter(wanted).map(|name| async move {
         let known = base.and_then(|base| base.get(name)).filter(|_| name.ends_with(TABLE));
@@ -48,7 +48,7 @@ pub(super) async fn keep(
         Ok::<_, Error>((name.clone(), handle))
     });
     let kept = futures::stream::iter(kept).buffered(FILES_AT_ONCE).try_collect().await?;
-    Ok(StoredFiles { next_state: files.next_state(), files: kept })
+    Ok(UploadedStoreFiles { next_state: files.next_state(), files: kept })
 }
 
 async fn write(local: &Path, file: CheckpointFile) -> Result<StateHandle, Error> {
@@ -62,9 +62,9 @@ async fn write(local: &Path, file: CheckpointFile) -> Result<StateHandle, Error>
     Ok(StateHandle::File { path, offset: 0, length, checksum })
 }
 
-impl StoredFiles {
+impl UploadedStoreFiles {
     /// Builds the store's index entry and appends the file handles to `handles`.
-    pub(super) fn index(&self, handles: &mut Vec<StateHandle>) -> Result<StateIndex, Error> {
+    pub(super) fn index(&self, handles: &mut Vec<StateHandle>) -> Result<StateIndexEntry, Error> {
         let mut files = Vec::with_capacity(self.files.len());
         for (name, handle) in &self.files {
             handles.push(handle.clone());
@@ -73,11 +73,11 @@ impl StoredFiles {
                 StateHandle::File { checksum, .. } => *checksum,
             };
             let handle_index = u32::try_from(handles.len()).unwrap_or(u32::MAX);
-            let location = Location { handle: handle_index, offset: 0, length: handle.size_bytes(), checksum };
+            let location = HandleByteRange { handle: handle_index, offset: 0, length: handle.size_bytes(), checksum };
             files.push(StoredFile { name: name.clone(), location });
         }
-        let content = StateDataLocation::Store(StoreIndex { next_state: self.next_state, files });
-        Ok(StateIndex { id: StateId::store(), types: Vec::new(), shape: None, form: ValueEncoding::Wire, content })
+        let content = StateDataLocation::Store(StoreFileList { next_state: self.next_state, files });
+        Ok(StateIndexEntry { id: StateId::store(), types: Vec::new(), shape: None, form: ValueEncoding::Wire, content })
     }
 
     /// Returns the tables' locations, for reuse by a later snapshot.

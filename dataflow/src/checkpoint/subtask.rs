@@ -12,7 +12,8 @@ use tidemill_model::id::ExecutionVertexId;
 use super::file::{CheckpointFile, INLINE_BYTES_MAX, SubtaskByteRange};
 use super::{CheckpointedFilePrefix, Error, SnapshotContent, StagedSinkBytes, StateName, StateSnapshotEntry, store};
 use crate::engine::snapshot::{
-    FileIndex, KeyGroupLocation, Location, SnapshotIndex, StateDataLocation, StateId, StateIndex, ValueEncoding,
+    HandleByteRange, InProgressFileLocation, KeyGroupLocation, SnapshotIndex, StateDataLocation, StateId,
+    StateIndexEntry, ValueEncoding,
 };
 use crate::engine::stored_type::stored_names;
 use crate::state::{KeyedStateSnapshot, LaterFiles, ValueSnapshot};
@@ -79,7 +80,7 @@ struct SnapshotInProgress<'a> {
     file: &'a mut CheckpointFile,
     base: Option<&'a IncrementalSnapshotBase>,
     range: SubtaskByteRange,
-    states: Vec<StateIndex>,
+    states: Vec<StateIndexEntry>,
     /// Reused key groups and pieces: index in `states`, index within that state, and location.
     older: Vec<(usize, usize, CheckpointFileRange)>,
     /// Copied file texts, each with its index in `states`.
@@ -181,7 +182,7 @@ impl<'a> SnapshotInProgress<'a> {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 self.texts.push((self.states.len(), text));
                 // `end` fills in the pieces once all handles are known.
-                (form, StateDataLocation::File(FileIndex { value, pieces: Vec::new() }))
+                (form, StateDataLocation::File(InProgressFileLocation { value, pieces: Vec::new() }))
             }
             SnapshotContent::Value(value) | SnapshotContent::File(value, _, None) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
@@ -189,7 +190,13 @@ impl<'a> SnapshotInProgress<'a> {
             }
             SnapshotContent::Pieces(value, pieces) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
-                (form, StateDataLocation::File(FileIndex { value, pieces: self.pieces(&part.id, pieces).await? }))
+                (
+                    form,
+                    StateDataLocation::File(InProgressFileLocation {
+                        value,
+                        pieces: self.pieces(&part.id, pieces).await?,
+                    }),
+                )
             }
             SnapshotContent::InFlight(bytes) => {
                 (ValueEncoding::Wire, StateDataLocation::Value(self.bytes(bytes.clone()).await?))
@@ -199,7 +206,7 @@ impl<'a> SnapshotInProgress<'a> {
                     self.store.get_or_insert_with(|| LaterFiles::clone(&stored.files));
                     if let Some(pages) = stored.pages {
                         let content = StateDataLocation::Stored(pages);
-                        self.states.push(StateIndex {
+                        self.states.push(StateIndexEntry {
                             id: part.id.pages(),
                             types: Vec::new(),
                             shape: None,
@@ -213,7 +220,7 @@ impl<'a> SnapshotInProgress<'a> {
             },
         };
         let StateSnapshotEntry { id, types, shape, .. } = part;
-        self.states.push(StateIndex {
+        self.states.push(StateIndexEntry {
             id: id.clone(),
             types: stored_names(types),
             shape: shape.clone(),
@@ -223,25 +230,34 @@ impl<'a> SnapshotInProgress<'a> {
         Ok(())
     }
 
-    async fn value(&mut self, id: &StateId, value: &dyn ValueSnapshot) -> Result<(ValueEncoding, Location), Error> {
+    async fn value(
+        &mut self,
+        id: &StateId,
+        value: &dyn ValueSnapshot,
+    ) -> Result<(ValueEncoding, HandleByteRange), Error> {
         let encoded = value.encode(self.occasion.form());
         let (form, bytes) = encoded.map_err(|source| Error::Record { state: StateName(id.clone()), source })?;
         Ok((form, self.bytes(bytes).await?))
     }
 
-    async fn bytes(&mut self, bytes: Bytes) -> Result<Location, Error> {
+    async fn bytes(&mut self, bytes: Bytes) -> Result<HandleByteRange, Error> {
         let location = new_location(self.range.length(), &bytes);
         self.range.append(bytes, self.file).await?;
         Ok(location)
     }
 
-    async fn pieces(&mut self, id: &StateId, pieces: &[StagedSinkBytes]) -> Result<Vec<Location>, Error> {
+    async fn pieces(&mut self, id: &StateId, pieces: &[StagedSinkBytes]) -> Result<Vec<HandleByteRange>, Error> {
         let mut locations = Vec::new();
         for piece in pieces {
             if let Some(place) = self.base.and_then(|base| base.piece(id, piece)) {
                 self.older.push((self.states.len(), locations.len(), place.clone()));
                 // `end` fills in the handle and offset once all ranges are known.
-                locations.push(Location { handle: 0, offset: 0, length: place.length, checksum: place.checksum });
+                locations.push(HandleByteRange {
+                    handle: 0,
+                    offset: 0,
+                    length: place.length,
+                    checksum: place.checksum,
+                });
             } else {
                 locations.push(self.bytes(piece.read().map_err(Error::Piece)?).await?);
             }
@@ -257,7 +273,7 @@ impl<'a> SnapshotInProgress<'a> {
             if let Some(WrittenKeyGroup { keys, place: Some(place), .. }) = unchanged {
                 self.older.push((self.states.len(), groups.len(), place.clone()));
                 // `end` fills in the handle and offset once all ranges are known.
-                let location = Location { handle: 0, offset: 0, length: place.length, checksum: place.checksum };
+                let location = HandleByteRange { handle: 0, offset: 0, length: place.length, checksum: place.checksum };
                 groups.push(KeyGroupLocation { group: group.0, keys: *keys, location });
                 continue;
             }
@@ -325,7 +341,7 @@ impl<'a> SnapshotInProgress<'a> {
 
 /// Collects the locations that a later snapshot may refer to.
 fn base_of(
-    states: &[StateIndex],
+    states: &[StateIndexEntry],
     versions: &BTreeMap<(StateId, u32), u64>,
     handles: &[StateHandle],
 ) -> IncrementalSnapshotBase {
@@ -343,13 +359,13 @@ fn base_of(
 
 fn places_of_pieces(
     parts: &[StateSnapshotEntry],
-    states: &[StateIndex],
+    states: &[StateIndexEntry],
     handles: &[StateHandle],
 ) -> BTreeMap<(StateId, u64), CheckpointFileRange> {
     let mut places = BTreeMap::new();
     for part in parts {
         if let SnapshotContent::Pieces(_, pieces) = &part.content
-            && let Some(StateIndex { content: StateDataLocation::File(file), .. }) =
+            && let Some(StateIndexEntry { content: StateDataLocation::File(file), .. }) =
                 states.iter().find(|state| state.id == part.id)
         {
             for (piece, location) in pieces.iter().zip(&file.pieces) {
@@ -361,8 +377,8 @@ fn places_of_pieces(
 }
 
 /// Returns a location's range in a file, or `None` if its bytes are inline. `handles` lacks the index's handle.
-fn place_of(location: &Location, handles: &[StateHandle]) -> Option<CheckpointFileRange> {
-    let Location { handle, offset: within, length, checksum } = *location;
+fn place_of(location: &HandleByteRange, handles: &[StateHandle]) -> Option<CheckpointFileRange> {
+    let HandleByteRange { handle, offset: within, length, checksum } = *location;
     match handles.get(usize::try_from(handle).ok()?.checked_sub(1)?)? {
         StateHandle::File { path, offset, .. } => {
             Some(CheckpointFileRange { path: path.clone(), offset: offset + within, length, checksum })
@@ -371,9 +387,9 @@ fn place_of(location: &Location, handles: &[StateHandle]) -> Option<CheckpointFi
     }
 }
 
-fn new_location(offset: u64, bytes: &[u8]) -> Location {
+fn new_location(offset: u64, bytes: &[u8]) -> HandleByteRange {
     let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-    Location { handle: NEW, offset, length, checksum: crc32fast::hash(bytes) }
+    HandleByteRange { handle: NEW, offset, length, checksum: crc32fast::hash(bytes) }
 }
 
 /// Appends a range of an older file to `handles`, merging it into the last handle if adjacent. Returns the range's

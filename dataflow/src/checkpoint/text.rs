@@ -7,7 +7,7 @@ use tidemill_model::checkpoint::StateHandle;
 
 use super::file::{CheckpointFile, SubtaskByteRange};
 use super::{Error, FilePrefix};
-use crate::engine::snapshot::Location;
+use crate::engine::snapshot::HandleByteRange;
 
 /// Bytes of text held in memory at a time, when copying and when restoring.
 const PIECE_BYTES: u64 = 4 * 1024 * 1024;
@@ -16,16 +16,16 @@ const PIECE_BYTES: u64 = 4 * 1024 * 1024;
 pub(crate) struct CheckpointedFilePrefix {
     /// `None` for an empty text.
     handle: Option<StateHandle>,
-    pieces: Vec<Location>,
+    pieces: Vec<HandleByteRange>,
 }
 
 impl CheckpointedFilePrefix {
     /// Appends the text's handle to `handles` and returns the pieces' locations.
-    pub(super) fn index(&self, handles: &mut Vec<StateHandle>) -> Vec<Location> {
+    pub(super) fn index(&self, handles: &mut Vec<StateHandle>) -> Vec<HandleByteRange> {
         handles.extend(self.handle.clone());
         // The snapshot index will become handle 0.
         let handle = u32::try_from(handles.len()).unwrap_or(u32::MAX);
-        self.pieces.iter().map(|piece| Location { handle, ..*piece }).collect()
+        self.pieces.iter().map(|piece| HandleByteRange { handle, ..*piece }).collect()
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn keep(
         }
         let piece = &range.buffer()[begin..];
         let length = u64::try_from(piece.len()).unwrap_or(u64::MAX);
-        pieces.push(Location { handle: 0, offset, length, checksum: crc32fast::hash(piece) });
+        pieces.push(HandleByteRange { handle: 0, offset, length, checksum: crc32fast::hash(piece) });
         left = left.saturating_sub(length);
         range.settle(&mut file).await?;
     }

@@ -71,7 +71,7 @@ impl SnapshotWriter {
         let (sender, messages) = bounded(MESSAGES + MESSAGES_PER_SUBTASK * subtasks);
         let runtime = waiting_runtime()?;
         let storage = checkpointing.storage.clone();
-        let writer = Writer::new(checkpointing, process.clone(), events);
+        let writer = SnapshotWriterThread::new(checkpointing, process.clone(), events);
         let aborted = Arc::clone(&writer.aborted);
         let body = move || runtime.block_on(writer.run(&messages));
         spawn_awaited(TaskKind::Control, "snapshot writer", threads, body).map_err(Error::Start)?;
@@ -112,7 +112,7 @@ struct CheckpointBeingWritten {
     acknowledged: BTreeSet<ExecutionAttemptId>,
 }
 
-struct Writer {
+struct SnapshotWriterThread {
     checkpointing: CheckpointConfig,
     copies: LocalSnapshotCopies,
     process: String,
@@ -147,7 +147,7 @@ fn yield_to_tasks() {
     }
 }
 
-impl Writer {
+impl SnapshotWriterThread {
     fn new(checkpointing: CheckpointConfig, process: String, events: Sender<ExecutorEvent>) -> Self {
         Self {
             copies: LocalSnapshotCopies::new(checkpointing.storage.local_copy().cloned(), process.clone()),

@@ -15,10 +15,9 @@ pub(super) enum CompoundLayout {
     Map,
 }
 
-/// Columns of a type, inferred from the values seen so far.
 #[derive(Debug)]
-pub(super) struct Columns {
-    places: Vec<ColumnNode>,
+pub(super) struct InferredColumns {
+    places: Vec<InferredColumn>,
     at: usize,
     /// Incomplete values: position, layout and number of parts seen.
     open: Vec<(usize, CompoundLayout, usize)>,
@@ -27,18 +26,18 @@ pub(super) struct Columns {
 }
 
 #[derive(Debug, Default)]
-struct ColumnNode {
+struct InferredColumn {
     kind: Option<Kind>,
     parts: BTreeMap<usize, usize>,
 }
 
-impl Default for Columns {
+impl Default for InferredColumns {
     fn default() -> Self {
-        Self { places: vec![ColumnNode::default()], at: 0, open: Vec::new(), are_steady: true }
+        Self { places: vec![InferredColumn::default()], at: 0, open: Vec::new(), are_steady: true }
     }
 }
 
-impl Columns {
+impl InferredColumns {
     /// Starts a top-level value.
     pub(super) fn begin(&mut self) {
         self.at = 0;
@@ -55,7 +54,7 @@ impl Columns {
         let next = self.places.len();
         let part = *self.places[of].parts.entry(number).or_insert(next);
         if part == next {
-            self.places.push(ColumnNode::default());
+            self.places.push(InferredColumn::default());
         }
         part
     }

@@ -4,7 +4,7 @@ use std::any::TypeId;
 use std::collections::HashMap;
 use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 
-use super::columns::Columns;
+use super::columns::InferredColumns;
 use super::named::Writer;
 use super::texts::SampleStrings;
 use super::trial::{TypeRoundTripOutcome, attempt, explore};
@@ -57,7 +57,7 @@ fn kind(of: TypeId) -> &'static EncodingCacheEntry {
 
 impl EncodingCacheEntry {
     fn find<T: Data>(&self, texts: &SampleStrings) -> Option<&Result<TypeEncoding, String>> {
-        let mut columns = Columns::default();
+        let mut columns = InferredColumns::default();
         let found = match explore(texts, &mut |from| attempt::<T>(from, &mut columns)) {
             TypeRoundTripOutcome::ByPosition => Ok(TypeEncoding::Position),
             TypeRoundTripOutcome::ByPositionOnly => Ok(TypeEncoding::PositionOnly),

@@ -5,17 +5,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
-use super::columns::Columns;
+use super::columns::InferredColumns;
 use super::inventor::{EMPTY, STYLES, SampleGenerator};
 use super::named::{self, Writer};
 use super::texts::SampleStrings;
-use crate::erased::{ErasedDeserializer, ErasedSeed, Error, SeedAndValueSlot};
+use crate::erased::{ErasedDeserializer, ErasedSeed, Error, SeedWithResult};
 
 /// Maximum number of values generated per style. A type that reaches the limit counts as covered.
 const VALUES_MAX: usize = 2048;
 
 #[derive(Debug)]
-pub(super) enum RoundTripResult {
+pub(super) enum SampleRoundTripOutcome {
     ByPosition,
     /// Succeeded only by position: the type reads and writes different names.
     ByPositionOnly,
@@ -66,7 +66,7 @@ pub(super) fn round_trip<B: Serialize + DeserializeOwned>(value: &impl Serialize
 }
 
 /// Round-trips a value. `columns` accumulates over all values of the type.
-fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> RoundTripResult {
+fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut InferredColumns) -> SampleRoundTripOutcome {
     let has_gaps = leaves_out(value);
     if !has_gaps {
         columns.begin();
@@ -75,27 +75,31 @@ fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> Ro
         let _ = value.serialize(&mut writer);
         *columns = writer.into_columns();
         if columns.are_steady && round_trip::<T>(value).is_some() {
-            return if named::has_names(value) { RoundTripResult::ByPosition } else { RoundTripResult::ByPositionOnly };
+            return if named::has_names(value) {
+                SampleRoundTripOutcome::ByPosition
+            } else {
+                SampleRoundTripOutcome::ByPositionOnly
+            };
         }
     }
-    let Ok(bytes) = named::encode(value, Vec::new()) else { return RoundTripResult::Refused };
+    let Ok(bytes) = named::encode(value, Vec::new()) else { return SampleRoundTripOutcome::Refused };
     match named::decode::<T>(&bytes) {
-        Ok(_) if has_gaps => RoundTripResult::ByNameWithGaps,
-        Ok(_) => RoundTripResult::ByName,
-        Err(error) => RoundTripResult::Lost(error),
+        Ok(_) if has_gaps => SampleRoundTripOutcome::ByNameWithGaps,
+        Ok(_) => SampleRoundTripOutcome::ByName,
+        Err(error) => SampleRoundTripOutcome::Lost(error),
     }
 }
 
 /// Generates a value from a format and round-trips it.
 pub(super) fn attempt<T: Serialize + DeserializeOwned>(
     from: &mut dyn ErasedDeserializer<'static>,
-    columns: &mut Columns,
-) -> Result<RoundTripResult, Error> {
+    columns: &mut InferredColumns,
+) -> Result<SampleRoundTripOutcome, Error> {
     catching(|| Ok(trip(&invent::<T>(from)?, columns)))
 }
 
 fn invent<T: DeserializeOwned>(from: &mut dyn ErasedDeserializer<'static>) -> Result<T, Error> {
-    let mut value = SeedAndValueSlot::new(std::marker::PhantomData::<T>);
+    let mut value = SeedWithResult::new(std::marker::PhantomData::<T>);
     value.read(from)?;
     value.take()
 }
@@ -121,7 +125,7 @@ pub(crate) fn example<T: DeserializeOwned>() -> Option<T> {
 }
 
 #[derive(Default)]
-struct RoundTripResults {
+struct SampleRoundTripSummary {
     by_position: bool,
     without_names: bool,
     by_name: bool,
@@ -129,15 +133,15 @@ struct RoundTripResults {
     lost: Option<Error>,
 }
 
-impl RoundTripResults {
-    fn add(&mut self, trip: RoundTripResult) {
+impl SampleRoundTripSummary {
+    fn add(&mut self, trip: SampleRoundTripOutcome) {
         match trip {
-            RoundTripResult::ByPosition => self.by_position = true,
-            RoundTripResult::ByPositionOnly => (self.by_position, self.without_names) = (true, true),
-            RoundTripResult::ByName => self.by_name = true,
-            RoundTripResult::ByNameWithGaps => self.with_gaps = true,
-            RoundTripResult::Lost(error) => self.lost = Some(error),
-            RoundTripResult::Refused => {}
+            SampleRoundTripOutcome::ByPosition => self.by_position = true,
+            SampleRoundTripOutcome::ByPositionOnly => (self.by_position, self.without_names) = (true, true),
+            SampleRoundTripOutcome::ByName => self.by_name = true,
+            SampleRoundTripOutcome::ByNameWithGaps => self.with_gaps = true,
+            SampleRoundTripOutcome::Lost(error) => self.lost = Some(error),
+            SampleRoundTripOutcome::Refused => {}
         }
     }
 
@@ -157,9 +161,9 @@ impl RoundTripResults {
 /// Classifies the type whose values `attempt` generates.
 pub(super) fn explore(
     texts: &SampleStrings,
-    attempt: &mut dyn FnMut(&mut dyn ErasedDeserializer<'static>) -> Result<RoundTripResult, Error>,
+    attempt: &mut dyn FnMut(&mut dyn ErasedDeserializer<'static>) -> Result<SampleRoundTripOutcome, Error>,
 ) -> TypeRoundTripOutcome {
-    let mut trips = RoundTripResults::default();
+    let mut trips = SampleRoundTripSummary::default();
     let mut is_whole = false;
     for (number, style) in STYLES.into_iter().enumerate() {
         let mut inventor = SampleGenerator::new(style, texts);
@@ -167,7 +171,7 @@ pub(super) fn explore(
             inventor.begin();
             match attempt(&mut inventor) {
                 Ok(trip) => {
-                    trips.add(if inventor.is_thin { RoundTripResult::ByName } else { trip });
+                    trips.add(if inventor.is_thin { SampleRoundTripOutcome::ByName } else { trip });
                     if !inventor.made() || count == VALUES_MAX {
                         is_whole |= inventor.is_complete();
                         break;
@@ -184,7 +188,7 @@ pub(super) fn explore(
         }
     }
     // Success or failure of the minimal value does not generalize to other values.
-    if let Ok(trip @ (RoundTripResult::ByName | RoundTripResult::ByNameWithGaps)) =
+    if let Ok(trip @ (SampleRoundTripOutcome::ByName | SampleRoundTripOutcome::ByNameWithGaps)) =
         attempt(&mut SampleGenerator::new(EMPTY, texts))
     {
         trips.add(trip);

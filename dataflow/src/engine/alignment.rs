@@ -9,7 +9,7 @@
 
 use tidemill_model::checkpoint::CheckpointingMode;
 
-use crate::record::{ControlElement, DiscoveryRound, END_OF_TIME, Timestamp};
+use crate::record::{ControlElement, END_OF_TIME, SplitDiscoveryRound, Timestamp};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Channel {
@@ -23,7 +23,7 @@ struct Channel {
     /// The channel's last `Active`, `Vacant` or `Idle`.
     activity: ControlElement,
     /// The last round of each source that the channel has told of.
-    rounds: Vec<DiscoveryRound>,
+    rounds: Vec<SplitDiscoveryRound>,
     /// Whether only the final watermarks follow.
     ending: bool,
     ended: bool,
@@ -90,7 +90,7 @@ pub struct GateAlignment {
     /// The last `Active`, `Vacant` or `Idle` that was forwarded.
     activity: ControlElement,
     /// The last round of each source on any channel.
-    rounds: Vec<DiscoveryRound>,
+    rounds: Vec<SplitDiscoveryRound>,
     ending: bool,
     /// Whether all inputs are going to end, also those without event time.
     all_end: bool,
@@ -489,7 +489,7 @@ impl GateAlignment {
 }
 
 /// Records a source's round. Returns false if a round as late is known.
-fn note_round(rounds: &mut Vec<DiscoveryRound>, round: DiscoveryRound) -> bool {
+fn note_round(rounds: &mut Vec<SplitDiscoveryRound>, round: SplitDiscoveryRound) -> bool {
     rounds.retain(|known| known.source != round.source || known.number >= round.number);
     let is_new = rounds.iter().all(|known| known.source != round.source);
     rounds.extend(is_new.then_some(round));

@@ -15,7 +15,7 @@ use std::fmt;
 use bytes::Bytes;
 use tidemill_model::id::SubtaskIndex;
 
-use crate::record::DiscoveryRound;
+use crate::record::SplitDiscoveryRound;
 
 /// The version of this format; a peer of another one is refused.
 pub const VERSION: u8 = 1;
@@ -67,7 +67,7 @@ pub enum WireElement {
     /// The channel is no longer idle.
     Active,
     /// A source has begun a round of discovery.
-    Round(DiscoveryRound),
+    Round(SplitDiscoveryRound),
     /// Only the final watermarks and the end of input follow.
     Ending,
     /// Nothing follows on this channel.
@@ -185,7 +185,7 @@ impl Frame {
                     WireElement::Idle => (kind::IDLE, Bytes::new()),
                     WireElement::Vacant => (kind::VACANT, Bytes::new()),
                     WireElement::Active => (kind::ACTIVE, Bytes::new()),
-                    WireElement::Round(DiscoveryRound { source, number }) => {
+                    WireElement::Round(SplitDiscoveryRound { source, number }) => {
                         (kind::ROUND, [source.to_le_bytes(), number.to_le_bytes()].concat().into())
                     }
                     WireElement::Ending => (kind::ENDING, Bytes::new()),
@@ -296,7 +296,7 @@ impl FrameDecoder {
             kind::BARRIER => WireElement::Barrier(u64::from_le_bytes(fixed(kind, &payload)?)),
             kind::ROUND => {
                 let [a, b, c, d, number @ ..]: [u8; 8] = fixed(kind, &payload)?;
-                WireElement::Round(DiscoveryRound {
+                WireElement::Round(SplitDiscoveryRound {
                     source: u32::from_le_bytes([a, b, c, d]),
                     number: u32::from_le_bytes(number),
                 })

@@ -31,7 +31,7 @@ pub enum ReadyElement<R> {
 
 /// Calls whose results may be reordered, and the control element that follows them.
 #[derive(Debug)]
-struct AsyncCallSegment<R> {
+struct UnorderedCallGroup<R> {
     running: usize,
     ready: VecDeque<(R, Timestamp)>,
     /// Whether the segment accepts no more calls.
@@ -39,7 +39,7 @@ struct AsyncCallSegment<R> {
     end: Option<ControlElement>,
 }
 
-impl<R> AsyncCallSegment<R> {
+impl<R> UnorderedCallGroup<R> {
     fn new() -> Self {
         Self { running: 0, ready: VecDeque::new(), closed: false, end: None }
     }
@@ -53,7 +53,7 @@ impl<R> AsyncCallSegment<R> {
 pub struct PendingCalls<R> {
     order: OutputOrder,
     capacity: usize,
-    segments: VecDeque<AsyncCallSegment<R>>,
+    segments: VecDeque<UnorderedCallGroup<R>>,
     /// The number of the first segment.
     first: u64,
     len: usize,
@@ -82,7 +82,7 @@ impl<R> PendingCalls<R> {
     /// Registers a call for a record with event time `time`.
     pub fn begin(&mut self, time: Timestamp) -> AsyncCallId {
         if self.segments.back().is_none_or(|last| last.closed) {
-            self.segments.push_back(AsyncCallSegment::new());
+            self.segments.push_back(UnorderedCallGroup::new());
         }
         self.len += 1;
         let segment = self.first + u64::try_from(self.segments.len()).expect("a usize fits") - 1;
@@ -110,7 +110,7 @@ impl<R> PendingCalls<R> {
             return;
         }
         if self.segments.back().is_none_or(|last| last.end.is_some()) {
-            self.segments.push_back(AsyncCallSegment::new());
+            self.segments.push_back(UnorderedCallGroup::new());
         }
         if let Some(last) = self.segments.back_mut() {
             last.closed = true;

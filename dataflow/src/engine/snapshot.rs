@@ -58,12 +58,12 @@ pub struct SnapshotIndex {
     /// Whether the subtask had reached the end of its input: restored, it emits nothing more.
     pub finished: bool,
     /// The states, without duplicates.
-    pub states: Vec<StateIndex>,
+    pub states: Vec<StateIndexEntry>,
 }
 
 /// One state in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StateIndex {
+pub struct StateIndexEntry {
     /// Operator and name.
     pub id: StateId,
     /// Rust type names as [`stored_type`](super::stored_type) pins them, compared with the program's on restore.
@@ -79,14 +79,14 @@ pub struct StateIndex {
 
 /// The type that a program expects of a state.
 #[derive(Debug, Clone, Copy)]
-pub struct StateType<'a> {
+pub struct ExpectedStateType<'a> {
     /// Rust type names.
     pub types: &'a [&'a str],
     /// Expected shape. `None`: non-keyed state.
     pub shape: Option<&'a StateShape>,
 }
 
-impl<'a> StateType<'a> {
+impl<'a> ExpectedStateType<'a> {
     /// Describes non-keyed state.
     #[must_use]
     pub fn value(types: &'a [&'a str]) -> Self {
@@ -109,27 +109,27 @@ pub enum StateDataLocation {
     /// By key group; groups without keys are left out.
     Keyed(Vec<KeyGroupLocation>),
     /// One value for the whole subtask.
-    Value(Location),
+    Value(HandleByteRange),
     /// By key, under this number in the files of the subtask's store.
     Stored(u32),
     /// The files of the subtask's store.
-    Store(StoreIndex),
+    Store(StoreFileList),
     /// A non-keyed value that names a file, plus a prefix of that file.
-    File(FileIndex),
+    File(InProgressFileLocation),
 }
 
 /// A value that names a file, and the file's text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileIndex {
+pub struct InProgressFileLocation {
     /// The value.
-    pub value: Location,
+    pub value: HandleByteRange,
     /// File contents in order, in pieces that fit into memory.
-    pub pieces: Vec<Location>,
+    pub pieces: Vec<HandleByteRange>,
 }
 
 /// Files of a subtask's on-disk store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoreIndex {
+pub struct StoreFileList {
     /// First unused state number.
     pub next_state: u32,
     /// The complete files.
@@ -142,7 +142,7 @@ pub struct StoredFile {
     /// File name in the store's folder.
     pub name: String,
     /// Location of the contents.
-    pub location: Location,
+    pub location: HandleByteRange,
 }
 
 /// One key group of a state.
@@ -153,12 +153,12 @@ pub struct KeyGroupLocation {
     /// Number of keys.
     pub keys: u64,
     /// Location of the entries.
-    pub location: Location,
+    pub location: HandleByteRange,
 }
 
 /// A byte range within one of the snapshot's handles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Location {
+pub struct HandleByteRange {
     /// Index into the snapshot's handles.
     pub handle: u32,
     /// Byte offset within the handle's data.
@@ -169,7 +169,7 @@ pub struct Location {
     pub checksum: u32,
 }
 
-impl Location {
+impl HandleByteRange {
     /// Returns a handle for this range of `whole`, or `None` if out of bounds.
     #[must_use]
     pub fn within(&self, whole: &StateHandle) -> Option<StateHandle> {
@@ -258,7 +258,7 @@ impl SnapshotIndex {
 
     /// The files of the subtask's store, if it had one.
     #[must_use]
-    pub fn store(&self) -> Option<&StoreIndex> {
+    pub fn store(&self) -> Option<&StoreFileList> {
         self.states
             .iter()
             .find_map(|state| if let StateDataLocation::Store(store) = &state.content { Some(store) } else { None })
@@ -266,7 +266,7 @@ impl SnapshotIndex {
 
     /// Looks up a state.
     #[must_use]
-    pub fn state(&self, id: &StateId) -> Option<&StateIndex> {
+    pub fn state(&self, id: &StateId) -> Option<&StateIndexEntry> {
         self.states.iter().find(|state| state.id == *id)
     }
 }
@@ -281,12 +281,12 @@ mod tests {
 
     fn index() -> SnapshotIndex {
         let id = |name: &str| StateId { operator: "count".to_owned(), name: name.to_owned() };
-        let location = Location { handle: 1, offset: 2, length: 300, checksum: 0xDEAD_BEEF };
+        let location = HandleByteRange { handle: 1, offset: 2, length: 300, checksum: 0xDEAD_BEEF };
         let keyed = StateDataLocation::Keyed(vec![KeyGroupLocation { group: 7, keys: 9, location }]);
-        let value = StateDataLocation::Value(Location { handle: 2, ..location });
+        let value = StateDataLocation::Value(HandleByteRange { handle: 2, ..location });
         let files = vec![StoredFile { name: "000008.sst".to_owned(), location }];
-        let store = StateDataLocation::Store(StoreIndex { next_state: 4, files });
-        let file = StateDataLocation::File(FileIndex { value: location, pieces: vec![location] });
+        let store = StateDataLocation::Store(StoreFileList { next_state: 4, files });
+        let file = StateDataLocation::File(InProgressFileLocation { value: location, pieces: vec![location] });
         let states = vec![
             state(id("sums"), &["u64"], ValueEncoding::Wire, keyed),
             state(id("offset"), &[], ValueEncoding::Described, value),
@@ -297,9 +297,9 @@ mod tests {
         SnapshotIndex { finished: false, states }
     }
 
-    fn state(id: StateId, types: &[&str], form: ValueEncoding, content: StateDataLocation) -> StateIndex {
+    fn state(id: StateId, types: &[&str], form: ValueEncoding, content: StateDataLocation) -> StateIndexEntry {
         let types = types.iter().map(|name| (*name).to_owned()).collect();
-        StateIndex { id, types, shape: None, form, content }
+        StateIndexEntry { id, types, shape: None, form, content }
     }
 
     fn hex(bytes: &[u8]) -> String {
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn byte_ranges_within_a_state_handle_are_bounds_checked() {
-        let location = |offset, length| Location { handle: 1, offset, length, checksum: 7 };
+        let location = |offset, length| HandleByteRange { handle: 1, offset, length, checksum: 7 };
         let inline = StateHandle::Inline(vec![1, 2, 3]);
         assert_eq!(location(1, 2).within(&inline), Some(StateHandle::Inline(vec![2, 3])));
         let file = StateHandle::File { path: "4/a".to_owned(), offset: 10, length: 3, checksum: 9 };

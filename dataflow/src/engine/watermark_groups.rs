@@ -10,7 +10,7 @@ pub struct MemberId(u64);
 
 /// Whether a member may continue reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReadPermission {
+pub enum PauseDecision {
     /// The member may continue.
     Go,
     /// The member is too far ahead. A later update releases it.
@@ -86,14 +86,14 @@ impl WatermarkGroup {
     }
 
     /// Pauses a member that leads the lowest watermark by more than `drift_max` milliseconds.
-    pub fn pace(&mut self, id: MemberId, drift_max: Timestamp) -> ReadPermission {
+    pub fn pace(&mut self, id: MemberId, drift_max: Timestamp) -> PauseDecision {
         let watermark = self.members.get(&id).map_or(Timestamp::MIN, |member| member.watermark);
         let goes_on_at = watermark.saturating_sub(drift_max);
         if goes_on_at <= self.lowest() {
-            return ReadPermission::Go;
+            return PauseDecision::Go;
         }
         self.paused.insert((goes_on_at, id));
-        ReadPermission::Pause
+        PauseDecision::Pause
     }
 
     fn lowest(&self) -> Timestamp {
@@ -126,16 +126,16 @@ mod tests {
     #[test]
     fn source_too_far_ahead_waits_for_the_slowest() {
         let (mut group, fast, slow) = group_of_two();
-        assert_eq!(group.pace(fast, 10), ReadPermission::Go, "no member is ahead");
+        assert_eq!(group.pace(fast, 10), PauseDecision::Go, "no member is ahead");
         assert_eq!(group.advance(slow, 0), []);
         assert_eq!(group.advance(fast, 10), []);
-        assert_eq!(group.pace(fast, 10), ReadPermission::Go);
+        assert_eq!(group.pace(fast, 10), PauseDecision::Go);
         assert_eq!(group.advance(fast, 25), []);
-        assert_eq!(group.pace(fast, 10), ReadPermission::Pause);
+        assert_eq!(group.pace(fast, 10), PauseDecision::Pause);
         assert_eq!(group.advance(slow, 14), []);
         assert_eq!(group.advance(slow, 13), [], "it does not go back");
         assert_eq!(group.advance(slow, 15), [fast]);
-        assert_eq!(group.pace(fast, 10), ReadPermission::Go);
+        assert_eq!(group.pace(fast, 10), PauseDecision::Go);
         assert_eq!(group.advance(slow, 20), [], "it was released once");
     }
 
@@ -143,14 +143,14 @@ mod tests {
     fn source_without_a_watermark_pauses_the_rest_of_its_group() {
         let (mut group, first, second) = group_of_two();
         assert_eq!(group.advance(first, i64::MIN + 1), []);
-        assert_eq!(group.pace(first, 1), ReadPermission::Go);
+        assert_eq!(group.pace(first, 1), PauseDecision::Go);
         assert_eq!(group.advance(first, 0), []);
-        assert_eq!(group.pace(first, 1000), ReadPermission::Pause);
-        assert_eq!(group.pace(second, 0), ReadPermission::Go, "the lowest always goes on");
+        assert_eq!(group.pace(first, 1000), PauseDecision::Pause);
+        assert_eq!(group.pace(second, 0), PauseDecision::Go, "the lowest always goes on");
         assert_eq!(group.advance(second, 0), [first]);
         let late = group.join();
-        assert_eq!(group.pace(first, 1000), ReadPermission::Pause);
-        assert_eq!(group.pace(late, 0), ReadPermission::Go);
+        assert_eq!(group.pace(first, 1000), PauseDecision::Pause);
+        assert_eq!(group.pace(late, 0), PauseDecision::Go);
     }
 
     #[test]
@@ -158,16 +158,16 @@ mod tests {
         let (mut group, fast, slow) = group_of_two();
         assert_eq!(group.advance(slow, 0), []);
         assert_eq!(group.advance(fast, 100), []);
-        assert_eq!(group.pace(fast, 10), ReadPermission::Pause);
+        assert_eq!(group.pace(fast, 10), PauseDecision::Pause);
         assert_eq!(group.set_idle(slow, true), [fast]);
         assert_eq!(group.set_idle(slow, true), []);
-        assert_eq!(group.pace(fast, 10), ReadPermission::Go);
+        assert_eq!(group.pace(fast, 10), PauseDecision::Go);
         assert_eq!(group.set_idle(slow, false), []);
-        assert_eq!(group.pace(fast, 10), ReadPermission::Pause);
+        assert_eq!(group.pace(fast, 10), PauseDecision::Pause);
         assert_eq!(group.set_idle(slow, true), [fast]);
         assert_eq!(group.advance(slow, 95), [], "watermarks of idle members are kept");
         assert_eq!(group.set_idle(slow, false), []);
-        assert_eq!(group.pace(fast, 10), ReadPermission::Go);
+        assert_eq!(group.pace(fast, 10), PauseDecision::Go);
     }
 
     #[test]
@@ -177,11 +177,11 @@ mod tests {
         for (member, watermark) in [(lowest, 0), (middle, 50), (highest, 100)] {
             assert_eq!(group.advance(member, watermark), []);
         }
-        assert_eq!(group.pace(middle, 10), ReadPermission::Pause);
-        assert_eq!(group.pace(highest, 10), ReadPermission::Pause);
+        assert_eq!(group.pace(middle, 10), PauseDecision::Pause);
+        assert_eq!(group.pace(highest, 10), PauseDecision::Pause);
         assert_eq!(group.leave(lowest), [middle], "the highest is ahead of the middle one");
         assert_eq!(group.leave(middle), [highest]);
-        assert_eq!(group.pace(highest, 0), ReadPermission::Go);
+        assert_eq!(group.pace(highest, 0), PauseDecision::Go);
         assert_eq!(group.advance(middle, 1000), [], "unknown member");
         assert_eq!(group.set_idle(middle, false), []);
         assert_eq!(group.leave(highest), []);
@@ -192,7 +192,7 @@ mod tests {
     fn source_that_left_its_group_is_not_resumed() {
         let (mut group, fast, slow) = group_of_two();
         assert_eq!(group.advance(fast, 100), []);
-        assert_eq!(group.pace(fast, 10), ReadPermission::Pause);
+        assert_eq!(group.pace(fast, 10), PauseDecision::Pause);
         assert_eq!(group.leave(fast), []);
         assert_eq!(group.advance(slow, 1000), []);
     }

@@ -11,14 +11,14 @@ use super::{
 
 /// How a format is asked for the name of a field or variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum IdentifierMode {
+pub(crate) enum FieldNameRequest {
     /// With `deserialize_identifier`.
     Own,
     /// With `deserialize_str`. Some formats reject strings, such as enum tags, as identifiers.
     Text,
 }
 
-pub(crate) struct SeedAdapter<'a, 'de>(pub(crate) &'a mut dyn ErasedSeed<'de>, pub(crate) IdentifierMode);
+pub(crate) struct SeedAdapter<'a, 'de>(pub(crate) &'a mut dyn ErasedSeed<'de>, pub(crate) FieldNameRequest);
 
 impl<'de> DeserializeSeed<'de> for SeedAdapter<'_, 'de> {
     type Value = ();
@@ -28,7 +28,7 @@ impl<'de> DeserializeSeed<'de> for SeedAdapter<'_, 'de> {
     }
 }
 
-struct SingleUseDeserializer<D>(Option<D>, IdentifierMode);
+struct SingleUseDeserializer<D>(Option<D>, FieldNameRequest);
 
 impl<D> SingleUseDeserializer<D> {
     fn take(&mut self) -> Result<D, Error> {
@@ -65,7 +65,7 @@ impl<'de, D: Deserializer<'de>> ErasedDeserializer<'de> for SingleUseDeserialize
             RequestedKind::String => format.deserialize_string(into),
             RequestedKind::Bytes => format.deserialize_bytes(into),
             RequestedKind::ByteBuf => format.deserialize_byte_buf(into),
-            RequestedKind::Identifier if self.1 == IdentifierMode::Text => format.deserialize_str(into),
+            RequestedKind::Identifier if self.1 == FieldNameRequest::Text => format.deserialize_str(into),
             RequestedKind::Identifier => format.deserialize_identifier(into),
             RequestedKind::Option => format.deserialize_option(into),
             RequestedKind::Unit => format.deserialize_unit(into),
@@ -86,7 +86,7 @@ impl<'de, D: Deserializer<'de>> ErasedDeserializer<'de> for SingleUseDeserialize
     }
 }
 
-struct VisitorAdapter<'a, 'de>(&'a mut dyn ErasedVisitor<'de>, IdentifierMode);
+struct VisitorAdapter<'a, 'de>(&'a mut dyn ErasedVisitor<'de>, FieldNameRequest);
 
 macro_rules! pass {
     ($($method:ident($type:ty) => $item:ident;)*) => {
@@ -156,7 +156,7 @@ impl<'de> Visitor<'de> for VisitorAdapter<'_, 'de> {
 }
 
 /// A compound value.
-struct CompoundAccess<A>(A, IdentifierMode);
+struct CompoundAccess<A>(A, FieldNameRequest);
 
 impl<'de, A: SeqAccess<'de>> ErasedSeqAccess<'de> for CompoundAccess<A> {
     fn next(&mut self, seed: &mut dyn ErasedSeed<'de>) -> Result<bool, Error> {
@@ -183,7 +183,7 @@ impl<'de, A: MapAccess<'de>> ErasedMapAccess<'de> for CompoundAccess<A> {
 }
 
 /// A variant, and how far it was read.
-struct EnumAccessAdapter<A, V>(VariantReadState<A, V>, IdentifierMode);
+struct EnumAccessAdapter<A, V>(VariantReadState<A, V>, FieldNameRequest);
 
 /// The name of a variant is read first.
 enum VariantReadState<A, V> {

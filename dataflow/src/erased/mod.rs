@@ -16,8 +16,8 @@ mod reader;
 
 use std::fmt::{self, Display};
 
-pub(crate) use self::format::{IdentifierMode, SeedAdapter};
-pub(crate) use self::reader::SeedAndValueSlot;
+pub(crate) use self::format::{FieldNameRequest, SeedAdapter};
+pub(crate) use self::reader::SeedWithResult;
 
 #[derive(Debug)]
 pub(crate) struct Error(String);

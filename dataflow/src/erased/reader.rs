@@ -9,12 +9,12 @@ use super::{
     RequestedKind,
 };
 
-pub(crate) struct SeedAndValueSlot<S, T> {
+pub(crate) struct SeedWithResult<S, T> {
     seed: Option<S>,
     value: Option<T>,
 }
 
-impl<S, T> SeedAndValueSlot<S, T> {
+impl<S, T> SeedWithResult<S, T> {
     pub(crate) fn new(seed: S) -> Self {
         Self { seed: Some(seed), value: None }
     }
@@ -34,7 +34,7 @@ fn unexpected() -> Error {
     Error::custom("the format has another value than it was asked for")
 }
 
-impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for SeedAndValueSlot<S, S::Value> {
+impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for SeedWithResult<S, S::Value> {
     fn read(&mut self, from: &mut dyn ErasedDeserializer<'de>) -> Result<(), Error> {
         let seed = self.seed.take().ok_or_else(unexpected)?;
         self.value = Some(seed.deserialize(Reader(from))?);
@@ -45,13 +45,13 @@ impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for SeedAndValueSlot<S, S::Va
 /// Passes an item to a visitor, accepting only the requested kind.
 type KindVisitor<'de, V> = for<'i> fn(V, Item<'i, 'de>) -> Result<<V as Visitor<'de>>::Value, Error>;
 
-struct VisitorSlot<'de, V: Visitor<'de>> {
+struct VisitorWithResult<'de, V: Visitor<'de>> {
     visitor: Option<V>,
     hand: KindVisitor<'de, V>,
     value: Option<V::Value>,
 }
 
-impl<'de, V: Visitor<'de>> ErasedVisitor<'de> for VisitorSlot<'de, V> {
+impl<'de, V: Visitor<'de>> ErasedVisitor<'de> for VisitorWithResult<'de, V> {
     fn value_type(&self) -> &'static str {
         std::any::type_name::<V::Value>()
     }
@@ -154,7 +154,7 @@ impl<'de> Reader<'_, 'de> {
         hand: KindVisitor<'de, V>,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let mut visited = VisitorSlot { visitor: Some(visitor), hand, value: None };
+        let mut visited = VisitorWithResult { visitor: Some(visitor), hand, value: None };
         self.0.read(wanted, &mut visited)?;
         visited.value.ok_or_else(missing)
     }
@@ -216,7 +216,7 @@ impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        let mut element = SeedAndValueSlot::new(seed);
+        let mut element = SeedWithResult::new(seed);
         if self.0.next(&mut element)? { element.take().map(Some) } else { Ok(None) }
     }
 
@@ -231,12 +231,12 @@ impl<'de> MapAccess<'de> for EntryReader<'_, 'de> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        let mut key = SeedAndValueSlot::new(seed);
+        let mut key = SeedWithResult::new(seed);
         if self.0.next_key(&mut key)? { key.take().map(Some) } else { Ok(None) }
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        let mut value = SeedAndValueSlot::new(seed);
+        let mut value = SeedWithResult::new(seed);
         self.0.next_value(&mut value)?;
         value.take()
     }
@@ -253,7 +253,7 @@ impl<'de> EnumAccess<'de> for VariantReader<'_, 'de> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
-        let mut name = SeedAndValueSlot::new(seed);
+        let mut name = SeedWithResult::new(seed);
         self.0.name(&mut name)?;
         Ok((name.take()?, self))
     }
@@ -267,7 +267,7 @@ impl<'de> VariantAccess<'de> for VariantReader<'_, 'de> {
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {
-        let mut value = SeedAndValueSlot::new(seed);
+        let mut value = SeedWithResult::new(seed);
         self.0.newtype(&mut value)?;
         value.take()
     }
@@ -288,7 +288,7 @@ impl<'de> VariantReader<'_, 'de> {
         hand: KindVisitor<'de, V>,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let mut visited = VisitorSlot { visitor: Some(visitor), hand, value: None };
+        let mut visited = VisitorWithResult { visitor: Some(visitor), hand, value: None };
         self.0.fields(wanted, &mut visited)?;
         visited.value.ok_or_else(missing)
     }

@@ -11,7 +11,7 @@ use tidemill_model::protocol::ExecutorEvent;
 
 use super::{Executor, checkpoint_failure};
 use crate::checkpoint::{
-    PreviousSubtaskSnapshot, RestoreSourceKind, SavepointSource, SnapshotWriter, TaskCheckpointHandles, WriterCommand,
+    OpenedSavepoint, PreviousSubtaskSnapshot, RestoreSourceKind, SnapshotWriter, TaskCheckpointHandles, WriterCommand,
 };
 use crate::task::RestoreSource;
 
@@ -38,7 +38,7 @@ impl Executor {
         let source = match &self.savepoint_source {
             Some(source) => source,
             None => {
-                let opened = SavepointSource::open(restore).map_err(|error| checkpoint_failure(&error))?;
+                let opened = OpenedSavepoint::open(restore).map_err(|error| checkpoint_failure(&error))?;
                 self.savepoint_source.insert(opened)
             }
         };

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use serde::de::{DeserializeOwned, Error as _};
 
-use crate::erased::{ErasedDeserializer, ErasedSeed, ErasedVisitor, Error, Item, RequestedKind, SeedAndValueSlot};
+use crate::erased::{ErasedDeserializer, ErasedSeed, ErasedVisitor, Error, Item, RequestedKind, SeedWithResult};
 
 /// A type's outermost structure, ignoring options and newtypes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) enum TypeShape {
 pub(crate) fn shape<T: DeserializeOwned>() -> TypeShape {
     let mut asked = TypeShapeProbe(TypeShape::Other);
     // The probe supplies no value, so an error is expected.
-    let _ = SeedAndValueSlot::new(PhantomData::<T>).read(&mut asked);
+    let _ = SeedWithResult::new(PhantomData::<T>).read(&mut asked);
     asked.0
 }
 

@@ -240,9 +240,9 @@ struct BroadcastAndFunctionState {
 
 /// Selects the key of a main stream record. Used by the keyed exchange, which carries no broadcast records.
 #[derive(Clone)]
-pub struct MainStreamKeySelector<S>(pub S);
+pub struct NonBroadcastKeySelector<S>(pub S);
 
-impl<T: 'static, R: 'static, S: KeySelector<T>> KeySelector<Either<T, R>> for MainStreamKeySelector<S> {
+impl<T: 'static, R: 'static, S: KeySelector<T>> KeySelector<Either<T, R>> for NonBroadcastKeySelector<S> {
     type Key = S::Key;
     type Found<'a> = S::Found<'a>;
 

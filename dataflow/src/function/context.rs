@@ -5,7 +5,7 @@ use tidemill_model::key::{Key, KeyHash};
 
 use super::{OperatorListStates, OutputTag, SideOutputs};
 use crate::engine::output_watermark::OutputWatermark;
-use crate::engine::snapshot::{StateId, StateType};
+use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timers::{TimeDomain, TimerQueue};
 use crate::function::StateStore;
@@ -297,7 +297,7 @@ impl<K: Key> KeyedOperatorServices<K> {
         {
             let frozen =
                 TimersSnapshot::new(queue, self.timers_kept, self.task.key_groups().0, self.task.max_parallelism());
-            let of = StateType { types: &timer_types::<K>(), shape: Some(&timers) };
+            let of = ExpectedStateType { types: &timer_types::<K>(), shape: Some(&timers) };
             self.task.keep_keyed(self.uid.state(name), of, Box::new(frozen));
         }
         self.keep_watermark();
@@ -309,7 +309,7 @@ impl<K: Key> KeyedOperatorServices<K> {
         let timers = StateShape::of(StateKind::Timers);
         for (name, queue) in [(EVENT_TIMERS, &mut self.event_timers), (PROCESSING_TIMERS, &mut self.processing_timers)]
         {
-            let of = StateType { types: &timer_types::<K>(), shape: Some(&timers) };
+            let of = ExpectedStateType { types: &timer_types::<K>(), shape: Some(&timers) };
             setup.restore_keyed(&self.uid.state(name), of, |section| {
                 decode_entries(section, |key: K, time| queue.set(time, key.key_hash(), key))
             })?;

@@ -21,7 +21,9 @@ pub use crate::engine::timers::TimeDomain;
 pub use aggregate::Aggregate;
 pub use as_of_join::{AsOfJoin, LATE_VERSIONS};
 pub use async_call::{AsyncCall, AsyncOptions};
-pub use broadcast::{BroadcastProcess, BroadcastProcessFunction, KeyedBroadcastProcessFunction, MainStreamKeySelector};
+pub use broadcast::{
+    BroadcastProcess, BroadcastProcessFunction, KeyedBroadcastProcessFunction, NonBroadcastKeySelector,
+};
 pub use co_process::{CoProcess, CoProcessFunction, Either, EitherKey, KeyedCoProcessFunction};
 pub use collector::Collector;
 pub use context::{

@@ -10,7 +10,7 @@ use tidemill_model::key::{Key, KeyHash};
 
 use super::process::user_failure;
 use crate::engine::interval_join::{Buffers, JoinBounds, JoinTimeRange};
-use crate::engine::snapshot::StateType;
+use crate::engine::snapshot::ExpectedStateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timer_wheel::TimerWheel;
 use crate::function::{Either, KeyedOperatorServices, OutputTag};
@@ -20,7 +20,7 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Input, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame_on};
 use crate::record::{Batch, BatchRecords, ControlElement, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::state::{CandidateJoinSlices, JoinSlices, KeyedTable, PREFETCH_DISTANCE, SliceLimits, Table};
+use crate::state::{CandidateJoinSlices, JoinSliceLimits, JoinTimeSlices, KeyedTable, PREFETCH_DISTANCE, Table};
 use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
@@ -86,7 +86,7 @@ where
 struct JoinState<K, L, R> {
     table: KeyedTable<K, Buffers<L, R>>,
     timers: TimerWheel,
-    slices: JoinSlices<K, L, R>,
+    slices: JoinTimeSlices<K, L, R>,
     runtime: KeyedOperatorServices<K>,
     operator: OperatorName,
 }
@@ -107,17 +107,17 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
         });
         table.settle().map_err(|error| user_failure(setup.context(), &operator, &error))?;
         let limits = if setup.context().takes_checkpoints() {
-            SliceLimits::WITH_SNAPSHOTS
+            JoinSliceLimits::WITH_SNAPSHOTS
         } else {
-            SliceLimits::WITHOUT_SNAPSHOTS
+            JoinSliceLimits::WITHOUT_SNAPSHOTS
         };
-        Ok(Self { table, timers, slices: JoinSlices::new(bounds, boundary, limits), runtime, operator })
+        Ok(Self { table, timers, slices: JoinTimeSlices::new(bounds, boundary, limits), runtime, operator })
     }
 
     /// Passes the description that snapshots store with the state.
-    fn typed<T>(with: impl FnOnce(StateType<'_>) -> T) -> T {
+    fn typed<T>(with: impl FnOnce(ExpectedStateType<'_>) -> T) -> T {
         let shape = StateShape::of(StateKind::Value);
-        with(StateType {
+        with(ExpectedStateType {
             types: &[&shape.first_type(), type_name::<K>(), type_name::<Buffers<L, R>>()],
             shape: Some(&shape),
         })

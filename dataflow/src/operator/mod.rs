@@ -25,7 +25,7 @@ pub use map::Map;
 pub use process::Process;
 pub use rolling::{AggregateFunction, FoldFunction, ReduceFunction, Rolling, RollingFunction};
 pub use sorted::SortedProcess;
-pub use untimed::UntimedPipe;
+pub use untimed::NoEventTimePipe;
 pub use watermarks::AssignTimestamps;
 
 pub(crate) use combine::Combiner;

@@ -8,7 +8,7 @@ use tidemill_model::job::RuntimeMode;
 use tidemill_model::key::{Key, KeyHash};
 
 use crate::engine::output_watermark::OutputWatermark;
-use crate::engine::snapshot::{StateId, StateType};
+use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
 use crate::id::OperatorIndex;
@@ -173,7 +173,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Rolling<T, S, R>
     }
 
     fn open_table(&self, setup: &TaskSetup) -> Result<KeyedTable<S::Key, R::Value>, Failure> {
-        let of = StateType { types: &value_types::<S::Key, R::Value>(), shape: Some(&StateShape::of(R::KIND)) };
+        let of = ExpectedStateType { types: &value_types::<S::Key, R::Value>(), shape: Some(&StateShape::of(R::KIND)) };
         setup.open_table(&self.state(setup.context()), of)
     }
 }
@@ -315,7 +315,8 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         if matches!(control, ControlElement::Barrier(_)) && self.context.takes_checkpoints() {
             let frozen = self.table.freeze();
             self.settle()?;
-            let of = StateType { types: &value_types::<S::Key, R::Value>(), shape: Some(&StateShape::of(R::KIND)) };
+            let of =
+                ExpectedStateType { types: &value_types::<S::Key, R::Value>(), shape: Some(&StateShape::of(R::KIND)) };
             self.context.keep_keyed(self.state.clone(), of, frozen);
         }
         if self.updates {

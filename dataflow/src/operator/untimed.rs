@@ -8,15 +8,15 @@ use crate::record::{ControlElement, END_OF_TIME, Timestamp};
 use crate::task::{Task, TaskSetup};
 
 /// A pipe whose watermark is the end of time from the start.
-pub struct UntimedPipe<P>(pub P);
+pub struct NoEventTimePipe<P>(pub P);
 
-impl<P: Pipe> Pipe for UntimedPipe<P> {
+impl<P: Pipe> Pipe for NoEventTimePipe<P> {
     type Out = P::Out;
-    type Placed = UntimedPipe<ChainedOrExchangedInput<P>>;
+    type Placed = NoEventTimePipe<ChainedOrExchangedInput<P>>;
 
     fn fuse<N: Push<P::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         setup.context().wake_at(Timestamp::MIN);
-        self.0.fuse(UntimedOperator { has_told: false, next }, setup)
+        self.0.fuse(NoEventTimeOperator { has_told: false, next }, setup)
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
@@ -24,16 +24,16 @@ impl<P: Pipe> Pipe for UntimedPipe<P> {
     }
 
     fn place(self, placement: &mut OperatorPlacement<'_>) -> Self::Placed {
-        UntimedPipe(placement.after(self.0))
+        NoEventTimePipe(placement.after(self.0))
     }
 }
 
-struct UntimedOperator<N> {
+struct NoEventTimeOperator<N> {
     has_told: bool,
     next: N,
 }
 
-impl<T, N: Push<T>> Push<T> for UntimedOperator<N> {
+impl<T, N: Push<T>> Push<T> for NoEventTimeOperator<N> {
     #[inline(always)]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         self.next.push(record, time)

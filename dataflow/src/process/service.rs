@@ -92,7 +92,7 @@ pub(super) struct ExecutorService {
     deployed: Mutex<Option<Deployment>>,
     /// Set by the first deployment. Kept outside `deployed`, because tasks may finish while `deploy` holds that lock.
     progress: OnceLock<ProgressMonitor>,
-    door: Mutex<ConnectionTarget>,
+    door: Mutex<IncomingConnectionHandler>,
 }
 
 struct Deployment {
@@ -100,7 +100,7 @@ struct Deployment {
     executor: Executor,
 }
 
-enum ConnectionTarget {
+enum IncomingConnectionHandler {
     /// Connections held until the first deployment.
     Waiting(Vec<(Handshake, TcpStream)>),
     Open(Arc<TcpNetwork>),
@@ -110,7 +110,7 @@ impl ExecutorService {
     pub(super) fn new(start: ExecutorLaunchConfig, flow: Arc<Flow>) -> Self {
         let deployed = Mutex::new(None);
         let progress = OnceLock::new();
-        Self { start, flow, deployed, progress, door: Mutex::new(ConnectionTarget::Waiting(Vec::new())) }
+        Self { start, flow, deployed, progress, door: Mutex::new(IncomingConnectionHandler::Waiting(Vec::new())) }
     }
 
     /// Starts tasks. The first deployment fixes this process's attempt number.
@@ -146,8 +146,8 @@ impl ExecutorService {
         let network = Arc::new(
             TcpNetwork::new(identity, self.flow.graph(), &deployment.schedule).with_peer_timeout(*peer_timeout),
         );
-        let before = std::mem::replace(&mut *self.door(), ConnectionTarget::Open(Arc::clone(&network)));
-        if let ConnectionTarget::Waiting(waiting) = before {
+        let before = std::mem::replace(&mut *self.door(), IncomingConnectionHandler::Open(Arc::clone(&network)));
+        if let IncomingConnectionHandler::Waiting(waiting) = before {
             waiting.into_iter().for_each(|(handshake, stream)| network.accept(handshake, stream));
         }
         let executor = Executor::new(spec.id, Arc::clone(&self.flow), *task_manager, network, events.clone())
@@ -175,12 +175,12 @@ impl ExecutorService {
     /// Passes a data connection to the network, or holds it until the first deployment.
     pub(super) fn accept(&self, handshake: Handshake, stream: TcpStream) {
         let network = match &mut *self.door() {
-            ConnectionTarget::Waiting(waiting) if waiting.len() < WAITING_CONNECTIONS => {
+            IncomingConnectionHandler::Waiting(waiting) if waiting.len() < WAITING_CONNECTIONS => {
                 waiting.push((handshake, stream));
                 return;
             }
-            ConnectionTarget::Waiting(_) => return,
-            ConnectionTarget::Open(network) => Arc::clone(network),
+            IncomingConnectionHandler::Waiting(_) => return,
+            IncomingConnectionHandler::Open(network) => Arc::clone(network),
         };
         network.accept(handshake, stream);
     }
@@ -189,7 +189,7 @@ impl ExecutorService {
         self.deployed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn door(&self) -> MutexGuard<'_, ConnectionTarget> {
+    fn door(&self) -> MutexGuard<'_, IncomingConnectionHandler> {
         self.door.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

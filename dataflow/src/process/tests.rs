@@ -102,14 +102,14 @@ fn deployment(graph: &JobGraph, addresses: &[String], index: usize) -> JobDeploy
     JobDeployment { job: id(1), schedule, start, restore: None }
 }
 
-struct Agent {
+struct FakeTaskManager {
     control: UnixStream,
     connections: OwnedFd,
 }
 
 type ExecutorEnds = (UnixStream, OwnedFd);
 
-impl Agent {
+impl FakeTaskManager {
     /// Creates the sockets and writes the magic and the start message.
     fn new(index: usize, spec: JobSpec) -> (Self, ExecutorEnds) {
         let (control, executor_control) = UnixStream::pair().expect("sockets");
@@ -209,7 +209,7 @@ impl Agent {
 #[test]
 fn executor_runs_a_job_from_startup_to_output_commit() {
     let flow = greatest(2, Some(1_000));
-    let (agent, served) = Agent::with_thread(0, &flow);
+    let (agent, served) = FakeTaskManager::with_thread(0, &flow);
     let deployment = deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0);
     agent.say(Command::Deploy(deployment.clone().into()));
     let (ends, records) = agent.hear_ends(4);
@@ -228,7 +228,7 @@ fn executor_runs_a_job_from_startup_to_output_commit() {
 #[test]
 fn final_record_counts_are_reported_before_the_last_task_ends() {
     let flow = greatest(1, Some(5_000));
-    let (agent, _served) = Agent::with_thread(0, &flow);
+    let (agent, _served) = FakeTaskManager::with_thread(0, &flow);
     agent.say(Command::Deploy(deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0).into()));
     let mut progress = None;
     let mut ends = 0;
@@ -250,7 +250,7 @@ fn final_record_counts_are_reported_before_the_last_task_ends() {
 #[test]
 fn executor_without_tasks_can_abort_output() {
     let flow = greatest(1, Some(1));
-    let (agent, _served) = Agent::with_thread(0, &flow);
+    let (agent, _served) = FakeTaskManager::with_thread(0, &flow);
     let finalized = pb::executor_event::Finalized { action: pb::Finalization::Abort.into(), failure: None };
     assert_eq!(
         agent.finalize(Finalization::Abort { checkpoint: None, keeps_staged: false }),
@@ -263,7 +263,7 @@ fn executor_exits_on_commands_meant_for_another_executor() {
     let flow = greatest(1, Some(1));
     let good = deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0);
     let error = |commands: Vec<Command>| {
-        let (agent, served) = Agent::with_thread(0, &flow);
+        let (agent, served) = FakeTaskManager::with_thread(0, &flow);
         commands.into_iter().for_each(|command| agent.say(command));
         served.join().expect("no panic").expect_err("must end").to_string()
     };
@@ -292,7 +292,7 @@ fn executor_exits_on_commands_meant_for_another_executor() {
 fn damaged_control_messages_are_errors() {
     let flow = greatest(1, Some(1));
     let error = |bytes: &[u8]| {
-        let (agent, served) = Agent::with_thread(0, &flow);
+        let (agent, served) = FakeTaskManager::with_thread(0, &flow);
         (&agent.control).write_all(bytes).expect("written");
         drop(agent);
         served.join().expect("no panic").expect_err("must end").to_string()
@@ -345,7 +345,7 @@ fn finished_attempt_with_an_oversized_collect_result_fails() {
     let report = AttemptReport { attempt, state: ExecutionState::Terminal(state) };
     socket.write(ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected })).expect("a smaller message");
     let connections = agent.try_clone().expect("cloned").into();
-    let (report, collected) = Agent { control: agent, connections }.hear_report();
+    let (report, collected) = FakeTaskManager { control: agent, connections }.hear_report();
     assert!(collected.is_empty());
     let ExecutionState::Terminal(TerminalState::Failed(failure)) = report.state else { panic!("{report:?}") };
     assert!(failure.message.contains("write to a file sink"), "{failure}");

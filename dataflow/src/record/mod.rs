@@ -58,7 +58,7 @@ pub enum PendingSplits {
 
 /// A period in which a source's enumerator hands out new splits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DiscoveryRound {
+pub struct SplitDiscoveryRound {
     /// The enumerator's vertex.
     pub source: u32,
     /// The number of earlier rounds in this attempt.
@@ -85,7 +85,7 @@ pub enum ControlElement {
     /// Which splits are pending. Local to an operator chain.
     SplitsWait(PendingSplits),
     /// A source has begun a round of discovery. Its idle subtasks may have got splits, until they send this too.
-    Round(DiscoveryRound),
+    Round(SplitDiscoveryRound),
     /// The last record has passed. Only the final watermarks and the end of input follow.
     Ending,
     /// This checkpoint is committed, so transactions up to it are published. Local to an operator chain.

@@ -21,7 +21,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use self::backlog::UnwrittenOutput;
 pub use self::contract::{Gathering, MarkedSink, SinkStart};
-use self::delivery::{DeliveryProgress, DeliveryThread};
+use self::delivery::{SinkCommitProgress, SinkCommitThread};
 pub(super) use self::recovery::UNWRITTEN;
 use self::recovery::{WriterState, writers};
 use super::Sink;
@@ -121,10 +121,10 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkedSinkAdapter<F> {
         }
         let stored = WriterState { writer, marks: Vec::new(), written: 0, destination, bookmark: writing.bookmark() };
         let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark).map(|()| writing.bookmark()));
-        let staging = StagingState {
+        let staging = UntypedSinkWriter {
             staged: Vec::new(),
             backlog: UnwrittenOutput::new(setup.local_folder().to_owned()),
-            courier: DeliveryThread::start(write, context.waker()).map_err(failed)?,
+            courier: SinkCommitThread::start(write, context.waker()).map_err(failed)?,
             gathering: self.function.gathering(),
             written_at_seal: 0,
             stored,
@@ -144,14 +144,14 @@ fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure 
 /// The user's sink in one subtask.
 pub struct MarkedSinkWriter<F> {
     function: F,
-    staging: StagingState,
+    staging: UntypedSinkWriter,
 }
 
 /// The part of a subtask's work that is independent of the record type.
-struct StagingState {
+struct UntypedSinkWriter {
     staged: Vec<u8>,
     backlog: UnwrittenOutput,
-    courier: DeliveryThread,
+    courier: SinkCommitThread,
     gathering: Gathering,
     /// The destination's mark when the previous piece was sealed.
     written_at_seal: u64,
@@ -162,14 +162,14 @@ struct StagingState {
     context: TaskContext,
 }
 
-impl StagingState {
+impl UntypedSinkWriter {
     #[cold]
     fn fail(&self, kind: FailureKind, message: String) -> TaskStopped {
         self.context.fail(self.context.failure(kind, Some(&self.operator), message))
     }
 
     /// Waits until the courier's progress is enough, and discards the written pieces.
-    fn follow(&mut self, is_enough: impl Fn(DeliveryProgress) -> bool) -> Result<DeliveryProgress, TaskStopped> {
+    fn follow(&mut self, is_enough: impl Fn(SinkCommitProgress) -> bool) -> Result<SinkCommitProgress, TaskStopped> {
         loop {
             let progress = self.courier.progress().map_err(|(kind, message)| self.fail(kind, message))?;
             self.backlog.written(progress.written);

@@ -4,7 +4,7 @@ use tidemill_model::id::CheckpointId;
 
 use super::marked::UNWRITTEN;
 use super::transactional::{OPEN, OpenTransactions};
-use crate::engine::snapshot::{SnapshotIndex, StateIndex};
+use crate::engine::snapshot::{SnapshotIndex, StateIndexEntry};
 use crate::engine::stored_type::stored_name;
 use crate::files::sink::FILES;
 use crate::files::sink::rolling::PartsState;
@@ -28,7 +28,7 @@ pub fn writes_later(index: &SnapshotIndex, uid: &str) -> bool {
 
 /// Decodes the pending transactions in a state's `value`. Returns `None` if the state is not a sink's.
 pub fn pending_transactions(
-    state: &StateIndex,
+    state: &StateIndexEntry,
     value: &[u8],
 ) -> Result<Option<Vec<PendingTransaction>>, record::Error> {
     let of_type = |name: &str| state.types.first().is_some_and(|known| *known == stored_name(name));
@@ -56,13 +56,13 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::engine::snapshot::{Location, StateDataLocation, StateId, ValueEncoding};
+    use crate::engine::snapshot::{HandleByteRange, StateDataLocation, StateId, ValueEncoding};
 
-    fn state<T>(name: &str, form: ValueEncoding) -> StateIndex {
-        let location = Location { handle: 0, offset: 0, length: 0, checksum: 0 };
+    fn state<T>(name: &str, form: ValueEncoding) -> StateIndexEntry {
+        let location = HandleByteRange { handle: 0, offset: 0, length: 0, checksum: 0 };
         let id = StateId { operator: "sink".to_owned(), name: name.to_owned() };
         let types = vec![stored_name(std::any::type_name::<T>())];
-        StateIndex { id, types, shape: None, form, content: StateDataLocation::Value(location) }
+        StateIndexEntry { id, types, shape: None, form, content: StateDataLocation::Value(location) }
     }
 
     #[test]

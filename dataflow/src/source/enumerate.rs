@@ -12,7 +12,7 @@ use crate::exchange::output::OutputChannels;
 use crate::id::{OperatorIndex, OutputPort};
 use crate::operator_name::OperatorName;
 use crate::push::{TaskStopped, blame};
-use crate::record::{ControlElement, Data, DiscoveryRound, END_OF_TIME, NO_TIME};
+use crate::record::{ControlElement, Data, END_OF_TIME, NO_TIME, SplitDiscoveryRound};
 use crate::support::clock::Stopwatch;
 use crate::task::{ChainHead, Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
@@ -177,7 +177,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     }
 
     fn announce_round(&mut self) -> Result<(), TaskStopped> {
-        let round = DiscoveryRound { source: self.context.attempt().vertex.vertex.0, number: self.round };
+        let round = SplitDiscoveryRound { source: self.context.attempt().vertex.vertex.0, number: self.round };
         self.round = self.round.saturating_add(1);
         self.send(ControlElement::Round(round))
     }

@@ -18,7 +18,7 @@ use self::event_time::{LATEST_TIME, MIXED, SPLIT_WATERMARKS};
 use self::open_split::OpenSplit;
 use self::waiting::WaitingSplits;
 use super::enumerate::count_unread;
-use super::split_output::{CloseReason, DownstreamOutputs, Output};
+use super::split_output::{DownstreamOutputs, Output, OutputStopReason};
 use super::upgrade::UpgradeStateScope;
 use super::{Error, Reading, Source, SplitReader, SplitStatus, SplitTimeAssigner, StateUpgrade};
 use crate::engine::split_watermarks::SplitWatermarks;
@@ -28,7 +28,7 @@ use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, TaskStopped, blame};
 use crate::record::{ControlElement, PendingSplits, Timestamp};
-use crate::support::watermark_group::AlignedSubtask;
+use crate::support::watermark_group::WatermarkAlignedSubtask;
 use crate::task::{ChainHead, Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
@@ -282,7 +282,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N
             outage: None,
             last_record: self.context.processing_time(),
             silent_until: Timestamp::MIN,
-            member: self.context.aligned().map(AlignedSubtask::open_split),
+            member: self.context.aligned().map(WatermarkAlignedSubtask::open_split),
             unsaid: None,
         });
         Ok(())
@@ -329,7 +329,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N
             timed: self.timed,
             assigns: W::ASSIGNS,
             count: 0,
-            end: CloseReason::None,
+            end: OutputStopReason::None,
             context: &self.context,
         };
         let reader = &mut split.reader;
@@ -340,9 +340,9 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N
         let Some(mut split) = self.open.pop_front() else { return Ok(()) };
         split.seen |= count > 0;
         match end {
-            CloseReason::None => self.target.sides.check()?,
-            CloseReason::Stopped(stopped) => return Err(stopped),
-            CloseReason::NoTime => return Err(self.refuse_time()),
+            OutputStopReason::None => self.target.sides.check()?,
+            OutputStopReason::Stopped(stopped) => return Err(stopped),
+            OutputStopReason::NoTime => return Err(self.refuse_time()),
         }
         self.align(&mut split, count > 0);
         let reading = reading.map_err(|reason| self.read_error(&split, reason))?;

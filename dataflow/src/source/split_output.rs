@@ -36,7 +36,7 @@ impl<N> DownstreamOutputs<N> {
     }
 }
 
-pub(super) enum CloseReason {
+pub(super) enum OutputStopReason {
     None,
     Stopped(TaskStopped),
     NoTime,
@@ -50,32 +50,32 @@ pub(super) struct Output<'a, N, C> {
     pub(super) timed: bool,
     pub(super) assigns: bool,
     pub(super) count: u64,
-    pub(super) end: CloseReason,
+    pub(super) end: OutputStopReason,
     pub(super) context: &'a TaskContext,
 }
 
 impl<N, C> Output<'_, N, C> {
     #[inline(always)]
-    fn push<T>(&mut self, record: T, time: Timestamp) -> Result<(), CloseReason>
+    fn push<T>(&mut self, record: T, time: Timestamp) -> Result<(), OutputStopReason>
     where
         N: Push<T>,
         C: SplitEventTimeTracker<T>,
     {
         let (time, watermark) = self.times.on_record(&record, time);
         if self.assigns && time == NO_TIME {
-            return Err(CloseReason::NoTime);
+            return Err(OutputStopReason::NoTime);
         }
         if self.timed && self.count == 0 {
             let said = self.target.watermarks.set_idle(self.number, false);
-            self.target.say(said).map_err(CloseReason::Stopped)?;
+            self.target.say(said).map_err(OutputStopReason::Stopped)?;
         }
         self.count += 1;
-        self.target.next.push(record, time).map_err(CloseReason::Stopped)?;
+        self.target.next.push(record, time).map_err(OutputStopReason::Stopped)?;
         let Some(watermark) = watermark else { return Ok(()) };
         self.target.reach(Some(watermark));
         if self.timed {
             let said = self.target.watermarks.advance(self.number, watermark);
-            self.target.say(said).map_err(CloseReason::Stopped)?;
+            self.target.say(said).map_err(OutputStopReason::Stopped)?;
         }
         Ok(())
     }
@@ -89,7 +89,7 @@ impl<T, N: Push<T>, C: SplitEventTimeTracker<T>> SourceOutput<T> for Output<'_, 
 
     #[inline(always)]
     fn emit_at(&mut self, record: T, time: Timestamp) {
-        if matches!(self.end, CloseReason::None)
+        if matches!(self.end, OutputStopReason::None)
             && let Err(end) = self.push(record, time)
         {
             self.end = end;

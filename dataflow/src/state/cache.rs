@@ -24,7 +24,7 @@ mod memory;
 mod residency;
 
 pub(crate) use self::disk::CacheBackingStore;
-pub(crate) use self::memory::CacheMemory;
+pub(crate) use self::memory::CacheMemoryBudget;
 
 /// Estimated growth per mutable access of a value that owns heap memory. Write-back corrects the estimate.
 const GROWTH_BYTES: u32 = 64;
@@ -72,7 +72,7 @@ fn kept(hash: KeyHash) -> KeyHash {
 
 impl<K: Key, V: Data> Cache<K, V> {
     /// Creates an empty cache, limited to roughly its share of `memory`.
-    pub(crate) fn new(disk: Box<dyn CacheBackingStore<K, V>>, memory: &Rc<CacheMemory>) -> Self {
+    pub(crate) fn new(disk: Box<dyn CacheBackingStore<K, V>>, memory: &Rc<CacheMemoryBudget>) -> Self {
         Self {
             disk,
             resident: Table::new(),

@@ -10,14 +10,14 @@ use crate::record::{END_OF_TIME, Timestamp};
 const SLICE_MS_MIN: i64 = 64;
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SliceLimits {
+pub(crate) struct JoinSliceLimits {
     /// The widest bound, in milliseconds. A slice retains its records several times as long.
     narrow_ms: i64,
     /// The most records in all slices.
     records: usize,
 }
 
-impl SliceLimits {
+impl JoinSliceLimits {
     /// Bounds the pause before a snapshot.
     pub(crate) const WITH_SNAPSHOTS: Self = Self { narrow_ms: 250, records: 128 * 1024 };
     pub(crate) const WITHOUT_SNAPSHOTS: Self = Self { narrow_ms: 2_000, records: usize::MAX };
@@ -47,7 +47,7 @@ pub(crate) struct CandidateJoinSlices<'a, K, L, R> {
 /// Invariant: the slices have the join's records after `boundary`, and the keyed table has the others.
 ///
 /// A slice may contain expired records. Only late records could be their partners.
-pub(crate) struct JoinSlices<K, L, R> {
+pub(crate) struct JoinTimeSlices<K, L, R> {
     bounds: JoinBounds,
     /// The greatest distance between partners.
     widest: i64,
@@ -63,9 +63,9 @@ pub(crate) struct JoinSlices<K, L, R> {
     expected_keys: usize,
 }
 
-impl<K, L, R> JoinSlices<K, L, R> {
+impl<K, L, R> JoinTimeSlices<K, L, R> {
     /// Creates slices for later records than `latest`. They take no records unless the bounds are narrow.
-    pub(crate) fn new(bounds: JoinBounds, latest: Timestamp, limits: SliceLimits) -> Self {
+    pub(crate) fn new(bounds: JoinBounds, latest: Timestamp, limits: JoinSliceLimits) -> Self {
         let widest = bounds.lower.saturating_abs().max(bounds.upper.saturating_abs());
         let latest = if widest <= limits.narrow_ms { latest } else { END_OF_TIME };
         let widest = widest.min(limits.narrow_ms);
@@ -176,10 +176,10 @@ impl<K, L, R> JoinSlices<K, L, R> {
 mod tests {
     use super::*;
 
-    const LIMITS: SliceLimits = SliceLimits::WITH_SNAPSHOTS;
+    const LIMITS: JoinSliceLimits = JoinSliceLimits::WITH_SNAPSHOTS;
 
-    fn filled(times: impl IntoIterator<Item = Timestamp>) -> JoinSlices<(), (), ()> {
-        let mut slices = JoinSlices::new(JoinBounds { lower: -3, upper: 10 }, Timestamp::MIN, LIMITS);
+    fn filled(times: impl IntoIterator<Item = Timestamp>) -> JoinTimeSlices<(), (), ()> {
+        let mut slices = JoinTimeSlices::new(JoinBounds { lower: -3, upper: 10 }, Timestamp::MIN, LIMITS);
         for time in times {
             assert!(covers(&mut slices, time));
         }
@@ -187,7 +187,7 @@ mod tests {
     }
 
     /// Counts a record, and returns whether a slice retains it.
-    fn covers(slices: &mut JoinSlices<(), (), ()>, time: Timestamp) -> bool {
+    fn covers(slices: &mut JoinTimeSlices<(), (), ()>, time: Timestamp) -> bool {
         slices.start_run(&[time], Timestamp::MIN).own.is_some()
     }
 
@@ -225,6 +225,6 @@ mod tests {
         let mut slices = filled((0..).step_by(1_000).take(SLICES_MAX + 1));
         assert_eq!(std::iter::from_fn(|| slices.pop_excess()).count(), SLICES_MAX + 1);
         assert!(!covers(&mut slices, END_OF_TIME));
-        assert!(!covers(&mut JoinSlices::new(JoinBounds { lower: i64::MIN, upper: 0 }, 0, LIMITS), END_OF_TIME));
+        assert!(!covers(&mut JoinTimeSlices::new(JoinBounds { lower: i64::MIN, upper: 0 }, 0, LIMITS), END_OF_TIME));
     }
 }

@@ -24,7 +24,7 @@ use tidemill_model::key_group::KeyGroup;
 
 use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier};
 use crate::engine::snapshot::ValueEncoding;
-use crate::erased::{self, ErasedSeed, IdentifierMode, SeedAdapter, SeedAndValueSlot};
+use crate::erased::{self, ErasedSeed, FieldNameRequest, SeedAdapter, SeedWithResult};
 use crate::record::{Data, Error, not_decoded, not_encoded};
 
 impl ValueEncoding {
@@ -105,19 +105,19 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, erased::Error> {
         _ => {}
     }
     let read = |names| {
-        let mut value = SeedAndValueSlot::new(PhantomData::<T>);
+        let mut value = SeedWithResult::new(PhantomData::<T>);
         read_described(bytes, &mut value, names)?;
         value.take()
     };
     // Existing savepoints may also use this form for types that call `deserialize_any`.
-    read(IdentifierMode::Own).or_else(|error| read(IdentifierMode::Text).map_err(|_| error))
+    read(FieldNameRequest::Own).or_else(|error| read(FieldNameRequest::Text).map_err(|_| error))
 }
 
 /// Type-erased, because the generated code is large and restores are rare.
 fn read_described<'de>(
     bytes: &'de [u8],
     value: &mut dyn ErasedSeed<'de>,
-    names: IdentifierMode,
+    names: FieldNameRequest,
 ) -> Result<(), erased::Error> {
     let read = SelfDescribed(SeedAdapter(value, names)).deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes));
     read.map(|_| ()).map_err(erased::Error::custom)

@@ -34,8 +34,8 @@ mod value;
 
 pub(crate) use backend::StateBackend;
 #[cfg(feature = "rocksdb")]
-pub(crate) use cache::{Cache, CacheMemory};
-pub(crate) use join_slices::{CandidateJoinSlices, JoinSlices, SliceLimits};
+pub(crate) use cache::{Cache, CacheMemoryBudget};
+pub(crate) use join_slices::{CandidateJoinSlices, JoinSliceLimits, JoinTimeSlices};
 pub(crate) use keyed_table::KeyedTable;
 pub(crate) use pane_tables::{PaneCallbacks, PaneTables};
 pub(crate) use prefetch::{PREFETCH_BLOCK, PREFETCH_DISTANCE, prefetch};

@@ -13,7 +13,7 @@ use tidemill_model::key::{Key, KeyHash};
 use typed_arena::Arena;
 
 use self::frozen::PagesSnapshot;
-use self::page::{DIRECTORY, Directory, Page, PageKey, page_hash};
+use self::page::{DIRECTORY, Page, PageDirectory, PageKey, page_hash};
 use super::{KeyedStateSnapshot, KeyedTable};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::Data;
@@ -83,7 +83,7 @@ impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
 
     pub(super) fn put(&mut self, hash: KeyHash, key: &K, entry: U, value: V) {
         let Some(number) = self.directory(hash, key).map(|directory| directory.page_of(&entry)) else {
-            let directory = Directory::new();
+            let directory = PageDirectory::new();
             self.create(hash, key, directory.page_of(&entry), Page::Entries(BTreeMap::from([(entry, value)])));
             return self.create(hash, key, DIRECTORY, Page::Directory(directory));
         };
@@ -128,7 +128,7 @@ impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
     }
 
     pub(super) fn retain(&mut self, hash: KeyHash, key: &K, keep: &mut dyn FnMut(&U, &mut V) -> bool) {
-        let numbers: Vec<u64> = self.directory(hash, key).into_iter().flat_map(Directory::numbers).collect();
+        let numbers: Vec<u64> = self.directory(hash, key).into_iter().flat_map(PageDirectory::numbers).collect();
         for number in numbers {
             if let Some(former) = self.change(hash, key, number).and_then(|page| page.retain(keep)) {
                 self.unlink(hash, key, &former);
@@ -202,7 +202,7 @@ impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
         self.delete(hash, key, number);
     }
 
-    fn directory(&mut self, hash: KeyHash, key: &K) -> Option<&Directory<U>> {
+    fn directory(&mut self, hash: KeyHash, key: &K) -> Option<&PageDirectory<U>> {
         read(&mut self.table, hash, key, DIRECTORY)?.directory()
     }
 

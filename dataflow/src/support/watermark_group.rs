@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::engine::watermark_groups::{MemberId, ReadPermission, WatermarkGroup};
+use crate::engine::watermark_groups::{MemberId, PauseDecision, WatermarkGroup};
 use crate::record::Timestamp;
 use crate::support::mailbox::TaskWaker;
 
@@ -70,7 +70,7 @@ impl GroupMember {
         let released = state.group.advance(self.id, watermark);
         // A paused member stays paused until the group releases it.
         if !self.is_paused() {
-            let pause = state.group.pace(self.id, self.drift_max) == ReadPermission::Pause;
+            let pause = state.group.pace(self.id, self.drift_max) == PauseDecision::Pause;
             self.paused.store(pause, Ordering::Release);
         }
         state.release(&released);
@@ -96,7 +96,7 @@ impl Drop for GroupMember {
 /// A subtask that reads splits of a group's source.
 ///
 /// Created before any of the group's subtasks runs, so none can get far ahead during start-up.
-pub(crate) struct AlignedSubtask {
+pub(crate) struct WatermarkAlignedSubtask {
     group: SharedAlignmentGroup,
     drift_max: Timestamp,
     waker: TaskWaker,
@@ -105,7 +105,7 @@ pub(crate) struct AlignedSubtask {
     awaits_splits: Cell<bool>,
 }
 
-impl AlignedSubtask {
+impl WatermarkAlignedSubtask {
     /// Joins `group`. Splits pause when more than `drift_max` milliseconds ahead of the group's lowest watermark.
     pub(crate) fn new(group: &SharedAlignmentGroup, drift_max: Timestamp, waker: TaskWaker) -> Self {
         let awaited = group.join(drift_max, waker.clone());

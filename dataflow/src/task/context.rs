@@ -26,7 +26,7 @@ use crate::support::async_pool::AsyncPool;
 use crate::support::clock::ProcessingClock;
 use crate::support::mailbox::{Mail, TaskWaker};
 use crate::support::progress::{OutageReport, ProgressCounters, WatermarkReport};
-use crate::support::watermark_group::AlignedSubtask;
+use crate::support::watermark_group::WatermarkAlignedSubtask;
 
 mod checkpoints;
 
@@ -50,7 +50,7 @@ pub(crate) struct TaskEnvironment {
     pub(crate) waker: TaskWaker,
     pub(crate) async_pool: Arc<AsyncPool>,
     /// The source's alignment group, if any. Streaming mode only.
-    pub(crate) aligned: Option<AlignedSubtask>,
+    pub(crate) aligned: Option<WatermarkAlignedSubtask>,
     pub(crate) key_groups: KeyGroupRange,
     /// Checkpoint and drain notifications.
     pub(crate) notices: Arc<CheckpointNotifications>,
@@ -222,7 +222,7 @@ impl TaskContext {
     }
 
     /// Returns the source's watermark alignment group, if any.
-    pub(crate) fn aligned(&self) -> Option<&AlignedSubtask> {
+    pub(crate) fn aligned(&self) -> Option<&WatermarkAlignedSubtask> {
         self.inner.environment.aligned.as_ref()
     }
 

@@ -17,7 +17,7 @@ use tidemill_storage::JobStorage;
 pub(crate) use self::store::KeyedStateLocation;
 use super::context::{COUNTERS, TaskContext};
 use crate::checkpoint::{PreviousSubtaskSnapshot, RestoreSourceKind, RestoredSnapshots};
-use crate::engine::snapshot::{StateId, StateType};
+use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::width::{BatchByteLimits, ChannelCount};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::network::ChannelId;
@@ -144,7 +144,7 @@ impl TaskSetup {
     pub(crate) fn open_table<K: Key, V: Data>(
         &self,
         id: &StateId,
-        wanted: StateType<'_>,
+        wanted: ExpectedStateType<'_>,
     ) -> Result<KeyedTable<K, V>, Failure> {
         let checked = record::check::<K>().and_then(|()| record::check::<V>());
         checked.map_err(|error| self.context.failure(FailureKind::InvalidInput, None, error.to_string()))?;

@@ -3,17 +3,17 @@
 use bytes::Bytes;
 
 use super::{
-    EncodedOperatorState, Error, FileIndex, Location, RestoreSourceKind, RestoredSnapshots, Snapshot,
-    StateDataLocation, StateId, StateType, beyond,
+    EncodedOperatorState, Error, ExpectedStateType, HandleByteRange, InProgressFileLocation, OpenedSubtaskSnapshot,
+    RestoreSourceKind, RestoredSnapshots, StateDataLocation, StateId, beyond,
 };
 
 pub(crate) struct RestoredInProgressFile<'a> {
     /// The state value that names the file.
     pub(crate) value: EncodedOperatorState,
     restored: &'a RestoredSnapshots,
-    snapshot: &'a Snapshot,
+    snapshot: &'a OpenedSubtaskSnapshot,
     id: &'a StateId,
-    pieces: &'a [Location],
+    pieces: &'a [HandleByteRange],
 }
 
 impl RestoredInProgressFile<'_> {
@@ -42,8 +42,8 @@ impl RestoredSnapshots {
     ) -> Result<Vec<RestoredInProgressFile<'a>>, Error> {
         let mut files = Vec::new();
         for snapshot in self.snapshots.iter().filter(|snapshot| self.owns(snapshot)) {
-            let pieces = match snapshot.content(id, StateType::value(types))? {
-                Some((_, StateDataLocation::File(FileIndex { pieces, .. }))) => pieces.as_slice(),
+            let pieces = match snapshot.content(id, ExpectedStateType::value(types))? {
+                Some((_, StateDataLocation::File(InProgressFileLocation { pieces, .. }))) => pieces.as_slice(),
                 Some(_) | None => &[],
             };
             let values = self.values_of(id, std::iter::once(snapshot))?;

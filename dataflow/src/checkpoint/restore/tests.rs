@@ -13,9 +13,9 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
     let id = StateId { operator: "lines".to_owned(), name: "splits".to_owned() };
     let state = |subtask: u8| {
         let bytes = vec![subtask];
-        let location = Location { handle: 1, offset: 0, length: 1, checksum: crc32fast::hash(&bytes) };
+        let location = HandleByteRange { handle: 1, offset: 0, length: 1, checksum: crc32fast::hash(&bytes) };
         let types = vec!["u8".to_owned()];
-        let states = vec![StateIndex {
+        let states = vec![StateIndexEntry {
             id: id.clone(),
             types,
             shape: None,
@@ -48,7 +48,7 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
 fn kept(shape: Option<StateShape>, types: &[&str], form: ValueEncoding) -> PreviousSubtaskSnapshot {
     let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
     let state =
-        StateIndex { id, types: stored_names(types), shape, form, content: StateDataLocation::Keyed(Vec::new()) };
+        StateIndexEntry { id, types: stored_names(types), shape, form, content: StateDataLocation::Keyed(Vec::new()) };
     let index = SnapshotIndex { finished: false, states: vec![state] }.encode().unwrap();
     PreviousSubtaskSnapshot { subtask: 0, parallelism: 1, state: SubtaskState(vec![StateHandle::Inline(index)]) }
 }
@@ -62,7 +62,7 @@ fn restoring_list_state_as_another_kind_is_refused() {
         let restored = RestoredSnapshots::open(vec![state], &storage, (0, 1), RestoreSourceKind::Savepoint).unwrap();
         let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
         let wanted = StateShape::of(kind);
-        let wanted = StateType { types, shape: Some(&wanted) };
+        let wanted = ExpectedStateType { types, shape: Some(&wanted) };
         let opened = restored.sections(&id, wanted, (&KeyGroupRange(0..1), 1), &mut |_| Ok(()));
         opened.map_err(|error| error.to_string())
     };

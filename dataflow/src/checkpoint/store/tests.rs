@@ -12,7 +12,7 @@ use tidemill_storage::{CheckpointStorage, JobStorage};
 use super::super::subtask::{self, IncrementalSnapshotBase, SnapshotTrigger};
 use super::super::{RestoredSnapshots, SnapshotContent, StateSnapshotEntry};
 use super::*;
-use crate::engine::snapshot::StateType;
+use crate::engine::snapshot::ExpectedStateType;
 use crate::state::rocks::tests::TestStore;
 use crate::state::{EncodedKeyGroup, KeyedTable, decode_entries};
 
@@ -79,7 +79,7 @@ impl StoreFixture {
         let mut entries = BTreeMap::new();
         let all = KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS);
         let mut take = |section: &EncodedKeyGroup| decode_entries(section, |key, text| drop(entries.insert(key, text)));
-        restored.sections(&id(), StateType::value(&["text"]), (&all, GROUPS), &mut take).unwrap();
+        restored.sections(&id(), ExpectedStateType::value(&["text"]), (&all, GROUPS), &mut take).unwrap();
         entries
     }
 

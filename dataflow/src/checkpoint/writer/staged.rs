@@ -16,7 +16,7 @@ use crossbeam_channel::bounded;
 use tidemill_model::checkpoint::{CheckpointKind, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
 
-use super::{CheckpointBeingWritten, SnapshotWriter, Writer, WriterCommand};
+use super::{CheckpointBeingWritten, SnapshotWriter, SnapshotWriterThread, WriterCommand};
 use crate::checkpoint::file::CheckpointFile;
 use crate::checkpoint::subtask::{self, SnapshotTrigger};
 use crate::checkpoint::{
@@ -48,7 +48,7 @@ impl SnapshotWriter {
     }
 }
 
-impl Writer {
+impl SnapshotWriterThread {
     /// Copies the staged files' texts, because a savepoint outlives the job's files.
     pub(super) async fn keep_texts(
         &mut self,

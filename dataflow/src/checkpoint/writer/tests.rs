@@ -12,12 +12,12 @@ use crate::record::Data;
 use crate::state::ClonedValueSnapshot;
 
 /// A subtask and its queued messages for the writer.
-struct Subtask {
+struct SubtaskFixture {
     attempt: ExecutionAttemptId,
     messages: Vec<WriterCommand>,
 }
 
-impl Subtask {
+impl SubtaskFixture {
     fn new() -> Self {
         let vertex = ExecutionVertexId { vertex: JobVertexId(1), subtask: SubtaskIndex(0) };
         let job = "0190f3a1b2c37d4e8f00112233445566".parse().expect("a job");
@@ -60,7 +60,7 @@ impl Subtask {
         assert!(self.messages.into_iter().all(|message| sender.send(message).is_ok()));
         drop(sender);
         let (events, reports) = bounded(MESSAGES);
-        let writer = Writer::new(CheckpointConfig { settings, storage }, "process".to_owned(), events);
+        let writer = SnapshotWriterThread::new(CheckpointConfig { settings, storage }, "process".to_owned(), events);
         waiting_runtime().expect("a runtime").block_on(writer.run(&messages));
         let report = |event| match event {
             ExecutorEvent::Checkpoint(CheckpointReport { checkpoint, outcome, .. }) => (checkpoint.0, outcome),
@@ -91,7 +91,7 @@ impl serde::Serialize for UnencodableValue {
 
 #[test]
 fn superseded_checkpoints_are_not_written() {
-    let subtask = || Subtask::new().checkpoint(1).checkpoint(65).checkpoint(129);
+    let subtask = || SubtaskFixture::new().checkpoint(1).checkpoint(65).checkpoint(129);
     assert_eq!(subtask().acknowledged(1), [129]);
     assert_eq!(subtask().acknowledged(2), [65, 129]);
     assert_eq!(subtask().acknowledged(3), [1, 65, 129]);
@@ -99,20 +99,20 @@ fn superseded_checkpoints_are_not_written() {
 
 #[test]
 fn abort_discards_the_checkpoints_queued_snapshot() {
-    let subtask = Subtask::new().checkpoint(1).checkpoint(2);
+    let subtask = SubtaskFixture::new().checkpoint(1).checkpoint(2);
     assert_eq!(subtask.hears(WriterCommand::Aborted(CheckpointId(1))).acknowledged(5), [2]);
 }
 
 #[test]
 fn ended_checkpoints_no_longer_count_toward_the_concurrency_limit() {
     let subtask =
-        Subtask::new().checkpoint(1).checkpoint(2).hears(WriterCommand::Aborted(CheckpointId(2))).checkpoint(3);
+        SubtaskFixture::new().checkpoint(1).checkpoint(2).hears(WriterCommand::Aborted(CheckpointId(2))).checkpoint(3);
     assert_eq!(subtask.acknowledged(2), [1, 3]);
 }
 
 #[test]
 fn encoding_panic_fails_only_that_checkpoint() {
-    let reports = Subtask::new().checkpoint_of(1, UnencodableValue).checkpoint(2).reports(2);
+    let reports = SubtaskFixture::new().checkpoint_of(1, UnencodableValue).checkpoint(2).reports(2);
     let [(1, CheckpointOutcome::Declined(reason)), (2, CheckpointOutcome::Acknowledged(_))] = reports.as_slice() else {
         panic!("{reports:?}")
     };
@@ -122,7 +122,7 @@ fn encoding_panic_fails_only_that_checkpoint() {
 #[test]
 fn final_snapshot_panic_is_reported_to_the_subtask() {
     let (reply, answer) = bounded(1);
-    let mut subtask = Subtask::new().checkpoint_of(1, UnencodableValue);
+    let mut subtask = SubtaskFixture::new().checkpoint_of(1, UnencodableValue);
     let Some(WriterCommand::Snapshot { attempt, parts, .. }) = subtask.messages.pop() else { panic!("no snapshot") };
     let subtask = subtask.hears(WriterCommand::AtEnd { attempt, parts });
     assert!(subtask.hears(WriterCommand::Last { attempt, texts: Vec::new(), reply }).reports(1).is_empty());
@@ -142,7 +142,7 @@ fn staged(path: &std::path::Path, length: u64) -> Vec<StateSnapshotEntry> {
 
 #[test]
 fn periodic_checkpoints_do_not_copy_a_finished_sinks_files() {
-    let subtask = Subtask::new();
+    let subtask = SubtaskFixture::new();
     let attempt = subtask.attempt;
     let trigger = |id, kind| WriterCommand::Trigger { checkpoint: CheckpointId(id), kind, attempts: vec![attempt] };
     // The file does not exist, so any read would fail.
@@ -158,11 +158,11 @@ fn aborted_savepoint_stops_its_file_copy() {
     let path = folder.path().join("staged");
     let copies = folder.path().join("copies").display().to_string();
     std::fs::write(&path, "text").expect("a file");
-    let Subtask { attempt, .. } = Subtask::new();
+    let SubtaskFixture { attempt, .. } = SubtaskFixture::new();
     let storage = CheckpointStorage::open(&copies).expect("a storage").job(attempt.job);
     let checkpointing = CheckpointConfig { settings: CheckpointSettings::default(), storage };
     let (events, reports) = bounded(MESSAGES);
-    let mut writer = Writer::new(checkpointing, "process".to_owned(), events);
+    let mut writer = SnapshotWriterThread::new(checkpointing, "process".to_owned(), events);
     writer.aborted.store(2, Ordering::Relaxed);
     let runtime = waiting_runtime().expect("a runtime");
     for id in [1, 2] {

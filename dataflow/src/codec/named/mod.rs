@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 
 use self::tokens::Reader;
 pub(super) use self::writer::Writer;
-use crate::erased::{ErasedSeed, Error, SeedAndValueSlot};
+use crate::erased::{ErasedSeed, Error, SeedWithResult};
 
 /// Declares the tags that precede values. The numbers are part of the format.
 macro_rules! tags {
@@ -66,7 +66,7 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
 }
 
 fn decode_as<T: DeserializeOwned>(bytes: &[u8], is_human_readable: bool) -> Result<T, Error> {
-    let mut value = SeedAndValueSlot::new(std::marker::PhantomData::<T>);
+    let mut value = SeedWithResult::new(std::marker::PhantomData::<T>);
     read(Reader::new(bytes, is_human_readable), &mut value)?;
     value.take()
 }

@@ -9,7 +9,7 @@ use serde::ser::{
 };
 
 use super::{Tag, name};
-use crate::codec::columns::{Columns, CompoundLayout};
+use crate::codec::columns::{CompoundLayout, InferredColumns};
 use crate::erased::Error;
 
 /// One serializer for both encoding and inspection, so that each type is monomorphized once.
@@ -20,7 +20,7 @@ pub(in crate::codec) struct Writer {
     /// Whether the next value is a map key.
     is_key: bool,
     is_human_readable: bool,
-    columns: Option<Columns>,
+    columns: Option<InferredColumns>,
 }
 
 impl Writer {
@@ -30,7 +30,7 @@ impl Writer {
     }
 
     /// Creates a writer that inspects values as bitcode would see them.
-    pub(in crate::codec) fn looking(columns: Option<Columns>) -> Self {
+    pub(in crate::codec) fn looking(columns: Option<InferredColumns>) -> Self {
         Self { bytes: None, columns, ..Self::new(Vec::new(), false) }
     }
 
@@ -38,7 +38,7 @@ impl Writer {
         self.bytes.unwrap_or_default()
     }
 
-    pub(in crate::codec) fn into_columns(self) -> Columns {
+    pub(in crate::codec) fn into_columns(self) -> InferredColumns {
         self.columns.unwrap_or_default()
     }
 

@@ -76,14 +76,14 @@ pub(super) struct OmittedFields {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct SparsePair(
+pub(super) struct PairWithSkippedField(
     pub(super) u8,
     #[serde(default, skip_serializing_if = "Option::is_none")] pub(super) Option<u8>,
 );
 
 /// Read-only and write-only fields, as web services mark them.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct OneWayFields {
+pub(super) struct ReadOrWriteOnlyFields {
     pub(super) user: u64,
     #[serde(skip_serializing, default)]
     pub(super) card: u64,
@@ -93,14 +93,14 @@ pub(super) struct OneWayFields {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct WriteOnly {
+pub(super) struct WriteOnlyFieldRecord {
     #[serde(skip_serializing, default)]
     pub(super) secret: u64,
     pub(super) amount: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct ReadOnly {
+pub(super) struct ReadOnlyFieldRecord {
     pub(super) amount: u64,
     #[serde(skip_deserializing)]
     pub(super) number: u64,

@@ -55,9 +55,9 @@ fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn KeyedStateSnapshot, va
     }
 }
 
-struct WireRoundTrip;
+struct WireRoundTripTest;
 
-impl PerTypeTest for WireRoundTrip {
+impl PerTypeTest for WireRoundTripTest {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         for times in [Vec::new(), (0..).take(values.len()).collect()] {
             let batch = Batch::new(values.clone(), times);
@@ -70,18 +70,18 @@ impl PerTypeTest for WireRoundTrip {
     }
 }
 
-struct CollectRoundTrip;
+struct CollectSinkRoundTripTest;
 
-impl PerTypeTest for CollectRoundTrip {
+impl PerTypeTest for CollectSinkRoundTripTest {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         assert_eq!(decode::<T>(&encode(&values).unwrap()).unwrap(), values);
     }
 }
 
 /// Round trip as heap state, in checkpoints and savepoints.
-struct HeapRoundTrip;
+struct HeapRoundTripTest;
 
-impl PerTypeTest for HeapRoundTrip {
+impl PerTypeTest for HeapRoundTripTest {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let mut table = fill(KeyedTable::of(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS), &values);
         check_frozen(table.freeze().as_ref(), &values);
@@ -89,10 +89,10 @@ impl PerTypeTest for HeapRoundTrip {
 }
 
 #[cfg(feature = "rocksdb")]
-struct DiskRoundTrip;
+struct RocksRoundTripTest;
 
 #[cfg(feature = "rocksdb")]
-impl PerTypeTest for DiskRoundTrip {
+impl PerTypeTest for RocksRoundTripTest {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let test = crate::state::rocks::tests::TestStore::of_groups(GROUPS);
         let mut table = fill(test.table("values"), &values);
@@ -102,9 +102,9 @@ impl PerTypeTest for DiskRoundTrip {
     }
 }
 
-struct SubtaskRoundTrip;
+struct OperatorStateRoundTripTest;
 
-impl PerTypeTest for SubtaskRoundTrip {
+impl PerTypeTest for OperatorStateRoundTripTest {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         for (value, form) in values.iter().flat_map(|value| FORMS.map(|form| (value, form))) {
             let (form, bytes) = form.encode(value).unwrap();
@@ -113,9 +113,9 @@ impl PerTypeTest for SubtaskRoundTrip {
     }
 }
 
-struct PositionalEncodingCheck(bool);
+struct PositionalEncodingTest(bool);
 
-impl PerTypeTest for PositionalEncodingCheck {
+impl PerTypeTest for PositionalEncodingTest {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let bytes = encode(&values).unwrap();
         assert_eq!(!is_named(&bytes), self.0, "{}", std::any::type_name::<T>());
@@ -124,37 +124,37 @@ impl PerTypeTest for PositionalEncodingCheck {
 
 #[test]
 fn records_round_trip_through_the_wire() {
-    types::plain(&mut WireRoundTrip);
-    types::described(&mut WireRoundTrip);
+    types::plain(&mut WireRoundTripTest);
+    types::described(&mut WireRoundTripTest);
 }
 
 #[test]
 fn collected_records_round_trip() {
-    types::plain(&mut CollectRoundTrip);
-    types::described(&mut CollectRoundTrip);
+    types::plain(&mut CollectSinkRoundTripTest);
+    types::described(&mut CollectSinkRoundTripTest);
 }
 
 #[test]
 fn state_round_trips_through_checkpoints_and_savepoints() {
-    types::plain(&mut HeapRoundTrip);
-    types::described(&mut HeapRoundTrip);
+    types::plain(&mut HeapRoundTripTest);
+    types::described(&mut HeapRoundTripTest);
 }
 
 #[test]
 #[cfg(feature = "rocksdb")]
 fn state_round_trips_through_rocksdb() {
-    types::plain(&mut DiskRoundTrip);
-    types::described(&mut DiskRoundTrip);
+    types::plain(&mut RocksRoundTripTest);
+    types::described(&mut RocksRoundTripTest);
 }
 
 #[test]
 fn operator_state_values_round_trip() {
-    types::plain(&mut SubtaskRoundTrip);
-    types::described(&mut SubtaskRoundTrip);
+    types::plain(&mut OperatorStateRoundTripTest);
+    types::described(&mut OperatorStateRoundTripTest);
 }
 
 #[test]
 fn positional_encoding_is_used_where_possible() {
-    types::plain(&mut PositionalEncodingCheck(true));
-    types::described(&mut PositionalEncodingCheck(false));
+    types::plain(&mut PositionalEncodingTest(true));
+    types::described(&mut PositionalEncodingTest(false));
 }

@@ -147,13 +147,13 @@ pub(super) fn described(way: &mut impl PerTypeTest) {
     way.go(vec![FlatEvent { id: 1, event: click }, FlatEvent { id: 2, event: Event::End }]);
     way.go(vec![Tagged { number: 1 }]);
     way.go(vec![OmittedFields::default(), OmittedFields { a: Some(1), list: vec![1], b: 2 }]);
-    way.go(vec![SparsePair(1, None), SparsePair(2, Some(3))]);
+    way.go(vec![PairWithSkippedField(1, None), PairWithSkippedField(2, Some(3))]);
     way.go(vec![
-        OneWayFields { user: 1, card: 0, amount: 7, number: 0 },
-        OneWayFields { user: 2, card: 0, amount: 8, number: 0 },
+        ReadOrWriteOnlyFields { user: 1, card: 0, amount: 7, number: 0 },
+        ReadOrWriteOnlyFields { user: 2, card: 0, amount: 8, number: 0 },
     ]);
-    way.go(vec![WriteOnly { secret: 0, amount: 7 }]);
-    way.go(vec![ReadOnly { amount: 7, number: 0 }]);
+    way.go(vec![WriteOnlyFieldRecord { secret: 0, amount: 7 }]);
+    way.go(vec![ReadOnlyFieldRecord { amount: 7, number: 0 }]);
     way.go(vec![UnknownLengthList { numbers: vec![2, 4] }]);
     way.go(vec![
         Value::Null,

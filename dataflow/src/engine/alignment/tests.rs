@@ -340,7 +340,7 @@ fn highest_watermark_is_emitted_before_the_final_one() {
 
 #[test]
 fn idle_channel_holds_the_watermark_while_new_splits_are_assigned() {
-    let round = |number| ControlElement::Round(crate::record::DiscoveryRound { source: 0, number });
+    let round = |number| ControlElement::Round(crate::record::SplitDiscoveryRound { source: 0, number });
     let mut gate = GateAlignment::new(2, CheckpointingMode::ExactlyOnce);
     for channel in 0..2 {
         gate.step(channel, round(0));

@@ -14,22 +14,22 @@ use crate::user_error::UserError;
 
 /// A sink whose first flush lets a call complete, then consumes the wake-up mail, as a blocked exchange would.
 #[derive(Clone)]
-struct MailConsumingSink(Arc<tokio::sync::Semaphore>);
+struct WakeupSwallowingSink(Arc<tokio::sync::Semaphore>);
 
-struct MailConsumingWriter {
+struct WakeupSwallowingWriter {
     permits: Option<Arc<tokio::sync::Semaphore>>,
     context: TaskContext,
 }
 
-impl Sink<u64> for MailConsumingSink {
-    type Writer = MailConsumingWriter;
+impl Sink<u64> for WakeupSwallowingSink {
+    type Writer = WakeupSwallowingWriter;
 
-    fn open(&self, setup: &TaskSetup) -> Result<MailConsumingWriter, Failure> {
-        Ok(MailConsumingWriter { permits: Some(Arc::clone(&self.0)), context: setup.context().clone() })
+    fn open(&self, setup: &TaskSetup) -> Result<WakeupSwallowingWriter, Failure> {
+        Ok(WakeupSwallowingWriter { permits: Some(Arc::clone(&self.0)), context: setup.context().clone() })
     }
 }
 
-impl Push<u64> for MailConsumingWriter {
+impl Push<u64> for WakeupSwallowingWriter {
     fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), TaskStopped> {
         self.context.count_out(1);
         Ok(())
@@ -79,7 +79,7 @@ fn call_completing_during_back_pressure_wakes_the_task() {
         let numbers = FromSource::new(SequenceSource::new(0, Some(3), None));
         let operator = builder.add_operator(vertex, "Async", Vec::new());
         let calls = AsyncFlatMap::new(numbers, AsyncCall::new(function, options), operator);
-        builder.end_in_sink(vertex, calls, MailConsumingSink(permits));
+        builder.end_in_sink(vertex, calls, WakeupSwallowingSink(permits));
         let flow = builder.build(RuntimeMode::Automatic).unwrap();
         let deployment = deployment(&flow, AttemptNumber(0));
         let (mut executor, events) = executor(flow);

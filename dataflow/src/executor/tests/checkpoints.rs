@@ -274,7 +274,7 @@ fn missing_rocksdb_feature_is_explained() {
 #[test]
 fn at_least_once_restore_loses_no_records() {
     let job = job(CheckpointingMode::AtLeastOnce, None);
-    let Outcome { published, restarts, .. } = with_failures(&job);
+    let RestoredJobOutcome { published, restarts, .. } = with_failures(&job);
     assert_eq!(restarts, job.restarts(), "no attempt came to the end before the last one");
     // Each count must appear; duplicates are allowed.
     let mut expected = without_failure();
@@ -282,8 +282,7 @@ fn at_least_once_restore_loses_no_records() {
     assert!(nothing_is_lost(&published, &expected), "every count is in the output");
 }
 
-/// The result of a job that was restored several times.
-struct Outcome {
+struct RestoredJobOutcome {
     published: Vec<String>,
     restarts: u32,
     /// Number of snapshots with in-flight data, over all completed checkpoints.
@@ -301,7 +300,7 @@ fn in_flight(job: &Job, states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> u
     states.values().filter(has).count()
 }
 
-fn with_failures(job: &Job) -> Outcome {
+fn with_failures(job: &Job) -> RestoredJobOutcome {
     let mut in_flight_count = 0;
     let mut restore = None;
     let mut id = 0;
@@ -340,5 +339,5 @@ fn with_failures(job: &Job) -> Outcome {
         drop(executor);
         attempt += 1;
     }
-    Outcome { published: job.published(), restarts: attempt, in_flight: in_flight_count }
+    RestoredJobOutcome { published: job.published(), restarts: attempt, in_flight: in_flight_count }
 }

@@ -9,7 +9,7 @@ use tidemill_model::key_group::KeyGroupRange;
 
 use super::handles::{AggregatingState, ListState, MapState, ReducingState, ValueState};
 use super::merging::{AccumulatorTable, Reduce};
-use crate::engine::snapshot::StateType;
+use crate::engine::snapshot::ExpectedStateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
 use crate::record::{self, Data};
@@ -40,11 +40,11 @@ struct NamedState<K> {
 /// A keyed operator's states in one subtask, in registration order.
 pub(crate) struct StateStore<K> {
     states: Vec<NamedState<K>>,
-    owner: StateStoreOrigin,
+    owner: StateStoreBackend,
     clock: ProcessingClock,
 }
 
-enum StateStoreOrigin {
+enum StateStoreBackend {
     Operator(StateBackend, OperatorUid),
     #[cfg(test)]
     Test(KeyGroupRange, u32),
@@ -70,28 +70,28 @@ impl<K: Key> StateStore<K> {
     pub(crate) fn new(setup: &TaskSetup, uid: &OperatorUid) -> Self {
         Self {
             states: Vec::new(),
-            owner: StateStoreOrigin::Operator(setup.backend().clone(), uid.clone()),
+            owner: StateStoreBackend::Operator(setup.backend().clone(), uid.clone()),
             clock: setup.context().clock(),
         }
     }
 
     #[cfg(test)]
     pub(super) fn of(range: KeyGroupRange, max_parallelism: u32, clock: ProcessingClock) -> Self {
-        Self { states: Vec::new(), owner: StateStoreOrigin::Test(range, max_parallelism), clock }
+        Self { states: Vec::new(), owner: StateStoreBackend::Test(range, max_parallelism), clock }
     }
 
     #[cfg(all(test, feature = "rocksdb"))]
     pub(super) fn on_disk(test: TestStore, clock: ProcessingClock) -> Self {
-        Self { states: Vec::new(), owner: StateStoreOrigin::TestOnDisk(test), clock }
+        Self { states: Vec::new(), owner: StateStoreBackend::TestOnDisk(test), clock }
     }
 
     fn tables(&self, name: &str) -> StateTableFactory<'_> {
         match &self.owner {
-            StateStoreOrigin::Operator(backend, uid) => StateTableFactory::Of(backend, uid.state(name)),
+            StateStoreBackend::Operator(backend, uid) => StateTableFactory::Of(backend, uid.state(name)),
             #[cfg(test)]
-            StateStoreOrigin::Test(range, max_parallelism) => StateTableFactory::InMemory(range, *max_parallelism),
+            StateStoreBackend::Test(range, max_parallelism) => StateTableFactory::InMemory(range, *max_parallelism),
             #[cfg(all(test, feature = "rocksdb"))]
-            StateStoreOrigin::TestOnDisk(test) => StateTableFactory::OnDisk(test, name.to_owned()),
+            StateStoreBackend::TestOnDisk(test) => StateTableFactory::OnDisk(test, name.to_owned()),
         }
     }
 
@@ -175,11 +175,15 @@ impl<K: Key> StateStore<K> {
 }
 
 /// Calls `show` with the state's type description, which snapshots store and restores compare.
-fn typed<K, R>(schema: &StateSchema, expiry: Option<&ExpiryChecker>, show: impl FnOnce(StateType<'_>) -> R) -> R {
+fn typed<K, R>(
+    schema: &StateSchema,
+    expiry: Option<&ExpiryChecker>,
+    show: impl FnOnce(ExpectedStateType<'_>) -> R,
+) -> R {
     let shape = StateShape { time_to_live: expiry.map(ExpiryChecker::stored), ..StateShape::of(schema.kind) };
     let first = shape.first_type();
     let types = [first.as_str(), type_name::<K>()].into_iter().chain(schema.types.iter().copied());
-    show(StateType { types: &types.collect::<Vec<_>>(), shape: Some(&shape) })
+    show(ExpectedStateType { types: &types.collect::<Vec<_>>(), shape: Some(&shape) })
 }
 
 /// Registers a function's states during `open`.

@@ -10,7 +10,7 @@ use super::by_pane::PaneWindowState;
 use super::by_session::SessionWindowState;
 use super::{Window, WindowFunction};
 use crate::checkpoint::{Error, StateName};
-use crate::engine::snapshot::{StateId, StateType};
+use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::StateShape;
 use crate::engine::window::{KeyWindows, TimeDomain, WatermarkAndProcessingTime, WindowDefinition};
 use crate::function::KeyedOperatorServices;
@@ -30,10 +30,10 @@ pub(super) const RECORDS_KEPT: &str = "$records-kept";
 /// Calls `show` with the window state's type description, which snapshots store and restores compare.
 pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
     windowing: &WindowDefinition<T>,
-    show: impl FnOnce(StateType<'_>) -> R,
+    show: impl FnOnce(ExpectedStateType<'_>) -> R,
 ) -> R {
     let shape = StateShape { windows: Some(windowing.layout()), ..StateShape::of(F::KIND) };
-    show(StateType { types: &[type_name::<K>(), type_name::<F::Contents>()], shape: Some(&shape) })
+    show(ExpectedStateType { types: &[type_name::<K>(), type_name::<F::Contents>()], shape: Some(&shape) })
 }
 
 type Merge<'a, A> = &'a mut dyn FnMut(&mut A, A);

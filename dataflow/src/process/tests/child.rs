@@ -11,7 +11,7 @@ use tidemill_proto::pb;
 use tidemill_proto::pb::executor_command::Command as PbCommand;
 use tidemill_proto::pb::executor_event::Event as PbEvent;
 
-use super::{Agent, deployment, greatest, spec};
+use super::{FakeTaskManager, deployment, greatest, spec};
 use crate::process::{EXIT_FAILURE, Error, detect};
 
 /// Set for the child process that plays the executor.
@@ -44,8 +44,8 @@ fn child() -> Command {
 }
 
 /// Spawns a child with an executor's descriptors.
-fn executor_child(spec: JobSpec) -> (Agent, std::process::Child) {
-    let (agent, (control, connections)) = Agent::new(0, spec);
+fn executor_child(spec: JobSpec) -> (FakeTaskManager, std::process::Child) {
+    let (agent, (control, connections)) = FakeTaskManager::new(0, spec);
     let mut command = child();
     let mappings = [(OwnedFd::from(control), 3), (connections, 4)];
     let mappings = mappings.map(|(parent_fd, child_fd)| FdMapping { parent_fd, child_fd });

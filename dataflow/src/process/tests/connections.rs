@@ -38,7 +38,7 @@ fn executors_exchange_records_over_task_manager_data_ports() {
     let addresses = listeners.each_ref().map(|listener| listener.local_addr().expect("bound").to_string());
     let mut agents = Vec::new();
     for (index, listener) in listeners.into_iter().enumerate() {
-        let (agent, served) = Agent::with_thread(index, &flow);
+        let (agent, served) = FakeTaskManager::with_thread(index, &flow);
         let connections = agent.connections.try_clone().expect("cloned");
         std::thread::spawn(move || {
             for stream in listener.incoming() {
@@ -71,7 +71,7 @@ fn executors_exchange_records_over_task_manager_data_ports() {
 #[test]
 fn a_connection_that_comes_before_the_deployment_waits_for_it() {
     let flow = greatest(2, None);
-    let (_agent, (control, connections)) = Agent::new(1, spec(flow.graph()));
+    let (_agent, (control, connections)) = FakeTaskManager::new(1, spec(flow.graph()));
     let role = ExecutorRole::new(control, connections).expect("a start");
     let service = service::ExecutorService::new(role.start, Arc::clone(&flow));
     let (dialler, accepted) = dialled();
@@ -85,7 +85,7 @@ fn a_connection_that_comes_before_the_deployment_waits_for_it() {
 #[test]
 fn invalid_handshake_is_dropped_and_the_next_accepted() {
     let flow = greatest(2, None);
-    let (agent, _served) = Agent::with_thread(1, &flow);
+    let (agent, _served) = FakeTaskManager::with_thread(1, &flow);
     let addresses = ["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()];
     agent.say(Command::Deploy(deployment(flow.graph(), &addresses, 1).into()));
     let (dialler, accepted) = dialled();
@@ -97,7 +97,7 @@ fn invalid_handshake_is_dropped_and_the_next_accepted() {
 #[test]
 fn tasks_are_cancelled_while_they_wait_for_a_peer_that_never_comes() {
     let flow = greatest(2, None);
-    let (agent, _served) = Agent::with_thread(1, &flow);
+    let (agent, _served) = FakeTaskManager::with_thread(1, &flow);
     let addresses = ["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()];
     let deployment = deployment(flow.graph(), &addresses, 1);
     agent.say(Command::Deploy(deployment.clone().into()));

@@ -15,9 +15,8 @@ use crate::user_error::{UserError, failure_kind, panic_message};
 /// Writes staged bytes with their mark, and returns the sink's bookmark.
 pub(super) type WriteMarked = Box<dyn FnMut(&[u8], u64) -> Result<Option<u64>, UserError> + Send>;
 
-/// How far the thread has come.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct DeliveryProgress {
+pub(super) struct SinkCommitProgress {
     /// The destination's newest mark, or 0.
     pub(super) written: u64,
     /// The sink's bookmark after that write.
@@ -27,7 +26,7 @@ pub(super) struct DeliveryProgress {
 }
 
 #[derive(Default)]
-struct DeliveryQueue {
+struct TransactionQueue {
     /// Unwritten transactions. The task's pacing bounds their number.
     transactions: VecDeque<Vec<StagedSinkBytes>>,
     written: u64,
@@ -37,17 +36,17 @@ struct DeliveryQueue {
 }
 
 #[derive(Default)]
-struct DeliveryState {
-    orders: Mutex<DeliveryQueue>,
+struct SharedTransactionQueue {
+    orders: Mutex<TransactionQueue>,
     changed: Condvar,
 }
 
 /// The task's handle to the thread. Dropping it ends the thread after the current transaction.
-pub(super) struct DeliveryThread(Arc<DeliveryState>);
+pub(super) struct SinkCommitThread(Arc<SharedTransactionQueue>);
 
-impl DeliveryThread {
+impl SinkCommitThread {
     pub(super) fn start(write: WriteMarked, waker: TaskWaker) -> Result<Self, UserError> {
-        let shared = Arc::<DeliveryState>::default();
+        let shared = Arc::<SharedTransactionQueue>::default();
         let courier = Self(Arc::clone(&shared));
         spawn(TaskKind::Subtask, "marked sink", move || shared.run(write, &waker))
             .map_err(|error| format!("cannot start the sink's thread: {error}"))?;
@@ -59,25 +58,25 @@ impl DeliveryThread {
         self.0.changed.notify_one();
     }
 
-    pub(super) fn progress(&self) -> Result<DeliveryProgress, (FailureKind, String)> {
+    pub(super) fn progress(&self) -> Result<SinkCommitProgress, (FailureKind, String)> {
         let orders = self.0.lock();
-        let DeliveryQueue { written, bookmark, .. } = *orders;
+        let TransactionQueue { written, bookmark, .. } = *orders;
         orders
             .failure
             .clone()
-            .map_or(Ok(DeliveryProgress { written, bookmark, waiting: orders.transactions.len() }), Err)
+            .map_or(Ok(SinkCommitProgress { written, bookmark, waiting: orders.transactions.len() }), Err)
     }
 }
 
-impl Drop for DeliveryThread {
+impl Drop for SinkCommitThread {
     fn drop(&mut self) {
         self.0.lock().is_closed = true;
         self.0.changed.notify_one();
     }
 }
 
-impl DeliveryState {
-    fn lock(&self) -> MutexGuard<'_, DeliveryQueue> {
+impl SharedTransactionQueue {
+    fn lock(&self) -> MutexGuard<'_, TransactionQueue> {
         self.orders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

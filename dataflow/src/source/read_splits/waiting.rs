@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::exchange::gate::InputTask;
 use crate::push::{Push, TaskStopped};
-use crate::record::{ControlElement, DiscoveryRound, Timestamp};
+use crate::record::{ControlElement, SplitDiscoveryRound, Timestamp};
 use crate::source::enumerate::RESUMES;
 
 /// Queued splits, and whether more are expected.
@@ -26,7 +26,7 @@ pub(super) struct WaitingSplits<S> {
     /// Whether the restored splits come from several subtasks.
     is_mixed: bool,
     /// The enumerator's last round, until it is passed on.
-    pub(super) round: Option<DiscoveryRound>,
+    pub(super) round: Option<SplitDiscoveryRound>,
 }
 
 impl<S> WaitingSplits<S> {

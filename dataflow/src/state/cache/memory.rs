@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 #[derive(Debug)]
-pub(crate) struct CacheMemory {
+pub(crate) struct CacheMemoryBudget {
     bytes: usize,
     caches: Cell<usize>,
 }
 
-impl CacheMemory {
+impl CacheMemoryBudget {
     pub(crate) fn new(bytes: usize) -> Rc<Self> {
         Rc::new(Self { bytes, caches: Cell::new(0) })
     }
@@ -17,17 +17,17 @@ impl CacheMemory {
 
 /// One cache's share of the memory. It counts only from first use, because most page tables stay empty.
 pub(super) struct CacheMemoryShare {
-    memory: Rc<CacheMemory>,
+    memory: Rc<CacheMemoryBudget>,
     is_counted: bool,
 }
 
 impl CacheMemoryShare {
-    pub(super) fn of(memory: &Rc<CacheMemory>) -> Self {
+    pub(super) fn of(memory: &Rc<CacheMemoryBudget>) -> Self {
         Self { memory: Rc::clone(memory), is_counted: false }
     }
 
     pub(super) fn bytes(&mut self) -> usize {
-        let CacheMemory { bytes, caches } = &*self.memory;
+        let CacheMemoryBudget { bytes, caches } = &*self.memory;
         if !std::mem::replace(&mut self.is_counted, true) {
             caches.set(caches.get() + 1);
         }

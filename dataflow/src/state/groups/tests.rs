@@ -38,13 +38,13 @@ fn contents(frozen: &TableSnapshot<u64, u64>) -> BTreeMap<u64, u64> {
     contents
 }
 
-struct SnapshotSample {
+struct SnapshotWithOracle {
     frozen: TableSnapshot<u64, u64>,
     oracle: BTreeMap<u64, u64>,
 }
 
 /// Asserts that a group with the same version in both snapshots has the same contents.
-fn check_versions(one: &SnapshotSample, other: &SnapshotSample) {
+fn check_versions(one: &SnapshotWithOracle, other: &SnapshotWithOracle) {
     let of = |oracle: &BTreeMap<u64, u64>, group: KeyGroup| -> Vec<(u64, u64)> {
         let own = oracle.iter().filter(|(key, _)| KeyGroup::of(key.key_hash(), MAX_PARALLELISM) == group);
         own.map(|(key, value)| (*key, *value)).collect()
@@ -59,7 +59,7 @@ fn snapshot_ignores_later_changes() {
     let keys: Vec<u64> = keys().take(6_000).collect();
     let mut groups = groups();
     let mut oracle = BTreeMap::new();
-    let mut taken: Vec<SnapshotSample> = Vec::new();
+    let mut taken: Vec<SnapshotWithOracle> = Vec::new();
     let mut cursor = (0, 0);
     for step in 0..60_000u64 {
         let random = (step + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;
@@ -85,19 +85,19 @@ fn snapshot_ignores_later_changes() {
         if step % 4_001 == 0 {
             // Take two snapshots, like concurrent checkpoints.
             for _ in 0..2 {
-                taken.push(SnapshotSample { frozen: groups.share(), oracle: oracle.clone() });
+                taken.push(SnapshotWithOracle { frozen: groups.share(), oracle: oracle.clone() });
             }
         }
         // Complete snapshots in random order.
         if step % 2_999 == 0 && taken.len() > 4 {
-            let SnapshotSample { frozen, oracle } = taken.remove(usize::try_from(random % 4).unwrap());
+            let SnapshotWithOracle { frozen, oracle } = taken.remove(usize::try_from(random % 4).unwrap());
             assert_eq!(contents(&frozen), oracle);
         }
     }
     for pair in taken.windows(2) {
         check_versions(&pair[0], &pair[1]);
     }
-    for SnapshotSample { frozen, oracle } in &taken {
+    for SnapshotWithOracle { frozen, oracle } in &taken {
         assert_eq!(contents(frozen), *oracle);
     }
     let mut drained = BTreeMap::new();

@@ -39,12 +39,12 @@ pub(super) fn page_hash(key: KeyHash, number: u64) -> KeyHash {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::state) enum Page<U: Ord, V> {
-    Directory(Directory<U>),
+    Directory(PageDirectory<U>),
     Entries(BTreeMap<U, V>),
 }
 
 impl<U: Ord + Clone, V> Page<U, V> {
-    pub(super) fn directory(&self) -> Option<&Directory<U>> {
+    pub(super) fn directory(&self) -> Option<&PageDirectory<U>> {
         if let Self::Directory(directory) = self { Some(directory) } else { None }
     }
 
@@ -68,14 +68,14 @@ impl<U: Ord + Clone, V> Page<U, V> {
 
 /// The numbers of a key's pages, in the order of their entries.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(in crate::state) struct Directory<U: Ord> {
+pub(in crate::state) struct PageDirectory<U: Ord> {
     first: u64,
     /// The other pages, by the least entry that belongs to each.
     later: BTreeMap<U, u64>,
     highest: u64,
 }
 
-impl<U: Ord + Clone> Directory<U> {
+impl<U: Ord + Clone> PageDirectory<U> {
     pub(super) fn new() -> Self {
         Self { first: DIRECTORY + 1, later: BTreeMap::new(), highest: DIRECTORY + 1 }
     }

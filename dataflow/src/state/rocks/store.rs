@@ -17,7 +17,7 @@ use super::options::{cache_bytes, options, unlogged};
 use super::table::RocksTable;
 use crate::engine::snapshot::StateId;
 use crate::record::Data;
-use crate::state::{Cache, CacheMemory, LaterFiles, StoreFiles};
+use crate::state::{Cache, CacheMemoryBudget, LaterFiles, StoreFiles};
 
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
@@ -99,7 +99,7 @@ pub(crate) struct RocksStore {
     pub(super) opened: Arc<OpenDatabase>,
     pub(super) range: KeyGroupRange,
     pub(super) max_parallelism: u32,
-    memory: Rc<CacheMemory>,
+    memory: Rc<CacheMemoryBudget>,
     numbers: RefCell<BTreeMap<StateId, u32>>,
     next_state: Cell<u32>,
     barriers: Cell<u64>,
@@ -123,7 +123,7 @@ impl RocksStore {
             opened: Arc::new(OpenDatabase { db: db.map_err(database("open"))?, folder }),
             range,
             max_parallelism,
-            memory: CacheMemory::new(cache_bytes(memory_bytes)),
+            memory: CacheMemoryBudget::new(cache_bytes(memory_bytes)),
             numbers: RefCell::new(numbers),
             next_state: Cell::new(next_state),
             barriers: Cell::new(0),

@@ -12,7 +12,7 @@ use crate::checkpoint::{
     CheckpointNotifications, Error, FilePrefix, SnapshotContent, StagedSinkBytes, StateSnapshotEntry,
     TaskCheckpointHandles, WriterCommand,
 };
-use crate::engine::snapshot::{StateId, StateType};
+use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::id::OperatorIndex;
 use crate::push::TaskStopped;
 use crate::record::{Data, Timestamp};
@@ -147,7 +147,7 @@ impl TaskContext {
     pub(crate) fn keep_keyed(
         &self,
         id: StateId,
-        StateType { types, shape }: StateType<'_>,
+        ExpectedStateType { types, shape }: ExpectedStateType<'_>,
         frozen: Box<dyn KeyedStateSnapshot>,
     ) {
         self.keep(StateSnapshotEntry {

@@ -4,7 +4,7 @@ use tidemill_model::execution::Failure;
 
 use super::TaskSetup;
 use crate::checkpoint::{Error, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateName};
-use crate::engine::snapshot::{StateId, StateType};
+use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::StateShape;
 use crate::record::{Data, END_OF_TIME, Timestamp};
 use crate::state::{EncodedKeyGroup, EncodedOperatorState};
@@ -24,7 +24,7 @@ impl TaskSetup {
     pub(crate) fn restore_keyed(
         &self,
         id: &StateId,
-        wanted: StateType<'_>,
+        wanted: ExpectedStateType<'_>,
         mut take: impl FnMut(&EncodedKeyGroup) -> Result<(), crate::record::Error>,
     ) -> Result<(), Failure> {
         let Some(restored) = &self.restored else { return Ok(()) };

@@ -1,6 +1,6 @@
 //! Tumbling and sliding windows against their oracle, with and without panes, and what they cost.
 
-use super::oracle::{self, Windows};
+use super::oracle::{self, OracleAssigner};
 use super::*;
 
 fn sorted(mut fired: Vec<FiredWindow>) -> Vec<FiredWindow> {
@@ -30,11 +30,12 @@ fn windows_agree_with_an_oracle_with_and_without_shared_panes() {
             let base = BASES[usize::try_from(seed).unwrap() % BASES.len()];
             let lateness = [0, 0, 1, 7, 30, i64::MAX][usize::try_from(numbers.between(0, 6)).unwrap()];
             let steps = numbers.stream(base, 30);
-            let (fired, refused) = oracle::play(&Windows::Aligned { size, slide, offset }, lateness, &steps);
+            let (fired, refused) = oracle::play(&OracleAssigner::Aligned { size, slide, offset }, lateness, &steps);
             let expected = (sorted(fired), refused);
             let assigner = Assigner::sliding(size, slide, offset).unwrap();
             for sharing in [PaneSharingMode::Panes, PaneSharingMode::Windows] {
-                let mut driver = Driver::new(WindowDefinition::new(assigner, None, lateness, sharing).unwrap());
+                let mut driver =
+                    SingleKeyHarness::new(WindowDefinition::new(assigner, None, lateness, sharing).unwrap());
                 let found = driver.play(&steps);
                 assert_eq!(found, expected, "{seed} {size} {slide} {offset} {lateness} {sharing:?}\n{steps:?}");
                 let kept_forever = lateness == i64::MAX || base == BASES[4] && lateness > 0;
@@ -49,14 +50,14 @@ fn explicit_default_trigger_matches_the_implicit_one() {
     for seed in 0..100 {
         let steps = SplitMix64(seed).stream(0, 30);
         let assigner = Assigner::tumbling(10, 2).unwrap();
-        let fast = Driver::of(assigner, None, 5).play(&steps);
-        assert_eq!(Driver::of(assigner, Some(AnyTrigger::EventTime), 5).play(&steps), fast, "{seed}");
+        let fast = SingleKeyHarness::of(assigner, None, 5).play(&steps);
+        assert_eq!(SingleKeyHarness::of(assigner, Some(AnyTrigger::EventTime), 5).play(&steps), fast, "{seed}");
     }
 }
 
 #[test]
 fn record_is_stored_in_exactly_one_pane() {
-    let mut driver = Driver::of(Assigner::sliding(10_000, 10, 0).unwrap(), None, 0);
+    let mut driver = SingleKeyHarness::of(Assigner::sliding(10_000, 10, 0).unwrap(), None, 0);
     for time in 0..1000 {
         assert_eq!(driver.add(time, time), AddRecordOutcome::Kept);
     }
@@ -72,11 +73,11 @@ fn record_is_stored_in_exactly_one_pane() {
 
 #[test]
 fn tumbling_window_contents_are_moved_not_copied() {
-    let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
+    let mut driver = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     driver.add(1, 3);
     driver.watermark(9);
     assert_eq!((driver.effects.given, driver.effects.merges), (1, 0));
-    let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 5);
+    let mut driver = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), None, 5);
     driver.add(1, 3);
     driver.watermark(9);
     assert_eq!((driver.effects.given, driver.effects.merges), (0, 0));
@@ -84,7 +85,7 @@ fn tumbling_window_contents_are_moved_not_copied() {
 
 #[test]
 fn key_has_one_firing_and_one_cleanup_timer() {
-    let mut driver = Driver::of(Assigner::sliding(100, 10, 0).unwrap(), None, 50);
+    let mut driver = SingleKeyHarness::of(Assigner::sliding(100, 10, 0).unwrap(), None, 50);
     for time in 0..500 {
         driver.add(time, time);
     }
@@ -94,16 +95,16 @@ fn key_has_one_firing_and_one_cleanup_timer() {
 #[test]
 fn time_windows_reject_records_without_timestamps() {
     for assigner in [Assigner::tumbling(10, 0).unwrap(), Assigner::session(10).unwrap()] {
-        let mut driver = Driver::of(assigner, None, 0);
+        let mut driver = SingleKeyHarness::of(assigner, None, 0);
         assert_eq!(driver.add(7, i64::MIN), AddRecordOutcome::NoTimestamp(7));
         assert!(driver.keys.is_empty());
     }
-    assert_eq!(Driver::of(Assigner::global(), None, 0).add(7, i64::MIN), AddRecordOutcome::Kept);
+    assert_eq!(SingleKeyHarness::of(Assigner::global(), None, 0).add(7, i64::MIN), AddRecordOutcome::Kept);
 }
 
 #[test]
 fn windows_at_the_edges_of_time_fire_and_expire() {
-    let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
+    let mut driver = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     driver.add(1, i64::MIN + 1);
     driver.add(2, i64::MAX);
     driver.add(3, i64::MAX - 1);
@@ -114,7 +115,7 @@ fn windows_at_the_edges_of_time_fire_and_expire() {
     assert!(driver.keys.is_empty());
     assert_eq!(driver.add(4, i64::MAX), AddRecordOutcome::Late(4));
 
-    let mut driver = Driver::of(Assigner::sliding(i64::MAX, i64::MAX / 2, 0).unwrap(), None, 0);
+    let mut driver = SingleKeyHarness::of(Assigner::sliding(i64::MAX, i64::MAX / 2, 0).unwrap(), None, 0);
     driver.add(1, i64::MAX);
     driver.add(2, i64::MIN + 1);
     driver.watermark(i64::MAX);
@@ -124,7 +125,7 @@ fn windows_at_the_edges_of_time_fire_and_expire() {
 
 #[test]
 fn session_operator_refuses_and_preserves_tumbling_window_state() {
-    let mut tumbling = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
+    let mut tumbling = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     tumbling.add(1, 1);
     let session = WindowDefinition::new(Assigner::session(10).unwrap(), None, 0, PaneSharingMode::Panes).unwrap();
     let keys = tumbling.keys.clone();
@@ -142,7 +143,7 @@ fn overlapping_windows_take_the_fast_path_only_with_shared_panes() {
     let fast = |size, slide, sharing| {
         let windowing =
             WindowDefinition::<i64>::new(Assigner::sliding(size, slide, 0).unwrap(), None, 0, sharing).unwrap();
-        let mut panes = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
+        let mut panes = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
         panes.add(1, 1);
         windowing.fits(&panes.keys)
     };

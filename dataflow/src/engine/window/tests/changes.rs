@@ -8,7 +8,7 @@ fn tumbling_or_sliding(size: i64, slide: i64, offset: i64) -> WindowDefinition<i
     WindowDefinition::new(Assigner::sliding(size, slide, offset).unwrap(), None, 0, PaneSharingMode::Panes).unwrap()
 }
 
-impl Driver {
+impl SingleKeyHarness {
     /// Switches the window definition, as on restore.
     fn change(&mut self, windowing: WindowDefinition<i64>) {
         let before = std::mem::replace(&mut self.windowing, windowing).layout();
@@ -47,7 +47,7 @@ fn new_window_size_merges_open_windows_only_if_their_boundaries_align() {
             let after = layout(other);
             let cut = numbers.between(0, 100);
             let whole = consist_of(&after, &before);
-            let mut driver = Driver::new(before.clone());
+            let mut driver = SingleKeyHarness::new(before.clone());
             let mut expected: BTreeMap<TimeWindow, Vec<i64>> = BTreeMap::new();
             for value in 0..20 {
                 let time = numbers.between(0, 100);
@@ -83,7 +83,7 @@ fn new_window_size_merges_open_windows_only_if_their_boundaries_align() {
 fn unmergeable_contents_keep_their_old_windows() {
     let windowing =
         |size| WindowDefinition::new(Assigner::tumbling(size, 0).unwrap(), None, 0, PaneSharingMode::Windows).unwrap();
-    let mut driver = Driver::new(windowing(10));
+    let mut driver = SingleKeyHarness::new(windowing(10));
     driver.add(1, 5);
     driver.add(2, 15);
     driver.change(windowing(20));
@@ -98,7 +98,7 @@ fn raised_allowed_lateness_applies_to_open_windows() {
     let windowing = |lateness| {
         WindowDefinition::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, PaneSharingMode::Panes).unwrap()
     };
-    let mut driver = Driver::new(windowing(0));
+    let mut driver = SingleKeyHarness::new(windowing(0));
     driver.add(1, 5);
     driver.change(windowing(100));
     driver.watermark(20);
@@ -110,7 +110,7 @@ fn raised_allowed_lateness_applies_to_open_windows() {
 
 #[test]
 fn stored_panes_of_another_window_size_are_detected() {
-    let mut driver = Driver::new(tumbling_or_sliding(60, 10, 0));
+    let mut driver = SingleKeyHarness::new(tumbling_or_sliding(60, 10, 0));
     driver.add(1, 45);
     assert!(tumbling_or_sliding(60, 20, 0).fits(&driver.keys));
     assert!(!tumbling_or_sliding(60, 60, 0).fits(&driver.keys));

@@ -40,8 +40,8 @@ impl Trigger<i64> for DelayTrigger {
     }
 }
 
-fn driver(assigner: Assigner) -> Driver {
-    Driver::of(assigner, Some(AnyTrigger::Custom(Arc::new(DelayTrigger(3)))), 0)
+fn driver(assigner: Assigner) -> SingleKeyHarness {
+    SingleKeyHarness::of(assigner, Some(AnyTrigger::Custom(Arc::new(DelayTrigger(3)))), 0)
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn custom_trigger_is_notified_of_window_cleanup() {
     }
     let told = Arc::new(RecordingTrigger(AtomicI64::new(0)));
     let trigger = AnyTrigger::Custom(told.clone()).purging();
-    let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 5);
+    let mut driver = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 5);
     driver.add(1, 1);
     driver.add(2, 2);
     driver.watermark(13);
@@ -147,7 +147,7 @@ fn a_trigger_that_cannot_merge_is_refused_for_sessions() {
         windowing(Assigner::dynamic_session()).unwrap_err(),
         Error::TriggerCannotMerge { trigger: "user-defined" }
     );
-    let mut driver = Driver::new(windowing(Assigner::global()).unwrap());
+    let mut driver = SingleKeyHarness::new(windowing(Assigner::global()).unwrap());
     driver.add(1, 0);
     driver.add(2, 0);
     assert_eq!(driver.fired(), [(i64::MIN, i64::MAX, vec![1]), (i64::MIN, i64::MAX, vec![2])]);
@@ -172,8 +172,8 @@ impl Trigger<i64> for RepeatingTrigger {
 
 #[test]
 fn timer_set_during_the_final_watermark_does_not_fire() {
-    let Driver { windowing, mut keys, now, mut effects } =
-        Driver::of(Assigner::global(), Some(AnyTrigger::Custom(Arc::new(RepeatingTrigger))), 0);
+    let SingleKeyHarness { windowing, mut keys, now, mut effects } =
+        SingleKeyHarness::of(Assigner::global(), Some(AnyTrigger::Custom(Arc::new(RepeatingTrigger))), 0);
     windowing.add(&mut keys, 1, 0, now, &mut effects);
     windowing.add(&mut keys, 2, 1, now, &mut effects);
     windowing.on_timer(&mut keys, TimeDomain::Event, i64::MAX, now, &mut effects);

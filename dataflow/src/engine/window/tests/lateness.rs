@@ -3,9 +3,12 @@
 use super::*;
 
 /// Creates drivers with and without panes.
-fn drivers(size: i64, slide: i64, lateness: i64) -> [Driver; 2] {
+fn drivers(size: i64, slide: i64, lateness: i64) -> [SingleKeyHarness; 2] {
     let assigner = Assigner::sliding(size, slide, 0).unwrap();
-    [Driver::of(assigner, None, lateness), Driver::of(assigner, Some(AnyTrigger::EventTime), lateness)]
+    [
+        SingleKeyHarness::of(assigner, None, lateness),
+        SingleKeyHarness::of(assigner, Some(AnyTrigger::EventTime), lateness),
+    ]
 }
 
 #[test]

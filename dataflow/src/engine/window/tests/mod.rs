@@ -16,7 +16,7 @@ use super::assigner::Kind;
 use super::*;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum RecordOrWatermark {
     /// A value with its timestamp and, for sessions that want one, its gap.
     Record { value: i64, time: i64, gap: i64 },
     /// The watermark reaches a time.
@@ -66,16 +66,15 @@ impl WindowCallbacks<i64, Vec<i64>> for RecordedCallbacks {
     }
 }
 
-/// An operator with one key.
 #[derive(Debug)]
-struct Driver {
+struct SingleKeyHarness {
     windowing: WindowDefinition<i64>,
     keys: KeyWindows<Vec<i64>>,
     now: WatermarkAndProcessingTime,
     effects: RecordedCallbacks,
 }
 
-impl Driver {
+impl SingleKeyHarness {
     fn new(windowing: WindowDefinition<i64>) -> Self {
         let now = WatermarkAndProcessingTime { watermark: i64::MIN, processing_time: 0 };
         Self { windowing, keys: KeyWindows::default(), now, effects: RecordedCallbacks::default() }
@@ -132,16 +131,16 @@ impl Driver {
     }
 
     /// Replays a stream. Returns the fired windows and rejected records.
-    fn play(&mut self, steps: &[Step]) -> (Vec<FiredWindow>, Vec<AddRecordOutcome<i64>>) {
+    fn play(&mut self, steps: &[RecordOrWatermark]) -> (Vec<FiredWindow>, Vec<AddRecordOutcome<i64>>) {
         let mut refused = Vec::new();
         for step in steps {
             match *step {
-                Step::Record { value, time, gap } => {
+                RecordOrWatermark::Record { value, time, gap } => {
                     refused.extend(
                         Some(self.add_with_gap(value, time, gap)).filter(|added| *added != AddRecordOutcome::Kept),
                     );
                 }
-                Step::Watermark(time) => self.watermark(time),
+                RecordOrWatermark::Watermark(time) => self.watermark(time),
             }
         }
         (std::mem::take(&mut self.effects.fired), refused)
@@ -165,7 +164,7 @@ impl SplitMix64 {
     }
 
     /// Generates a bounded, out-of-order stream near `base`, with duplicate times and monotonic watermarks.
-    fn stream(&mut self, base: i64, spread: i64) -> Vec<Step> {
+    fn stream(&mut self, base: i64, spread: i64) -> Vec<RecordOrWatermark> {
         let mut watermark = i64::MIN;
         let mut now = base;
         let mut steps = Vec::new();
@@ -173,14 +172,14 @@ impl SplitMix64 {
             if self.between(0, 4) == 0 {
                 let next = now.saturating_add(self.between(-spread, spread / 4 + 2));
                 watermark = watermark.max(next);
-                steps.push(Step::Watermark(watermark));
+                steps.push(RecordOrWatermark::Watermark(watermark));
             } else {
                 now = now.saturating_add(self.between(0, spread / 4 + 2));
                 let time = now.saturating_sub(self.between(0, spread)).max(i64::MIN + 1);
-                steps.push(Step::Record { value, time, gap: self.between(1, 12) });
+                steps.push(RecordOrWatermark::Record { value, time, gap: self.between(1, 12) });
             }
         }
-        steps.push(Step::Watermark(i64::MAX));
+        steps.push(RecordOrWatermark::Watermark(i64::MAX));
         steps
     }
 }

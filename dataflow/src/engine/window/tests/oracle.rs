@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{AddRecordOutcome, FiredWindow, Step, TimeWindow};
+use super::{AddRecordOutcome, FiredWindow, RecordOrWatermark, TimeWindow};
 
-pub(super) enum Windows {
+pub(super) enum OracleAssigner {
     Aligned {
         size: i64,
         slide: i64,
@@ -17,17 +17,21 @@ pub(super) enum Windows {
 }
 
 /// Returns the fired windows and rejected records under the default event-time trigger.
-pub(super) fn play(windows: &Windows, lateness: i64, steps: &[Step]) -> (Vec<FiredWindow>, Vec<AddRecordOutcome<i64>>) {
+pub(super) fn play(
+    windows: &OracleAssigner,
+    lateness: i64,
+    steps: &[RecordOrWatermark],
+) -> (Vec<FiredWindow>, Vec<AddRecordOutcome<i64>>) {
     let mut kept: BTreeMap<TimeWindow, Vec<i64>> = BTreeMap::new();
     let mut fired = Vec::new();
     let mut refused = Vec::new();
     let mut watermark = i64::MIN;
     for step in steps {
         match *step {
-            Step::Record { value, time, gap } => {
+            RecordOrWatermark::Record { value, time, gap } => {
                 let candidates = match windows {
-                    Windows::Aligned { size, slide, offset } => aligned(*size, *slide, *offset, time),
-                    Windows::Session { gap: fixed } => {
+                    OracleAssigner::Aligned { size, slide, offset } => aligned(*size, *slide, *offset, time),
+                    OracleAssigner::Session { gap: fixed } => {
                         vec![session(&mut kept, time, fixed.unwrap_or(gap), lateness, watermark)]
                     }
                 };
@@ -45,7 +49,7 @@ pub(super) fn play(windows: &Windows, lateness: i64, steps: &[Step]) -> (Vec<Fir
                     }
                 }
             }
-            Step::Watermark(time) => {
+            RecordOrWatermark::Watermark(time) => {
                 let mut due: Vec<_> = kept.iter().map(|(window, values)| (*window, values.clone())).collect();
                 due.retain(|(window, _)| watermark < window.max_timestamp() && window.max_timestamp() <= time);
                 due.sort_by_key(|(window, _)| (window.max_timestamp(), window.start));

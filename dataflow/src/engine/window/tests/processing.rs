@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn driver(assigner: Assigner, trigger: Option<AnyTrigger<i64>>) -> Driver {
-    Driver::of(assigner.in_processing_time(), trigger, 1000)
+fn driver(assigner: Assigner, trigger: Option<AnyTrigger<i64>>) -> SingleKeyHarness {
+    SingleKeyHarness::of(assigner.in_processing_time(), trigger, 1000)
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_continuous_trigger_fires_by_the_clock_and_at_the_end() {
 #[test]
 fn processing_time_trigger_keeps_firing_an_open_event_time_window() {
     let trigger = AnyTrigger::ContinuousProcessingTime(9);
-    let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
+    let mut driver = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
     driver.processing_time(5);
     driver.add(1, 3);
     for (time, fired) in [(8, 0), (9, 1), (17, 0), (18, 1)] {
@@ -81,7 +81,7 @@ fn processing_time_trigger_keeps_firing_an_open_event_time_window() {
 
 #[test]
 fn event_time_window_ignores_processing_time_timers() {
-    let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
+    let mut driver = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     driver.add(1, 3);
     driver.effects.timers.insert((TimeDomain::Processing, 9));
     driver.processing_time(9);
@@ -93,7 +93,7 @@ fn event_time_window_ignores_processing_time_timers() {
 #[test]
 fn processing_time_trigger_repeats_until_the_watermark_ends_the_window() {
     let trigger = AnyTrigger::ContinuousProcessingTime(100);
-    let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
+    let mut driver = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
     driver.processing_time(100_050);
     driver.add(1, 3);
     driver.processing_time(100_300);

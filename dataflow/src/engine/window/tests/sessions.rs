@@ -1,10 +1,10 @@
 //! Session windows against their oracle: how they grow, join, fire and end.
 
-use super::oracle::{self, Windows};
+use super::oracle::{self, OracleAssigner};
 use super::*;
 
-fn driver(gap: i64, lateness: i64) -> Driver {
-    Driver::of(Assigner::session(gap).unwrap(), None, lateness)
+fn driver(gap: i64, lateness: i64) -> SingleKeyHarness {
+    SingleKeyHarness::of(Assigner::session(gap).unwrap(), None, lateness)
 }
 
 #[test]
@@ -15,10 +15,10 @@ fn sessions_agree_with_an_oracle_on_random_streams() {
         let lateness = [0, 0, 3, 25, i64::MAX][usize::try_from(numbers.between(0, 5)).unwrap()];
         let gap = Some(numbers.between(1, 12)).filter(|_| seed % 2 == 0);
         let steps = numbers.stream(base, 40);
-        let (mut expected, expected_refused) = oracle::play(&Windows::Session { gap }, lateness, &steps);
+        let (mut expected, expected_refused) = oracle::play(&OracleAssigner::Session { gap }, lateness, &steps);
         expected.iter_mut().for_each(|(_, values)| values.sort_unstable());
         let assigner = gap.map_or(Assigner::dynamic_session(), |gap| Assigner::session(gap).unwrap());
-        let mut driver = Driver::of(assigner, None, lateness);
+        let mut driver = SingleKeyHarness::of(assigner, None, lateness);
         let found = driver.play(&steps);
         assert_eq!(found, (expected, expected_refused), "{seed} {gap:?} {lateness}\n{steps:?}");
         let kept_forever = lateness == i64::MAX || base == BASES[4] && lateness > 0;
@@ -102,7 +102,7 @@ fn fired_session_fires_again_when_extended_within_the_lateness() {
 
 #[test]
 fn non_positive_session_gaps_are_rejected() {
-    let mut driver = Driver::of(Assigner::dynamic_session(), None, 0);
+    let mut driver = SingleKeyHarness::of(Assigner::dynamic_session(), None, 0);
     for gap in [0, -1, i64::MIN] {
         assert_eq!(driver.add_with_gap(1, 0, gap), AddRecordOutcome::BadGap(1));
     }

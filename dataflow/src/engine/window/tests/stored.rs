@@ -8,7 +8,7 @@ fn bytes(hex: &str) -> Vec<u8> {
 }
 
 #[track_caller]
-fn check(driver: &Driver, stored: [(ValueEncoding, &str); 2]) {
+fn check(driver: &SingleKeyHarness, stored: [(ValueEncoding, &str); 2]) {
     for (form, hex) in stored {
         assert_eq!(form.decode::<KeyWindows<Vec<i64>>>(&bytes(hex)).unwrap(), driver.keys, "{form:?}");
     }
@@ -16,7 +16,7 @@ fn check(driver: &Driver, stored: [(ValueEncoding, &str); 2]) {
 
 #[test]
 fn windows_stored_by_the_first_release_are_read() {
-    let mut panes = Driver::of(Assigner::sliding(60, 20, 0).unwrap(), None, 5);
+    let mut panes = SingleKeyHarness::of(Assigner::sliding(60, 20, 0).unwrap(), None, 5);
     panes.add(7, 45);
     panes.add(8, 70);
     panes.watermark(60);
@@ -34,7 +34,7 @@ fn windows_stored_by_the_first_release_are_read() {
             ),
         ],
     );
-    let mut entries = Driver::of(Assigner::tumbling(60, 0).unwrap(), Some(AnyTrigger::Count(3)), 5);
+    let mut entries = SingleKeyHarness::of(Assigner::tumbling(60, 0).unwrap(), Some(AnyTrigger::Count(3)), 5);
     entries.add(7, 45);
     entries.add(8, 70);
     check(

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::*;
 
-fn with(assigner: Assigner, trigger: AnyTrigger<i64>, lateness: i64) -> Driver {
-    Driver::of(assigner, Some(trigger), lateness)
+fn with(assigner: Assigner, trigger: AnyTrigger<i64>, lateness: i64) -> SingleKeyHarness {
+    SingleKeyHarness::of(assigner, Some(trigger), lateness)
 }
 
-fn values(driver: &mut Driver) -> Vec<Vec<i64>> {
+fn values(driver: &mut SingleKeyHarness) -> Vec<Vec<i64>> {
     driver.fired().into_iter().map(|(_, _, values)| values).collect()
 }
 
@@ -26,7 +26,7 @@ fn count_windows_partition_the_stream_into_equal_chunks() {
         let mut numbers = SplitMix64(seed);
         let count = numbers.between(1, 9);
         let length = numbers.between(0, 60);
-        let mut driver = Driver::new(WindowDefinition::count(u64::try_from(count).unwrap()).unwrap());
+        let mut driver = SingleKeyHarness::new(WindowDefinition::count(u64::try_from(count).unwrap()).unwrap());
         (0..length).for_each(|value| assert_eq!(driver.add(value, i64::MIN), AddRecordOutcome::Kept));
         driver.watermark(i64::MAX);
         let all: Vec<_> = (0..length).collect();
@@ -209,7 +209,7 @@ fn delta_trigger_fires_beyond_its_threshold() {
 
 #[test]
 fn the_global_window_never_fires_by_itself() {
-    let mut driver = Driver::of(Assigner::global(), None, 0);
+    let mut driver = SingleKeyHarness::of(Assigner::global(), None, 0);
     driver.add(1, 5);
     driver.watermark(i64::MAX);
     driver.processing_time(i64::MAX);

@@ -72,7 +72,7 @@ fn maps(store: &mut StateStore<u64>, time_to_live: Option<TimeToLive>) -> &mut M
 fn freeze(store: &mut StateStore<u64>) -> Box<dyn KeyedStateSnapshot> {
     let frozen = store.states[0].state.freeze();
     #[cfg(feature = "rocksdb")]
-    if let StateStoreOrigin::TestOnDisk(test) = &store.owner {
+    if let StateStoreBackend::TestOnDisk(test) = &store.owner {
         test.store.set_aside();
         // Request the files as the snapshot writer does.
         frozen.stored().unwrap().files.files().unwrap();
