@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn non_utf8_argument_is_refused_by_position() {
+    fn non_utf8_argument_error_gives_its_index() {
         let arguments = [OsString::from("in"), OsString::from_vec(vec![b'o', 0xff])];
         let error = recorded_arguments(arguments.into_iter()).unwrap_err();
         assert!(error.to_string().contains("argument 2 is not UTF-8"), "{error}");

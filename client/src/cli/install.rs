@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_are_installed_or_built_beside_this_program() {
+    fn install_hint_puts_server_binaries_beside_the_cli() {
         let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).parent().and_then(Path::to_str).unwrap();
         let source = CrateSource::Folder(Path::new(checkout).join("client"));
         let path = shell_word(&format!("{checkout}/coordinator"));

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn other_installed_releases_are_ignored() {
+    fn install_source_lookup_skips_other_tidemill_versions() {
         assert_eq!(
             installed_from("[v1]\n\"tidemill 0.0.1 (git+https://example.com/t#c0ffee)\" = [\"tidemill\"]\n"),
             None
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn existing_checkout_outside_cargos_cache_is_used() {
+    fn crate_source_is_a_checkout_only_outside_cargo_cache() {
         let dir = tempfile::tempdir().unwrap();
         let make = |name: &str| {
             let folder = dir.path().join(name);

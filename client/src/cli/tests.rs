@@ -164,7 +164,7 @@ fn addresses_come_from_the_option_the_environment_or_the_default() {
 }
 
 #[test]
-fn a_job_without_a_name_is_a_usage_error() {
+fn blank_job_argument_is_a_usage_error() {
     let error = Arguments::try_parse_from(["tidemill", "status", " "]).unwrap_err();
     assert_eq!(error.exit_code(), 2);
     for job in ["01900000000070008000000000000001", "0190", "count"] {

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_appears_only_when_it_is_whole() {
+    fn backup_file_appears_only_when_complete() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("backup");
         let content = b"a backup of some length, longer than its digest".repeat(3);

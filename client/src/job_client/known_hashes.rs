@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_has_not_changed_for_a_while_is_hashed_once() {
+    fn hash_cache_is_bounded_and_returns_latest_hash() {
         let folder = tempfile::tempdir().unwrap();
         let known = FileHashCache { path: Some(folder.path().join("program-hashes")) };
         let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");

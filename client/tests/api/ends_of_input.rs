@@ -171,7 +171,7 @@ fn whole_input_window_includes_untimestamped_records() {
 }
 
 #[test]
-fn an_outer_join_is_not_idle_while_records_wait() {
+fn outer_join_with_unmatched_records_never_idles() {
     let mut job = TestHarness::new(|rows: TestStream<Row>| {
         let (orders, payments) = rows.branch(|row| row.1 > 0);
         orders.key_by(|_| ()).interval_join(payments.key_by(|_| ()), 0, 100).left_outer(|order, _| *order)

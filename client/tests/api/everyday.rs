@@ -21,7 +21,7 @@ struct Place<T> {
 }
 
 #[test]
-fn derived_keys_group_records() {
+fn derive_key_macro_groups_and_hashes_stably() {
     let place = |number: usize| {
         let countries = [Country::Unknown, Country::Code("de".to_owned()), Country::Region { east: true }];
         Place { shop: (number % 2, NaiveDate::MIN), country: countries.get(number / 2 % 4).cloned() }
@@ -67,7 +67,7 @@ fn api_misuse_errors_name_the_mistake() {
 }
 
 #[test]
-fn panicking_stream_is_not_treated_as_ended() {
+fn panic_in_from_stream_fails_the_job() {
     let env = Environment::builder().option("restart-strategy.type", "none").with_arguments([""; 0]).unwrap();
     env.from_stream(|| futures::stream::iter((0..2).inspect(|number| assert_eq!(*number, 0, "on purpose")))).discard();
     assert!(env.execute("panic").unwrap_err().to_string().contains("on purpose"));

@@ -15,7 +15,7 @@ use crate::rows::{environment, ms};
 const WIDTH: u32 = 70;
 
 #[test]
-fn the_last_records_and_watermarks_arrive_while_the_input_stays_open() {
+fn buffered_records_and_watermarks_flush_when_input_pauses() {
     let env = environment("streaming", WIDTH);
     let times = WatermarkStrategy::monotonous(|number: &u64| (*number).cast_signed()).with_interval(ms(10));
     let numbers = env.generate_sequence(0.., Some(2_000)).set_parallelism(1).filter(|number| *number <= 300);
@@ -30,7 +30,7 @@ fn the_last_records_and_watermarks_arrive_while_the_input_stays_open() {
 
 /// Without watermarks, only the end of a pause sends a partial batch.
 #[test]
-fn the_last_records_arrive_without_watermarks() {
+fn buffered_records_flush_without_watermarks() {
     let env = environment("streaming", WIDTH);
     let numbers = env.generate_sequence(0.., Some(2_000)).set_parallelism(1).filter(|number| *number < 1_000);
     // This task gets its last record during a pause, and no input wakes it afterwards.
@@ -120,7 +120,7 @@ impl Drop for ThreadBoundRecord {
 }
 
 #[test]
-fn records_are_dropped_by_the_thread_that_made_them() {
+fn most_records_are_freed_by_their_creating_thread() {
     let env = environment("batch", 2);
     let records = env.generate_sequence(0..1_000_000, None).map(ThreadBoundRecord::new).rebalance();
     let sums = records.key_by(|record| record.number % 2).fold(0, |sum: &mut u64, record| *sum += record.number);

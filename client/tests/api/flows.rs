@@ -89,7 +89,7 @@ fn word_counts_agree_with_a_plain_program_at_every_parallelism() {
 }
 
 #[test]
-fn streaming_emits_one_update_per_record_and_the_totals() {
+fn streaming_sum_emits_running_total_per_record() {
     for parallelism in 1..=4 {
         let env = environment_in_mode(parallelism, "streaming");
         let updates = env
@@ -289,7 +289,7 @@ fn overwrite_refuses_a_folder_with_foreign_files() {
 }
 
 #[test]
-fn collected_records_come_from_their_own_execute_only() {
+fn collect_handle_works_only_with_its_jobs_result() {
     let env = environment_in_mode(2, "automatic");
     let first = env.from_collection(vec!["a".to_owned(), "b".to_owned(), "c".to_owned()]).collect();
     let numbers = env.from_collection(vec![1u8]).collect();

@@ -279,7 +279,7 @@ fn an_outer_join_may_change_its_interval() {
 }
 
 #[test]
-fn two_assigners_sharing_a_uid_are_refused() {
+fn watermark_assigners_on_shared_stream_need_own_uids() {
     let folder = tempfile::tempdir().unwrap();
     let builder = Environment::builder().checkpoints(ms(100), folder.path().to_str().unwrap());
     let env = builder.option("execution.runtime-mode", "streaming").with_arguments([""; 0]).unwrap();
@@ -290,7 +290,7 @@ fn two_assigners_sharing_a_uid_are_refused() {
 }
 
 #[test]
-fn union_advances_with_subtasks_that_have_no_file() {
+fn union_watermark_advances_despite_fileless_subtasks() {
     let (folders, env) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), environment("streaming", 4));
     let [one, other] = folders.each_ref().map(|folder| timed(env.read_csv(Files::new(folder.path()).watch(ms(5)))));
     let both = one.union(other).share();
@@ -352,7 +352,7 @@ fn a_stream_loses_nothing_at_a_stop_or_drain() {
 }
 
 #[test]
-fn drain_counts_its_unread_files() {
+fn drain_counts_unread_input_files() {
     let (folder, env) = (tempfile::tempdir().unwrap(), environment("streaming", 1));
     (0..4).for_each(|file| put(folder.path(), &file.to_string(), 0..200_000));
     let (started, first) = crossbeam_channel::bounded(1);

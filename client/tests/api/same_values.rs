@@ -25,7 +25,7 @@ fn nan_does_not_mask_the_maximum() {
 }
 
 #[test]
-fn initial_fold_value_counts_once() {
+fn merging_fold_adds_initial_value_once() {
     let env = environment("batch", 1);
     let windows = timed(env.from_collection(vec![(1, 1), (6, 1)])).window_all(Windows::sliding(ms(10), ms(5)));
     let sums =

@@ -192,7 +192,7 @@ fn a_source_has_side_outputs() {
 }
 
 #[test]
-fn bounded_splits_are_sequential_and_unbounded_interleave() {
+fn splits_are_read_interleaved_only_if_source_is_unbounded() {
     let order = |boundedness| {
         let splits = vec![numbers('a', 100_000, 1, EndBehavior::End), numbers('b', 100_000, 1, EndBehavior::End)];
         let script = ScriptedSource::new(boundedness, vec![splits]);

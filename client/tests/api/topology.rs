@@ -190,7 +190,7 @@ fn stream_of_an_earlier_job_is_refused() {
 }
 
 #[test]
-fn a_stream_without_an_operator_of_its_own_cannot_be_named() -> Result<(), Error> {
+fn uid_on_reader_of_shared_stream_is_refused() -> Result<(), Error> {
     let env = environment("1")?;
     let numbers = env.generate_sequence(0..10, None).uid("numbers").share();
     numbers.stream().uid("reader").discard();

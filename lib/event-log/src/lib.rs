@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_written_in_order_and_before_the_log_ends() {
+    fn events_are_written_in_order_and_flushed_on_drop() {
         let dir = tempfile::tempdir().expect("a folder");
         let log =
             EventLog::open(Some(&dir.path().join("events")), ProcessRole::Coordinator, "127.0.0.1:1").expect("open");

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn required_file_size_is_the_end_of_its_last_range() {
+    fn manifest_file_size_is_end_of_last_state_handle() {
         let range =
             |path: &str, offset, length| StateHandle::File { path: path.to_owned(), offset, length, checksum: 0 };
         let first = SubtaskState(vec![range("7/a", 10, 5), StateHandle::Inline(vec![1]), range("6/b", 0, 3)]);

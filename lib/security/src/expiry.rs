@@ -99,7 +99,7 @@ mod tests {
     use crate::{ClusterKey, Keyring, Member, MemberRole, PemFiles, PrivateKey, Settings};
 
     #[test]
-    fn only_an_expiring_certificate_file_raises_an_alarm() {
+    fn only_user_supplied_certificate_raises_expiry_alarm() {
         let (keyring, key) = (Keyring::generate(ClusterKey::generate()).unwrap(), PrivateKey::generate().unwrap());
         let member = Member { role: MemberRole::Coordinator, name: "c1".to_owned() };
         let files = (PemFiles { certificate: "c".into(), key: "k".into() }, "ca".into());

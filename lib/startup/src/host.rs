@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wildcard_is_advertised_as_the_machines_name() {
+    fn wildcard_bind_address_advertises_host_name() {
         assert_eq!(choose(None, "0.0.0.0", "m1").as_deref(), Some("m1"));
         assert_eq!(choose(None, "127.0.0.1", "m1").as_deref(), Some("127.0.0.1"));
         assert_eq!(choose(Some("c1".into()), "[::]", "m1").as_deref(), Some("c1"));

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn server_follows_no_symlinks() {
+    async fn without_links_refuses_symlinked_job_folder() {
         let folder = tempfile::tempdir().unwrap();
         let job = JobId(Uuid::nil());
         let (own, other) = (folder.path().join(job.to_string()), folder.path().join("other"));

@@ -84,7 +84,7 @@ fn json_shows_retained_pending_and_failed_checkpoints() {
 }
 
 #[test]
-fn status_shows_the_checkpoint_for_recovery() {
+fn status_shows_latest_checkpoint_and_flags_overdue() {
     let mut job = job();
     assert_eq!(recovery(&job, NOW).as_deref(), Some("from checkpoint 9, 2.0 s old, 3 MiB"));
     let late = recovery(&job, Timestamp(NOW.0 + 2000)).unwrap_or_default();

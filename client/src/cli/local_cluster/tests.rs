@@ -130,7 +130,7 @@ fn a_wrong_setting_is_refused_before_anything_starts() {
 }
 
 #[test]
-fn only_one_command_at_a_time_works_on_a_folder() {
+fn cluster_folder_lock_is_exclusive() {
     let dir = tempfile::tempdir().unwrap();
     let held = lock(dir.path()).unwrap();
     assert!(matches!(lock(dir.path()), Err(Error::Locked { .. })));

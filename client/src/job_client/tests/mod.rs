@@ -54,7 +54,7 @@ async fn leader_hint_is_followed_and_cached() {
 }
 
 #[tokio::test]
-async fn every_call_of_a_client_names_its_version() {
+async fn every_rpc_carries_the_protocol_version() {
     let standins = FakeCluster::start(1, Leadership::Leader(0)).await;
     let client = client(&standins);
     client.submit_job(&spec()).await.unwrap();
@@ -185,7 +185,7 @@ async fn upload_from_a_file_or_from_memory_gives_the_same_blob() {
 }
 
 #[tokio::test]
-async fn a_corrupt_blob_is_not_handed_out() {
+async fn download_of_corrupt_blob_fails() {
     let standins = FakeCluster::start(2, Leadership::Leader(1)).await;
     let client = hurried(&standins);
     let id = client.put_blob(Bytes::from_static(b"sound")).await.unwrap();

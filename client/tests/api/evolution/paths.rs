@@ -53,7 +53,7 @@ fn feed(job: &mut Job<Click, Visit>, numbers: std::ops::Range<u32>) {
 }
 
 #[test]
-fn fast_and_general_session_paths_agree() {
+fn session_fast_path_matches_general_path() {
     let mut jobs = [RestoreSetup::job((1, "heap"), &[], fast), RestoreSetup::job((1, "heap"), &[], general)];
     jobs.iter_mut().for_each(|job| feed(job, 0..6_000));
     assert!(jobs[0].records().iter().filter(|(_, text)| text.contains('|')).count() > 100);
@@ -196,7 +196,7 @@ fn pairs_in_order((lower, upper): (i64, i64), scale: i64, has_watermarks: bool) 
 }
 
 #[test]
-fn a_narrow_join_emits_the_pairs_of_a_wide_join_in_the_same_order() {
+fn scaling_times_and_bounds_keeps_interval_join_pairs_and_order() {
     for (bounds, has_watermarks) in [((-16, 16), true), ((5, 30), true), ((-9, -2), true), ((0, 10), false)] {
         let wide = pairs_in_order(bounds, 1_000, has_watermarks);
         assert!(wide.len() > 300, "{bounds:?}");

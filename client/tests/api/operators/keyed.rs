@@ -74,7 +74,7 @@ fn a_count_counts_records_of_each_key() {
 }
 
 #[test]
-fn min_and_max_replace_only_their_field() {
+fn min_replaces_one_field_and_min_by_whole_record() {
     type Tagged = (u8, i64, char);
     let push_all = |harness: &mut TestHarness<Tagged, Tagged>| {
         for record in [(0, 3, 'a'), (0, i64::MAX, 'b'), (0, i64::MIN, 'c'), (0, i64::MIN, 'd')] {

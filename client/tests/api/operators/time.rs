@@ -50,7 +50,7 @@ fn assigner_drops_upstream_watermarks_but_forwards_idleness_and_the_end() {
 }
 
 #[test]
-fn idle_timeout_marks_a_stream_idle_until_a_record() {
+fn idle_timeout_idles_stream_until_next_record() {
     let mut harness = bounded(0, Some(500));
     harness.push(7, None).unwrap();
     harness.set_processing_time(200).unwrap();

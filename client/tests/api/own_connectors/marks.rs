@@ -101,7 +101,7 @@ fn failed_write_is_retried_but_a_committed_one_is_not() {
 }
 
 #[test]
-fn restore_with_reused_buffers_writes_no_duplicates() {
+fn restore_with_large_records_writes_no_duplicates() {
     let ledger = InMemoryMarkedSink::new(FakeSinkDatabase { faults: (7, 12), ..FakeSinkDatabase::default() });
     assert_eq!(InMemoryMarkedSink { record_bytes: 200_000, ..ledger }.run(), [84, 16].repeat(10));
 }

@@ -357,7 +357,7 @@ fn interval_joins_agree_with_a_plain_program_at_every_parallelism() {
 }
 
 #[test]
-fn narrow_joins_of_long_batches_agree_with_a_plain_program() {
+fn short_interval_joins_over_long_input_match_the_oracle() {
     for (seed, bounds) in (0..).zip([(0, 0), (-1, 1), (-16, 16), (17, 17), (-40, -3), (-250, 250), (0, 251)]) {
         let mut numbers = SplitMix64(seed);
         // Without watermarks, a batch spans several slices of time.

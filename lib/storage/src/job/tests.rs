@@ -63,7 +63,7 @@ async fn a_file_that_is_missing_truncated_or_damaged_is_named() {
 }
 
 #[tokio::test]
-async fn state_of_many_pieces_is_copied_whole_or_not_at_all() {
+async fn multi_chunk_state_is_copied_whole_or_not_at_all() {
     let (_folder, storage, path) = storage();
     let piece = usize::try_from(PIECE_BYTES).unwrap();
     let all: Vec<u8> = (0..=250).cycle().take(piece * 5 / 2).collect();
