@@ -14,7 +14,7 @@ use super::connect::target_client;
 use super::error::Error;
 use super::local_cluster::Programs;
 use super::output::print;
-use super::shared_arguments::TargetArguments;
+use super::shared_arguments::ClusterOrDirArguments;
 
 /// Backup and disaster recovery commands.
 #[derive(Debug, Subcommand)]
@@ -50,7 +50,7 @@ Example:
 #[derive(Debug, Args)]
 pub(super) struct BackupCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// The file to write, which must not exist.
     #[arg(value_name = "FILE")]
     pub(super) file: PathBuf,

@@ -12,13 +12,13 @@ use tidemill_model::visible::visible;
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
-use super::shared_arguments::TargetArguments;
+use super::shared_arguments::ClusterOrDirArguments;
 use super::text;
 
 #[derive(Debug, Args)]
 pub(super) struct AuditCommand {
     #[command(flatten)]
-    target: TargetArguments,
+    target: ClusterOrDirArguments,
     /// How far to look back, such as 30min, 1h or 7d.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     since: Duration,

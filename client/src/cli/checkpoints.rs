@@ -12,9 +12,9 @@ use tidemill_model::visible::visible;
 
 use super::connect::client;
 use super::error::Error;
-use super::job_name::JobName;
+use super::job_name::JobNameOrId;
 use super::output::print;
-use super::shared_arguments::{ClusterArguments, ReadArguments};
+use super::shared_arguments::{ClusterArguments, ConsistencyArguments};
 use super::text::{duration, freshness, moment, size, table};
 use crate::clock;
 use crate::job_client::{CheckpointActivity, CheckpointOverview, JobDetails, WHY_NO_CHECKPOINTS};
@@ -28,10 +28,10 @@ pub(super) struct CheckpointsCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
     #[command(flatten)]
-    read: ReadArguments,
+    read: ConsistencyArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
-    job: JobName,
+    job: JobNameOrId,
     /// Print JSON.
     #[arg(long)]
     json: bool,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::error::Error;
 use super::local_cluster::{Layout, LocalCluster, Programs};
 use super::logins;
-use super::shared_arguments::TargetArguments;
+use super::shared_arguments::ClusterOrDirArguments;
 use crate::job_client::JobClient;
 
 /// Timeout of interactive commands. An election takes well under a second.
@@ -26,7 +26,10 @@ pub(super) fn patient_client(coordinators: Vec<String>) -> Result<JobClient, Err
 }
 
 /// Creates a client for the selected cluster, with the default timeout.
-pub(super) fn target_client(target: TargetArguments, before_command: Option<Vec<String>>) -> Result<JobClient, Error> {
+pub(super) fn target_client(
+    target: ClusterOrDirArguments,
+    before_command: Option<Vec<String>>,
+) -> Result<JobClient, Error> {
     let coordinators = match &target.dir {
         Some(dir) => load(dir)?.addresses(),
         None => target.cluster.resolve(before_command)?,

@@ -9,9 +9,9 @@ use crate::job_client::{Consistency, JobClient, JobSummary};
 
 /// A job's name, id or id prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct JobName(String);
+pub(super) struct JobNameOrId(String);
 
-impl FromStr for JobName {
+impl FromStr for JobNameOrId {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -19,7 +19,7 @@ impl FromStr for JobName {
     }
 }
 
-impl JobName {
+impl JobNameOrId {
     /// Resolves the job id. A complete id needs no request.
     pub(super) async fn find(&self, client: &JobClient) -> Result<JobId, Error> {
         self.find_as(client, Consistency::Linearizable).await

@@ -8,9 +8,9 @@ use tidemill_model::job::JobStatus;
 
 use super::connect::client;
 use super::error::{Error, FAILED};
-use super::job_name::JobName;
+use super::job_name::JobNameOrId;
 use super::output::print;
-use super::shared_arguments::{ClusterArguments, ReadArguments};
+use super::shared_arguments::{ClusterArguments, ConsistencyArguments};
 use super::{json, text};
 use crate::clock;
 use crate::job_client::Consistency;
@@ -21,7 +21,7 @@ pub(super) struct ListCommand {
     #[command(flatten)]
     pub(super) cluster: ClusterArguments,
     #[command(flatten)]
-    pub(super) read: ReadArguments,
+    pub(super) read: ConsistencyArguments,
     /// Omit jobs that have ended.
     #[arg(long)]
     active: bool,
@@ -36,10 +36,10 @@ pub(super) struct StatusCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
     #[command(flatten)]
-    read: ReadArguments,
+    read: ConsistencyArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
-    job: JobName,
+    job: JobNameOrId,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -58,7 +58,7 @@ pub(super) struct WaitCommand {
     cluster: ClusterArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
-    job: JobName,
+    job: JobNameOrId,
     /// Print JSON, as `status` does.
     #[arg(long)]
     json: bool,
@@ -71,7 +71,7 @@ pub(super) struct CancelCommand {
     cluster: ClusterArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
-    job: JobName,
+    job: JobNameOrId,
     /// Wait until the job has ended.
     #[arg(long)]
     wait: bool,

@@ -10,7 +10,7 @@ use tidemill_model::log::{LogStream, whole_characters};
 
 use super::connect::client;
 use super::error::{Error, FAILED};
-use super::job_name::JobName;
+use super::job_name::JobNameOrId;
 use super::output::{print, write};
 use super::shared_arguments::ClusterArguments;
 use super::{json, text};
@@ -34,7 +34,7 @@ pub(super) struct LogsCommand {
     cluster: ClusterArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
-    job: JobName,
+    job: JobNameOrId,
     /// Show only logs of this attempt number.
     #[arg(long, value_name = "N")]
     attempt: Option<u32>,

@@ -13,7 +13,7 @@ use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
 use super::roster::ClusterProcesses;
-use super::shared_arguments::TargetArguments;
+use super::shared_arguments::ClusterOrDirArguments;
 use super::text::visible_lines;
 use crate::clock;
 use crate::job_client::{self, JobClient, JobDetails, MemberStatus, TaskManagerStatus};
@@ -35,7 +35,7 @@ Example:
   tidemill cluster may-stop c2 --wait && ssh c2 systemctl restart tidemill-coordinator")]
 pub(super) struct MayStopCommand {
     #[command(flatten)]
-    target: TargetArguments,
+    target: ClusterOrDirArguments,
     /// A coordinator or task manager by name or id, or a host with all its processes.
     name: String,
     /// Wait until the answer is yes.

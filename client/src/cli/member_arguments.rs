@@ -2,13 +2,13 @@
 
 use clap::Args;
 
-use super::shared_arguments::TargetArguments;
+use super::shared_arguments::ClusterOrDirArguments;
 
 /// Arguments of `cluster members`.
 #[derive(Debug, Args)]
 pub(super) struct MembersCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
@@ -18,7 +18,7 @@ pub(super) struct MembersCommand {
 #[derive(Debug, Args)]
 pub(super) struct AddCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// The Raft address of the waiting coordinator.
     #[arg(value_name = "HOST:PORT")]
     pub(super) raft_address: String,
@@ -31,7 +31,7 @@ pub(super) struct AddCommand {
 #[derive(Debug, Args)]
 pub(super) struct RemoveCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// Name or node id of the coordinator, as shown by `tidemill cluster members`.
     #[arg(value_name = "MEMBER")]
     pub(super) member: String,
@@ -44,7 +44,7 @@ pub(super) struct RemoveCommand {
 #[derive(Debug, Args)]
 pub(super) struct ReplaceCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// Name or node id of the coordinator to replace.
     #[arg(value_name = "MEMBER")]
     pub(super) member: String,
@@ -60,7 +60,7 @@ pub(super) struct ReplaceCommand {
 #[derive(Debug, Args)]
 pub(super) struct TransferLeaderCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// Name or node id of the new leader [default: the most up-to-date voter].
     #[arg(value_name = "MEMBER")]
     pub(super) member: Option<String>,

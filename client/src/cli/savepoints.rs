@@ -10,7 +10,7 @@ use tidemill_model::job::JobStatus;
 
 use super::connect::client;
 use super::error::{Error, FAILED};
-use super::job_name::JobName;
+use super::job_name::JobNameOrId;
 use super::jobs::ended;
 use super::output::print;
 use super::shared_arguments::ClusterArguments;
@@ -32,7 +32,7 @@ pub(super) struct SavepointCommand {
     cluster: ClusterArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB", required = true)]
-    job: Option<JobName>,
+    job: Option<JobNameOrId>,
     /// Target folder of the savepoint, as a URL or an absolute path.
     #[arg(value_name = "DIR", required = true)]
     directory: Option<String>,
@@ -74,7 +74,7 @@ pub(super) struct FallBackCommand {
     cluster: ClusterArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
-    job: JobName,
+    job: JobNameOrId,
     /// Id of a retained checkpoint, as shown by `tidemill checkpoints`.
     #[arg(value_name = "CHECKPOINT")]
     checkpoint: u64,
@@ -164,7 +164,7 @@ pub(super) struct StopJobCommand {
     cluster: ClusterArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
-    job: JobName,
+    job: JobNameOrId,
     /// Target folder of the savepoint, as a URL or an absolute path.
     #[arg(value_name = "DIR", conflicts_with = "drain")]
     directory: Option<String>,

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::{print, warn};
-use super::shared_arguments::TargetArguments;
+use super::shared_arguments::ClusterOrDirArguments;
 use crate::secret::read_value;
 
 #[derive(Debug, Subcommand)]
@@ -17,23 +17,24 @@ pub(super) enum SecretCommand {
     #[command(after_help = "Example:\n  tidemill secret set db-password < password.txt")]
     Set {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// The name that jobs pass to `env.secret`.
         name: String,
     },
     /// Remove one of your secrets.
     Remove {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// The secret's name.
         name: String,
     },
     /// List the names of your secrets, one per line.
-    List(TargetArguments),
+    List(ClusterOrDirArguments),
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: SecretCommand) -> Result<ExitCode, Error> {
-    let client = |target: TargetArguments| target_client(target, given).map(|client| client.with_timeout(CALL_TIMEOUT));
+    let client =
+        |target: ClusterOrDirArguments| target_client(target, given).map(|client| client.with_timeout(CALL_TIMEOUT));
     print(&match command {
         SecretCommand::Set { target, name } => {
             if std::io::stdin().is_terminal() {

@@ -14,7 +14,7 @@ use tidemill_security::prepare::{ADMIN_TOKEN_FILE, prepare};
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
-use super::shared_arguments::{ClusterArguments, TargetArguments};
+use super::shared_arguments::{ClusterArguments, ClusterOrDirArguments};
 use crate::clock;
 use crate::job_client::{JobClient, JoinTokens, SecurityStatus};
 
@@ -25,7 +25,7 @@ pub(super) enum SecurityCommand {
     /// Show whether the cluster is closed, who you are, and which members lack a certificate.
     Status {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// Print JSON.
         #[arg(long)]
         json: bool,
@@ -33,7 +33,7 @@ pub(super) enum SecurityCommand {
     /// Print a token for a new machine's security.join-file.
     JoinToken {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// The new machine's role.
         #[arg(ignore_case = true)]
         role: JoinRole,
@@ -42,11 +42,11 @@ pub(super) enum SecurityCommand {
         rotate: bool,
     },
     /// Print the CA certificates as PEM, for Prometheus, curl or a browser.
-    Ca(TargetArguments),
+    Ca(ClusterOrDirArguments),
     /// Replace the CA, and wait until every member has a new certificate. Jobs keep running.
     RotateCa {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// How long to wait. The rotation continues afterwards.
         #[arg(long, value_name = "TIME", default_value = "1min", value_parser = parse_duration)]
         timeout: Duration,
@@ -54,7 +54,7 @@ pub(super) enum SecurityCommand {
     /// Shut a task manager out. Also rotate the join token if that machine knows it.
     Revoke {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// The task manager's name.
         name: String,
     },
@@ -79,7 +79,7 @@ pub(super) enum JoinRole {
 #[derive(Debug, Args)]
 pub(super) struct SecureCommand {
     #[command(flatten)]
-    target: TargetArguments,
+    target: ClusterOrDirArguments,
     /// The last step: refuse plain connections from now on.
     #[arg(long)]
     close: bool,

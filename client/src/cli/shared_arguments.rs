@@ -68,7 +68,7 @@ fn is_address(text: &str) -> bool {
 
 /// Selects a cluster by address or by local folder.
 #[derive(Debug, Args)]
-pub(super) struct TargetArguments {
+pub(super) struct ClusterOrDirArguments {
     #[command(flatten)]
     pub(super) cluster: ClusterArguments,
     /// The folder of a local cluster, instead of --coordinators.
@@ -78,7 +78,7 @@ pub(super) struct TargetArguments {
 
 /// Read consistency options.
 #[derive(Debug, Args)]
-pub(super) struct ReadArguments {
+pub(super) struct ConsistencyArguments {
     /// Read consistency: linearizable sees all acknowledged writes, lease does so using the leader's lease, stale reads
     /// one coordinator's local state.
     #[arg(long, value_name = "linearizable|lease|stale", default_value_t)]
@@ -88,7 +88,7 @@ pub(super) struct ReadArguments {
     stale: bool,
 }
 
-impl ReadArguments {
+impl ConsistencyArguments {
     pub(super) fn consistency(&self) -> Consistency {
         if self.stale { Consistency::Stale } else { self.consistency }
     }

@@ -8,7 +8,7 @@ use tidemill_model::id::CheckpointId;
 
 use super::connect::client;
 use super::error::Error;
-use super::job_name::JobName;
+use super::job_name::JobNameOrId;
 use super::output::print;
 use super::shared_arguments::ClusterArguments;
 use super::text::table;
@@ -24,24 +24,23 @@ completed checkpoint's transactions that await the sinks' confirmation or the jo
 listed; after a failure, the job discards and rewrites them.
 
 A listed transaction needs no action: the current or next attempt commits it, even after failures.")]
-    Pending(PendingCommand),
+    Pending(SinksPendingCommand),
 }
 
-/// Arguments of `sinks pending`.
 #[derive(Debug, Args)]
-pub(super) struct PendingCommand {
+pub(super) struct SinksPendingCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
     /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
-    job: JobName,
+    job: JobNameOrId,
     /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: SinksCommand) -> Result<ExitCode, Error> {
-    let SinksCommand::Pending(PendingCommand { cluster, job, json }) = command;
+    let SinksCommand::Pending(SinksPendingCommand { cluster, job, json }) = command;
     let client = client(cluster.resolve(given)?)?;
     let pending = client.pending_sinks(job.find(&client).await?).await?;
     print(&if json { format!("{}\n", value(&pending)) } else { text(&pending) })

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::shared_arguments::TargetArguments;
+use super::shared_arguments::ClusterOrDirArguments;
 
 /// Arguments of `taskmanager`.
 #[derive(Debug, Subcommand)]
@@ -29,7 +29,7 @@ Examples:
 #[derive(Debug, Args)]
 pub(super) struct ListCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
@@ -39,7 +39,7 @@ pub(super) struct ListCommand {
 #[derive(Debug, Args)]
 pub(super) struct DrainCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// Id or name of the task manager, as shown by `tidemill taskmanager list`.
     #[arg(value_name = "TASKMANAGER")]
     pub(super) task_manager: String,
@@ -55,7 +55,7 @@ pub(super) struct DrainCommand {
 #[derive(Debug, Args)]
 pub(super) struct UndrainCommand {
     #[command(flatten)]
-    pub(super) target: TargetArguments,
+    pub(super) target: ClusterOrDirArguments,
     /// Id or name of the task manager; a disconnected task manager requires the id.
     #[arg(value_name = "TASKMANAGER")]
     pub(super) task_manager: String,

@@ -10,7 +10,7 @@ use tidemill_model::status::{FIGURES_INTERVAL, JobDetails, VertexFigures, diagno
 use super::connect::client;
 use super::error::Error;
 use super::figures::{self, percent, rate};
-use super::job_name::JobName;
+use super::job_name::JobNameOrId;
 use super::output::print;
 use super::shared_arguments::ClusterArguments;
 use super::text::{duration, moment, table, visible, visible_lines};
@@ -27,7 +27,7 @@ pub(super) struct TopCommand {
     cluster: ClusterArguments,
     /// Show this job's vertices: its name, id or id prefix [default: all running jobs].
     #[arg(value_name = "JOB")]
-    job: Option<JobName>,
+    job: Option<JobNameOrId>,
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: TopCommand) -> Result<ExitCode, Error> {

@@ -13,9 +13,9 @@ use tidemill_security::{Token, files};
 
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
-use super::job_name::JobName;
+use super::job_name::JobNameOrId;
 use super::output::{print, warn};
-use super::shared_arguments::{ClusterArguments, TargetArguments};
+use super::shared_arguments::{ClusterArguments, ClusterOrDirArguments};
 use super::{logins, text};
 use crate::job_client::{JobClient, UserChange};
 
@@ -24,7 +24,7 @@ pub(super) enum UserCommand {
     /// Add a user, and print the token for `tidemill login`. The token is not shown again.
     Add {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// The user's name.
         name: String,
         /// A viewer sees the cluster; a submitter also runs and controls own jobs; an admin may do everything.
@@ -37,7 +37,7 @@ pub(super) enum UserCommand {
     /// Replace a user's token, and print the new one. Jobs and secrets stay.
     Reset {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// The user's name.
         name: String,
         /// The new role [default: unchanged].
@@ -50,7 +50,7 @@ pub(super) enum UserCommand {
     /// Remove a user and the user's secrets. The user's jobs keep running.
     Remove {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// The user's name.
         name: String,
         /// Remove the user although running jobs can open that user's secrets.
@@ -60,7 +60,7 @@ pub(super) enum UserCommand {
     /// List the users with their roles and jobs.
     List {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// Print JSON.
         #[arg(long)]
         json: bool,
@@ -72,9 +72,9 @@ pub(super) enum JobCommand {
     /// Make another user the owner of a job.
     Give {
         #[command(flatten)]
-        target: TargetArguments,
+        target: ClusterOrDirArguments,
         /// The job's name, its id, or the beginning of its id.
-        job: JobName,
+        job: JobNameOrId,
         /// The new owner.
         user: String,
     },
@@ -89,7 +89,8 @@ pub(super) struct LoginCommand {
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: UserCommand) -> Result<ExitCode, Error> {
-    let client = |target: TargetArguments| target_client(target, given).map(|client| client.with_timeout(CALL_TIMEOUT));
+    let client =
+        |target: ClusterOrDirArguments| target_client(target, given).map(|client| client.with_timeout(CALL_TIMEOUT));
     print(&match command {
         UserCommand::Add { target, name, role, valid } => {
             client(target)?.put_user(name, UserChange::Add(role), valid).await?.reveal() + "\n"

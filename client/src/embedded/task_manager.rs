@@ -149,12 +149,12 @@ struct EmbeddedAgent {
     runtime: Handle,
     events: Sender<ExecutorEvent>,
     /// Several generations can coexist, because a failover replaces only one region's attempts.
-    generations: BTreeMap<AttemptNumber, AttemptGroup>,
+    generations: BTreeMap<AttemptNumber, ExecutorWithAttempts>,
     threads: WaitGroup,
 }
 
 /// Attempts with the same attempt number.
-struct AttemptGroup {
+struct ExecutorWithAttempts {
     executor: Executor,
     /// Last reported states, retained until the terminal state is acknowledged.
     known: BTreeMap<ExecutionAttemptId, ExecutionState>,
@@ -233,7 +233,7 @@ impl EmbeddedAgent {
     }
 
     /// Gets or creates a generation.
-    fn generation(&mut self, attempt: AttemptNumber) -> &mut AttemptGroup {
+    fn generation(&mut self, attempt: AttemptNumber) -> &mut ExecutorWithAttempts {
         let job = self.job;
         let id = self.id;
         let flow = &self.flow;
@@ -246,7 +246,7 @@ impl EmbeddedAgent {
                 .with_savepoint(settings.savepoint.as_ref())
                 .with_state(settings.state_backend, &std::env::temp_dir(), 0)
                 .with_threads(threads.clone());
-            AttemptGroup { executor, known: BTreeMap::new() }
+            ExecutorWithAttempts { executor, known: BTreeMap::new() }
         })
     }
 

@@ -17,7 +17,7 @@ const FAST_END: i64 = 20_000;
 
 /// Behaviour of the slow split after its last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum EndBehavior {
+enum SplitEndBehavior {
     End,
     /// Stay idle until the fast split has ended.
     Silence,
@@ -26,7 +26,7 @@ enum EndBehavior {
 
 #[derive(Debug)]
 struct SharedSplitProgress {
-    then: EndBehavior,
+    then: SplitEndBehavior,
     /// Latest timestamp of the slow split.
     slow: AtomicI64,
     fast: AtomicI64,
@@ -36,7 +36,7 @@ struct SharedSplitProgress {
 }
 
 impl SharedSplitProgress {
-    fn new(then: EndBehavior) -> Arc<Self> {
+    fn new(then: SplitEndBehavior) -> Arc<Self> {
         let slow = AtomicI64::new(0);
         let fast = AtomicI64::new(0);
         let ahead = AtomicI64::new(0);
@@ -104,10 +104,10 @@ impl SkewedReader {
         let fast = self.race.fast.load(Ordering::SeqCst);
         if last == SLOW_END {
             let reading = match self.race.then {
-                EndBehavior::Silence if fast < FAST_END => Reading::Wait(Duration::from_millis(1)),
-                EndBehavior::Silence | EndBehavior::End => Reading::Ended,
-                EndBehavior::Error if fast <= last + DRIFT => Reading::Wait(Duration::from_millis(1)),
-                EndBehavior::Error => {
+                SplitEndBehavior::Silence if fast < FAST_END => Reading::Wait(Duration::from_millis(1)),
+                SplitEndBehavior::Silence | SplitEndBehavior::End => Reading::Ended,
+                SplitEndBehavior::Error if fast <= last + DRIFT => Reading::Wait(Duration::from_millis(1)),
+                SplitEndBehavior::Error => {
                     self.race.slow_has_ended.store(true, Ordering::SeqCst);
                     return Err("no more of this".into());
                 }
@@ -167,7 +167,7 @@ fn run(
     env.set_runtime_mode(RuntimeMode::Streaming);
     let mut strategy = WatermarkStrategy::monotonous(|time: &i64| *time)
         .with_alignment("racers", Duration::from_millis(DRIFT.unsigned_abs()));
-    if race.then == EndBehavior::Silence {
+    if race.then == SplitEndBehavior::Silence {
         strategy = strategy.with_idleness(Duration::from_millis(5));
     }
     let source = |splits: &[Split]| {
@@ -190,7 +190,7 @@ fn expected() -> usize {
 fn fast_source_waits_for_a_slow_one_until_that_ends() {
     for parallelism in 1..=3 {
         for sources in [[&[FAST][..], &[SLOW][..]], [&[SLOW][..], &[FAST][..]]] {
-            let race = SharedSplitProgress::new(EndBehavior::End);
+            let race = SharedSplitProgress::new(SplitEndBehavior::End);
             assert_eq!(run(parallelism, &race, Boundedness::Bounded, &sources).unwrap(), expected());
             let ahead = race.ahead.load(Ordering::SeqCst);
             assert!(ahead > DRIFT, "it may be ahead, but was only by {ahead}");
@@ -202,7 +202,7 @@ fn fast_source_waits_for_a_slow_one_until_that_ends() {
 #[test]
 fn splits_align_within_and_across_subtasks() {
     for parallelism in 1..=3 {
-        let race = SharedSplitProgress::new(EndBehavior::End);
+        let race = SharedSplitProgress::new(SplitEndBehavior::End);
         assert_eq!(run(parallelism, &race, Boundedness::Unbounded, &[&[SLOW, FAST]]).unwrap(), expected());
         let ahead = race.ahead.load(Ordering::SeqCst);
         assert!(ahead <= DRIFT + BATCH, "{ahead} ahead in {parallelism} subtasks");
@@ -212,7 +212,7 @@ fn splits_align_within_and_across_subtasks() {
 #[test]
 fn alignment_ignores_an_idle_split() {
     for sources in [&[&[FAST][..], &[SLOW][..]][..], &[&[SLOW, FAST][..]][..]] {
-        let race = SharedSplitProgress::new(EndBehavior::Silence);
+        let race = SharedSplitProgress::new(SplitEndBehavior::Silence);
         assert_eq!(run(1, &race, Boundedness::Unbounded, sources).unwrap(), expected());
     }
 }
@@ -220,7 +220,7 @@ fn alignment_ignores_an_idle_split() {
 #[test]
 fn source_failure_ends_a_job_with_a_waiting_source() {
     for sources in [&[&[FAST][..], &[SLOW][..]][..], &[&[SLOW, FAST][..]][..]] {
-        let race = SharedSplitProgress::new(EndBehavior::Error);
+        let race = SharedSplitProgress::new(SplitEndBehavior::Error);
         let error = run(1, &race, Boundedness::Unbounded, sources).unwrap_err();
         assert!(error.to_string().contains("no more of this"), "{error}");
         assert!(race.ahead.load(Ordering::SeqCst) <= DRIFT + BATCH);
@@ -232,7 +232,7 @@ fn batch_mode_disables_alignment() {
     let env = Environment::with_arguments(["-p", "1"]).unwrap();
     env.set_runtime_mode(RuntimeMode::Batch);
     let strategy = WatermarkStrategy::monotonous(|time: &i64| *time).with_alignment("racers", Duration::ZERO);
-    let race = SharedSplitProgress::new(EndBehavior::Silence);
+    let race = SharedSplitProgress::new(SplitEndBehavior::Silence);
     let source =
         |split| SkewedSource { splits: vec![split], boundedness: Boundedness::Bounded, race: Arc::clone(&race) };
     let slow = env.from_source_with_watermarks(source(SLOW), strategy.clone());

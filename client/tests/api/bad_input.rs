@@ -24,15 +24,15 @@ fn check(number: &u64) -> u64 {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct PanickingRecord(u64);
+struct PanicOnFormatRecord(u64);
 
-impl fmt::Display for PanickingRecord {
+impl fmt::Display for PanicOnFormatRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", check(&self.0))
     }
 }
 
-impl fmt::Debug for PanickingRecord {
+impl fmt::Debug for PanicOnFormatRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", check(&self.0))
     }
@@ -83,17 +83,17 @@ fn panic_names_operator_subtask_and_borrowed_record() {
             let numbers = env.generate_sequence(0..10_000, None).map(|number| number).name("Passed on");
             numbers.rebalance().partition_custom(choose).discard().end();
         }),
-        ("Sink: text", "PanickingRecord(4321)", |env| {
+        ("Sink: text", "PanicOnFormatRecord(4321)", |env| {
             let path = std::env::temp_dir().join(format!("tidemill-bad-input-{}", std::process::id()));
             env.generate_sequence(0..10_000, None)
-                .map(PanickingRecord)
+                .map(PanicOnFormatRecord)
                 .write_as_text(path)
                 .overwrite()
                 .name("Sink: text")
                 .end();
         }),
-        ("Print", "PanickingRecord(4321)", |env| {
-            env.generate_sequence(BAD..BAD + 1, None).map(PanickingRecord).print().name("Print").end();
+        ("Print", "PanicOnFormatRecord(4321)", |env| {
+            env.generate_sequence(BAD..BAD + 1, None).map(PanicOnFormatRecord).print().name("Print").end();
         }),
     ];
     for (operator, record, program) in cases {

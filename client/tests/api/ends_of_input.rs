@@ -39,9 +39,9 @@ impl ProcessFunction<Row> for BatchingFunction {
 
 /// Emits each key as a row, from a later timer.
 #[derive(Clone)]
-struct DelayFunction(TimeDomain);
+struct EmitOnTimerFunction(TimeDomain);
 
-impl KeyedProcessFunction<i64, Row> for DelayFunction {
+impl KeyedProcessFunction<i64, Row> for EmitOnTimerFunction {
     type Out = Row;
 
     fn process(
@@ -82,11 +82,11 @@ fn records_emitted_at_the_end_of_input_are_not_late() {
         assert_eq!(total(mode, |rows| timed(rows).process(BatchingFunction::default()).boxed()), 1000, "{mode}");
     }
     assert_eq!(
-        total("batch", |rows| timed(rows.key_by(|row| row.0).process(DelayFunction(TimeDomain::Processing)))),
+        total("batch", |rows| timed(rows.key_by(|row| row.0).process(EmitOnTimerFunction(TimeDomain::Processing)))),
         1000
     );
     assert_eq!(
-        total("batch", |rows| timed(rows).key_by(|row| row.0).process(DelayFunction(TimeDomain::Event)).boxed()),
+        total("batch", |rows| timed(rows).key_by(|row| row.0).process(EmitOnTimerFunction(TimeDomain::Event)).boxed()),
         1000
     );
 }

@@ -94,25 +94,25 @@ static DROPPED_ELSEWHERE: AtomicU64 = AtomicU64::new(0);
 
 /// A record that notices when another thread drops it than the one that made or cloned it.
 #[derive(Serialize, Deserialize)]
-struct ThreadBoundRecord {
+struct DropTrackingRecord {
     number: u64,
     #[serde(skip)]
     home: Option<ThreadId>,
 }
 
-impl ThreadBoundRecord {
+impl DropTrackingRecord {
     fn new(number: u64) -> Self {
         Self { number, home: Some(thread::current().id()) }
     }
 }
 
-impl Clone for ThreadBoundRecord {
+impl Clone for DropTrackingRecord {
     fn clone(&self) -> Self {
         Self::new(self.number)
     }
 }
 
-impl Drop for ThreadBoundRecord {
+impl Drop for DropTrackingRecord {
     fn drop(&mut self) {
         let is_elsewhere = self.home.is_some_and(|home| home != thread::current().id());
         DROPPED_ELSEWHERE.fetch_add(is_elsewhere.into(), Ordering::Relaxed);
@@ -122,7 +122,7 @@ impl Drop for ThreadBoundRecord {
 #[test]
 fn most_records_are_freed_by_their_creating_thread() {
     let env = environment("batch", 2);
-    let records = env.generate_sequence(0..1_000_000, None).map(ThreadBoundRecord::new).rebalance();
+    let records = env.generate_sequence(0..1_000_000, None).map(DropTrackingRecord::new).rebalance();
     let sums = records.key_by(|record| record.number % 2).fold(0, |sum: &mut u64, record| *sum += record.number);
     let sums = sums.collect();
     let mut sums = env.execute("home").unwrap().collected(&sums).unwrap();

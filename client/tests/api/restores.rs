@@ -12,17 +12,17 @@ use tidemill::{
     WatermarkStrategy, Windows,
 };
 
-use self::InputEvent::{At, Mark};
+use self::RecordOrWatermark::{At, Mark};
 use crate::ends_of_input::BatchingFunction;
 use crate::rows::{Row, Sum, environment, ms, sessions, sliding, timed};
 
 #[derive(Clone, Copy)]
-enum InputEvent {
+enum RecordOrWatermark {
     At(i64, i64),
     Mark(i64),
 }
 
-type Stage<'a> = (&'a dyn Fn(BoxedStream<Row>) -> BoxedStream<Sum>, &'a [InputEvent]);
+type Stage<'a> = (&'a dyn Fn(BoxedStream<Row>) -> BoxedStream<Sum>, &'a [RecordOrWatermark]);
 
 /// Runs each stage from the savepoint of the one before, and returns the sorted output of the last.
 fn across(stages: &[Stage<'_>], options: &[&str]) -> Vec<Sum> {

@@ -15,7 +15,7 @@ use tidemill_model::execution::FailureKind;
 use crate::support::{environment, failure};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum EndBehavior {
+enum SplitEndBehavior {
     End,
     /// Stay idle until the test sets `over`.
     Silence,
@@ -30,10 +30,10 @@ struct NumberSplit {
     next: i64,
     end: i64,
     step: i64,
-    then: EndBehavior,
+    then: SplitEndBehavior,
 }
 
-fn numbers(name: char, end: i64, step: i64, then: EndBehavior) -> NumberSplit {
+fn numbers(name: char, end: i64, step: i64, then: SplitEndBehavior) -> NumberSplit {
     NumberSplit { name, next: step, end, step, then }
 }
 
@@ -128,7 +128,7 @@ impl SplitReader for NumberSplitReader {
     type Split = NumberSplit;
 
     fn read<O: SourceOutput<(char, i64)>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
-        if self.split.then == EndBehavior::Silence && self.over.load(Ordering::SeqCst) {
+        if self.split.then == SplitEndBehavior::Silence && self.over.load(Ordering::SeqCst) {
             return Ok(Reading::Ended);
         }
         if self.split.next <= self.split.end {
@@ -140,10 +140,10 @@ impl SplitReader for NumberSplitReader {
             return Ok(Reading::More);
         }
         match self.split.then {
-            EndBehavior::Silence => Ok(Reading::Wait(Duration::from_millis(1))),
-            EndBehavior::End => Ok(Reading::Ended),
-            EndBehavior::Error => Err("no more of this".into()),
-            EndBehavior::Panic => panic!("on purpose"),
+            SplitEndBehavior::Silence => Ok(Reading::Wait(Duration::from_millis(1))),
+            SplitEndBehavior::End => Ok(Reading::Ended),
+            SplitEndBehavior::Error => Err("no more of this".into()),
+            SplitEndBehavior::Panic => panic!("on purpose"),
         }
     }
 
@@ -157,7 +157,7 @@ fn all_splits_are_read_once_whenever_they_are_found() {
     for parallelism in 1..=3 {
         for boundedness in [Boundedness::Bounded, Boundedness::Unbounded] {
             let rounds =
-                |round: i64| (0..7).map(|split| numbers('x', round * 10 + split, 1, EndBehavior::End)).collect();
+                |round: i64| (0..7).map(|split| numbers('x', round * 10 + split, 1, SplitEndBehavior::End)).collect();
             let script = ScriptedSource::new(boundedness, (0..10).map(rounds).collect());
             script.over.store(true, Ordering::SeqCst);
             let env = environment(parallelism);
@@ -182,7 +182,7 @@ fn all_splits_are_read_once_whenever_they_are_found() {
 #[test]
 fn a_source_has_side_outputs() {
     let env = environment(2);
-    let splits = vec![numbers('x', 250, 1, EndBehavior::End), numbers('y', 100, 10, EndBehavior::End)];
+    let splits = vec![numbers('x', 250, 1, SplitEndBehavior::End), numbers('y', 100, 10, SplitEndBehavior::End)];
     let records = env.from_source(ScriptedSource::new(Boundedness::Bounded, vec![splits]));
     let hundreds = records.side_output(&OutputTag::<i64>::new("hundreds")).collect();
     records.discard();
@@ -194,7 +194,8 @@ fn a_source_has_side_outputs() {
 #[test]
 fn splits_are_read_interleaved_only_if_source_is_unbounded() {
     let order = |boundedness| {
-        let splits = vec![numbers('a', 100_000, 1, EndBehavior::End), numbers('b', 100_000, 1, EndBehavior::End)];
+        let splits =
+            vec![numbers('a', 100_000, 1, SplitEndBehavior::End), numbers('b', 100_000, 1, SplitEndBehavior::End)];
         let script = ScriptedSource::new(boundedness, vec![splits]);
         script.over.store(true, Ordering::SeqCst);
         let env = environment(1);
@@ -217,16 +218,16 @@ fn errors_and_panics_name_the_source_and_the_split() {
         (failure.kind, failure.message)
     };
     let script = |split| ScriptedSource::new(Boundedness::Bounded, vec![vec![split]]);
-    let (kind, message) = run(script(numbers('e', 2, 1, EndBehavior::Error)));
+    let (kind, message) = run(script(numbers('e', 2, 1, SplitEndBehavior::Error)));
     assert_eq!(kind, FailureKind::Io);
     let split = "NumberSplit { name: 'e', next: 3, end: 2, step: 1, then: Error }";
     assert_eq!(message, format!("cannot read split {split} of \"Script\": no more of this"));
-    let (_, message) = run(script(numbers('o', 2, 0, EndBehavior::End)));
+    let (_, message) = run(script(numbers('o', 2, 0, SplitEndBehavior::End)));
     assert!(message.starts_with("cannot open split NumberSplit { name: 'o'"), "{message}");
     assert!(message.ends_with("of \"Script\": a step of nothing"), "{message}");
-    let (kind, message) = run(script(numbers('p', 2, 1, EndBehavior::Panic)));
+    let (kind, message) = run(script(numbers('p', 2, 1, SplitEndBehavior::Panic)));
     assert_eq!((kind, message.contains("on purpose")), (FailureKind::Panic, true));
-    let (_, message) = run(ScriptedSource { fail: true, ..script(numbers('x', 2, 1, EndBehavior::End)) });
+    let (_, message) = run(ScriptedSource { fail: true, ..script(numbers('x', 2, 1, SplitEndBehavior::End)) });
     assert_eq!(message, "cannot discover splits of \"Script\": nothing more to be found");
 }
 
@@ -292,7 +293,7 @@ fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<
 
 #[test]
 fn the_watermark_is_that_of_the_split_that_lags_behind() {
-    let endless = |(name, step)| numbers(name, i64::MAX / 2, step, EndBehavior::Silence);
+    let endless = |(name, step)| numbers(name, i64::MAX / 2, step, SplitEndBehavior::Silence);
     let splits = [('a', 100), ('b', 1), ('c', 3)].map(endless).to_vec();
     let mut latest = BTreeMap::new();
     let mut highest = i64::MIN;
@@ -308,8 +309,10 @@ fn the_watermark_is_that_of_the_split_that_lags_behind() {
 #[test]
 fn idle_splits_and_readers_do_not_hold_back_the_watermark() {
     for parallelism in 1..=3 {
-        let splits =
-            vec![numbers('a', i64::MAX / 2, 1, EndBehavior::Silence), numbers('b', 5, 5, EndBehavior::Silence)];
+        let splits = vec![
+            numbers('a', i64::MAX / 2, 1, SplitEndBehavior::Silence),
+            numbers('b', 5, 5, SplitEndBehavior::Silence),
+        ];
         let seen = watermarks(parallelism, Some(Duration::from_millis(5)), 50, splits);
         assert!(seen.iter().any(|(_, _, watermark)| *watermark >= 50));
     }

@@ -18,9 +18,9 @@ use tidemill_dataflow::engine::snapshot::SnapshotIndex;
 type PublicTypes = (Either<BadRecord, SmolStr>, Stamped<TimeWindow>, CustomState, TimeDomain);
 
 #[derive(Clone)]
-struct StateOnlySink;
+struct NoOpSink;
 
-impl TransactionalSink<u64> for StateOnlySink {
+impl TransactionalSink<u64> for NoOpSink {
     type Transaction = u8;
 
     fn begin(&mut self) -> Result<u8, UserError> {
@@ -40,7 +40,7 @@ impl TransactionalSink<u64> for StateOnlySink {
     }
 }
 
-impl MarkedSink<u64> for StateOnlySink {
+impl MarkedSink<u64> for NoOpSink {
     fn stage(&mut self, _: u64, _: i64, _: &mut Vec<u8>) -> Result<(), UserError> {
         Ok(())
     }
@@ -80,9 +80,9 @@ fn run(folder: &Path, checkpoints: PathBuf) {
     let windows = || Windows::tumbling(minute);
 
     let evicting = keyed().window(windows()).evictor(Evictor::count(1)).reduce(|_, _| ()).uid("evictor");
-    evicting.map(|_| 0_u64).uid("zero").sink_with_marks(StateOnlySink).uid("marks");
+    evicting.map(|_| 0_u64).uid("zero").sink_with_marks(NoOpSink).uid("marks");
     let joined = keyed().join(keyed()).window(windows()).apply(|left, _| *left).uid("window join");
-    joined.sink_in_transactions(StateOnlySink).uid("transactions");
+    joined.sink_in_transactions(NoOpSink).uid("transactions");
     let paired = keyed().interval_join(keyed(), 1, 1).process(|left, _| *left).uid("interval join");
     paired.write_as_text(folder.join("staged")).uid("staged files");
     let own =

@@ -36,11 +36,11 @@ pub struct Error {
 /// Event log of a process. Cheap to clone; dropping the last clone waits for queued records to be written.
 #[derive(Debug, Clone, Default)]
 pub struct EventLog {
-    writer: Option<Arc<Writer>>,
+    writer: Option<Arc<EventLogWriter>>,
 }
 
 #[derive(Debug)]
-struct Writer {
+struct EventLogWriter {
     process: LoggedProcess,
     /// `None` only during drop.
     queue: Option<SyncSender<EventRecord>>,
@@ -80,7 +80,9 @@ impl EventLog {
             drop(end);
         })?;
         let ended = Mutex::new(ended);
-        Ok(Self { writer: Some(Arc::new(Writer { process, queue: Some(queue), ended, lost: AtomicU64::new(0) })) })
+        Ok(Self {
+            writer: Some(Arc::new(EventLogWriter { process, queue: Some(queue), ended, lost: AtomicU64::new(0) })),
+        })
     }
 
     /// Logs an event with the current time. A disabled log does not call `event`.
@@ -95,7 +97,7 @@ impl EventLog {
     }
 }
 
-impl Writer {
+impl EventLogWriter {
     fn write(&self, event: Event) {
         let lost = self.lost.swap(0, Ordering::Relaxed);
         if lost > 0 && !self.queue(Event::EventsLost { count: lost }) {
@@ -122,7 +124,7 @@ impl Writer {
     }
 }
 
-impl Drop for Writer {
+impl Drop for EventLogWriter {
     fn drop(&mut self) {
         self.queue = None;
         if let Ok(ended) = self.ended.get_mut() {
@@ -206,7 +208,7 @@ mod tests {
             name: String::new(),
         };
         let ended = Mutex::new(ended);
-        let writer = Writer { process, queue: Some(queue), ended, lost: AtomicU64::new(0) };
+        let writer = EventLogWriter { process, queue: Some(queue), ended, lost: AtomicU64::new(0) };
         for index in 0..5 {
             writer.write(Event::GcDelete { path: index.to_string() });
         }

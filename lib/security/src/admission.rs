@@ -12,7 +12,7 @@ use tidemill_proto::{convert, pb};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use crate::access::{Access, Caller};
+use crate::access::{AccessLevel, Caller};
 use crate::channels::MEMBER_AGENT;
 use crate::{Peer, SecurityContext, Token, clock, digest, local_user};
 
@@ -89,9 +89,9 @@ impl SecurityContext {
         headers: &HeaderMap,
         accounts: &impl Accounts,
     ) -> Result<Caller, AccessDenied> {
-        let access = Access::of(path);
+        let access = AccessLevel::of(path);
         let caller = match self.identify(peer, headers, accounts) {
-            Err(_) if access == Access::Open => return Ok(Caller::Stranger),
+            Err(_) if access == AccessLevel::Open => return Ok(Caller::Stranger),
             identified => identified?,
         };
         if !access.admits(&caller) {
@@ -103,7 +103,7 @@ impl SecurityContext {
         }
         peer.prove();
         let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
-        if caller == Caller::Anonymous && access != Access::Open && !agent.starts_with(MEMBER_AGENT.as_bytes()) {
+        if caller == Caller::Anonymous && access != AccessLevel::Open && !agent.starts_with(MEMBER_AGENT.as_bytes()) {
             let note = || {
                 self.note_plain_use(&format!(
                     "{} connects without credentials to the port for {}",

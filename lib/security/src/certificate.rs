@@ -87,19 +87,19 @@ impl PublicKeyData for PublicKey {
 }
 
 /// One generation of a cluster's CA. It does not expire; rotation ends it.
-pub(crate) struct Authority<'a> {
+pub(crate) struct CertificateAuthority<'a> {
     pub(crate) cluster: &'a str,
     pub(crate) generation: u32,
     pub(crate) key: PrivateKey,
 }
 
-impl Authority<'_> {
+impl CertificateAuthority<'_> {
     pub(crate) fn certificate(&self) -> Result<Vec<u8>, Error> {
         Ok(self.parameters().self_signed(&self.key.pair()?)?.der().to_vec())
     }
 
     /// Signs a successor, so that a process that knows only this CA accepts the successor's certificates.
-    pub(crate) fn vouch_for(&self, next: &Authority<'_>) -> Result<Vec<u8>, Error> {
+    pub(crate) fn vouch_for(&self, next: &CertificateAuthority<'_>) -> Result<Vec<u8>, Error> {
         self.sign(next.parameters(), &next.key.public()?)
     }
 

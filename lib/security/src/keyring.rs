@@ -7,7 +7,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use tidemill_model::security::{Digest, Keys, Trust};
 
-use crate::certificate::Authority;
+use crate::certificate::CertificateAuthority;
 use crate::{ClusterKey, Error, Member, MemberRole, PrivateKey, PublicKey, files, random};
 
 /// Short, because the token brings a vote and all keys.
@@ -36,7 +36,7 @@ impl Keyring {
     /// Creates a CA and a join secret, sealed with `cluster_key`.
     pub fn generate(cluster_key: ClusterKey) -> Result<Self, Error> {
         let cluster = format!("{:016x}", u64::from_le_bytes(random()));
-        let authority = Authority { cluster: &cluster, generation: 1, key: PrivateKey::generate()? };
+        let authority = CertificateAuthority { cluster: &cluster, generation: 1, key: PrivateKey::generate()? };
         let keys = Keys {
             version: 0,
             generation: authority.generation,
@@ -81,7 +81,8 @@ impl Keyring {
     /// Returns keys with a new CA. The current CA remains trusted beside it.
     pub fn with_new_authority(&self) -> Result<Keys, Error> {
         let old = self.authority()?;
-        let new = Authority { cluster: old.cluster, generation: old.generation + 1, key: PrivateKey::generate()? };
+        let new =
+            CertificateAuthority { cluster: old.cluster, generation: old.generation + 1, key: PrivateKey::generate()? };
         let mut keys = self.keys.clone();
         keys.generation = new.generation;
         keys.trust.authorities.insert(0, new.certificate()?);
@@ -117,9 +118,9 @@ impl Keyring {
         Ok(hmac::Key::new(hmac::HMAC_SHA256, &self.cluster_key.open(JOIN, &self.keys.join_secret)?))
     }
 
-    fn authority(&self) -> Result<Authority<'_>, Error> {
+    fn authority(&self) -> Result<CertificateAuthority<'_>, Error> {
         let key = PrivateKey(self.cluster_key.open(AUTHORITY, &self.keys.authority_key)?);
-        Ok(Authority { cluster: &self.keys.trust.cluster, generation: self.keys.generation, key })
+        Ok(CertificateAuthority { cluster: &self.keys.trust.cluster, generation: self.keys.generation, key })
     }
 }
 

@@ -61,7 +61,7 @@ impl Proxy {
         let turn = self.turn.load(Ordering::Relaxed);
         let address = self.coordinators.get(turn % self.coordinators.len().max(1)).cloned().unwrap_or_default();
         // A program that gives up on a silent coordinator drops this future, which also counts as a failure.
-        let mut attempt = ConnectAttempt { proxy: &self, turn, failed: true };
+        let mut attempt = CoordinatorSwitchGuard { proxy: &self, turn, failed: true };
         let mut response = channels.pass_on(&address, request).await;
         let code = Status::from_header_map(response.headers()).map(|status| status.code());
         attempt.failed = matches!(code, Some(Code::Unavailable | Code::FailedPrecondition));
@@ -93,13 +93,13 @@ impl Proxy {
     }
 }
 
-struct ConnectAttempt<'a> {
+struct CoordinatorSwitchGuard<'a> {
     proxy: &'a Proxy,
     turn: usize,
     failed: bool,
 }
 
-impl Drop for ConnectAttempt<'_> {
+impl Drop for CoordinatorSwitchGuard<'_> {
     fn drop(&mut self) {
         if self.failed {
             self.proxy.turn.fetch_max(self.turn + 1, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use tidemill_model::savepoint::METADATA;
 
 use super::local_copy::LocalCopyReadResult;
 use super::pieces::{PIECES_AT_ONCE, pieces};
-use super::store::{Store, StoreFailure};
+use super::store::{FolderOrBucket, StoreFailure};
 use super::{Error, LocalCopy, StateWriter};
 
 /// Path prefix of files in the parent folder.
@@ -19,7 +19,7 @@ pub(super) const ABOVE: &str = "../";
 /// Handle to one job's folder. Cheap to clone.
 #[derive(Clone)]
 pub struct JobStorage {
-    store: Store,
+    store: FolderOrBucket,
     /// Folder URL for messages.
     url: String,
     /// `None`: this machine keeps no local copies.
@@ -27,7 +27,7 @@ pub struct JobStorage {
     /// Machine name for [`Error::OtherFolder`]; `None` disables that diagnosis.
     machine: Option<String>,
     /// Parent folder, which holds the files that a checkpoint shares; `None`: paths may not refer to it.
-    above: Option<Store>,
+    above: Option<FolderOrBucket>,
 }
 
 impl fmt::Debug for JobStorage {
@@ -37,7 +37,7 @@ impl fmt::Debug for JobStorage {
 }
 
 impl JobStorage {
-    pub(super) fn new(store: Store, url: String) -> Self {
+    pub(super) fn new(store: FolderOrBucket, url: String) -> Self {
         Self { store, url, copy: None, machine: None, above: None }
     }
 
@@ -51,9 +51,9 @@ impl JobStorage {
     #[must_use]
     pub fn without_links(mut self) -> Self {
         match &mut self.store {
-            Store::Folder(folder) => folder.refuse_links(),
+            FolderOrBucket::Folder(folder) => folder.refuse_links(),
             #[cfg(feature = "s3")]
-            Store::Bucket(_) => {}
+            FolderOrBucket::Bucket(_) => {}
         }
         self
     }
@@ -88,7 +88,7 @@ impl JobStorage {
     }
 
     /// Resolves a path to a store and a validated path within that store.
-    fn place<'a>(&'a self, path: &'a str) -> Result<(&'a Store, &'a str), Error> {
+    fn place<'a>(&'a self, path: &'a str) -> Result<(&'a FolderOrBucket, &'a str), Error> {
         let place = match (path.strip_prefix(ABOVE), &self.above) {
             (Some(path), Some(above)) => (above, path),
             (Some(_) | None, _) => (&self.store, path),
@@ -182,7 +182,7 @@ impl JobStorage {
     }
 
     /// Diagnoses a file that the store reported as not found.
-    async fn missing(&self, store: &Store, path: &str, file: String) -> Error {
+    async fn missing(&self, store: &FolderOrBucket, path: &str, file: String) -> Error {
         let files = match store.list().await {
             Ok(files) => files,
             Err(refusal) => return Error::store("look for", &file, refusal),

@@ -31,14 +31,14 @@ impl LocalCopy {
     }
 
     /// Creates the copy of a file. Logs a warning and returns `None` on an I/O error.
-    pub(super) fn create(&self, path: &str) -> Option<CopyWriter> {
+    pub(super) fn create(&self, path: &str) -> Option<LocalCopyWriter> {
         let path = files::within(&self.folder, path);
         let create = |path: &Path| {
             path.parent().map_or(Ok(()), fs::create_dir_all)?;
             File::create(path)
         };
         match create(&path) {
-            Ok(file) => Some(CopyWriter { file: Some(BufWriter::new(file)), path }),
+            Ok(file) => Some(LocalCopyWriter { file: Some(BufWriter::new(file)), path }),
             Err(error) => {
                 warn(&path, &error);
                 None
@@ -111,14 +111,14 @@ fn warn(path: &Path, error: &io::Error) {
     tracing::warn!(path = %path.display(), %error, "cannot use the local copy of state; the checkpoint storage is unaffected");
 }
 
-/// Writer of a local copy. Dropping an unfinished writer removes the copy.
-pub(super) struct CopyWriter {
+/// Dropping an unfinished writer removes the copy.
+pub(super) struct LocalCopyWriter {
     /// `None`: the copy is finished or discarded.
     file: Option<BufWriter<File>>,
     path: PathBuf,
 }
 
-impl CopyWriter {
+impl LocalCopyWriter {
     /// Appends bytes. An I/O error only discards the copy.
     pub(super) fn write(&mut self, bytes: &[u8]) {
         let Some(file) = &mut self.file else { return };
@@ -143,7 +143,7 @@ impl CopyWriter {
     }
 }
 
-impl Drop for CopyWriter {
+impl Drop for LocalCopyWriter {
     fn drop(&mut self) {
         if self.file.is_some() {
             self.give_up();

@@ -10,13 +10,13 @@ use uuid::Uuid;
 #[cfg(feature = "s3")]
 use super::bucket::Bucket;
 use super::files::Folder;
-use super::store::Store;
+use super::store::FolderOrBucket;
 use super::{Error, JobStorage, RetryBudget};
 
 /// Handle to a folder with the checkpoints of any number of jobs. Cheap to clone.
 #[derive(Clone)]
 pub struct CheckpointStorage {
-    store: Store,
+    store: FolderOrBucket,
     url: String,
 }
 
@@ -90,16 +90,16 @@ impl CheckpointStorage {
     }
 
     fn open_folder(url: &str, path: &str) -> Self {
-        Self::of_store(Store::Folder(Folder::new(path.into())), url)
+        Self::of_store(FolderOrBucket::Folder(Folder::new(path.into())), url)
     }
 
     #[cfg(feature = "s3")]
     fn open_bucket(url: &str, bucket: &str, folder: &str, retries: RetryBudget) -> Result<Self, String> {
         let root = object_store::path::Path::parse(folder.trim_matches('/')).map_err(|error| error.to_string())?;
-        Ok(Self::of_store(Store::Bucket(Bucket::new(super::s3::open(bucket, retries)?, root)), url))
+        Ok(Self::of_store(FolderOrBucket::Bucket(Bucket::new(super::s3::open(bucket, retries)?, root)), url))
     }
 
-    pub(super) fn of_store(store: Store, url: &str) -> Self {
+    pub(super) fn of_store(store: FolderOrBucket, url: &str) -> Self {
         Self { store, url: url.trim_end_matches('/').to_owned() }
     }
 

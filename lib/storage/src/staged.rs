@@ -27,10 +27,10 @@ pub(super) fn is_staged(path: &str) -> bool {
 pub(super) struct StagedUpload {
     held: Vec<Bytes>,
     held_bytes: usize,
-    writing: WriteState,
+    writing: StagingFileState,
 }
 
-enum WriteState {
+enum StagingFileState {
     Idle(StagingFile),
     Busy(JoinHandle<io::Result<StagingFile>>),
     /// A write failed, or the file is finished.
@@ -41,7 +41,7 @@ impl StagedUpload {
     /// Creates the staging file for `place`, which is below `root`.
     pub(super) async fn begin(root: PathBuf, place: PathBuf) -> Result<Self, StoreFailure> {
         let staged = blocking(move || StagingFile::create(root, place)).await?;
-        Ok(Self { held: Vec::new(), held_bytes: 0, writing: WriteState::Idle(staged) })
+        Ok(Self { held: Vec::new(), held_bytes: 0, writing: StagingFileState::Idle(staged) })
     }
 
     pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), StoreFailure> {
@@ -55,8 +55,8 @@ impl StagedUpload {
         self.held_bytes = 0;
         let write = move || staged.write(&pieces).map(|()| staged);
         self.writing = match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => WriteState::Busy(runtime.spawn_blocking(write)),
-            Err(_) => WriteState::Idle(write()?),
+            Ok(runtime) => StagingFileState::Busy(runtime.spawn_blocking(write)),
+            Err(_) => StagingFileState::Idle(write()?),
         };
         Ok(())
     }
@@ -73,10 +73,10 @@ impl StagedUpload {
 
     /// Waits for the background write and takes the file.
     async fn idle(&mut self) -> Result<StagingFile, StoreFailure> {
-        match mem::replace(&mut self.writing, WriteState::Over) {
-            WriteState::Idle(staged) => Ok(staged),
-            WriteState::Busy(writing) => Ok(writing.await.map_err(io::Error::other).flatten()?),
-            WriteState::Over => Err(StoreFailure::passing("an earlier part of the file could not be written")),
+        match mem::replace(&mut self.writing, StagingFileState::Over) {
+            StagingFileState::Idle(staged) => Ok(staged),
+            StagingFileState::Busy(writing) => Ok(writing.await.map_err(io::Error::other).flatten()?),
+            StagingFileState::Over => Err(StoreFailure::passing("an earlier part of the file could not be written")),
         }
     }
 }

@@ -12,7 +12,7 @@ use super::staged::StagedUpload;
 
 /// Handle to a folder tree. Cheap to clone. Callers pass validated relative paths.
 #[derive(Clone)]
-pub(super) enum Store {
+pub(super) enum FolderOrBucket {
     Folder(Folder),
     #[cfg(feature = "s3")]
     Bucket(Bucket),
@@ -37,7 +37,7 @@ impl StoreFailure {
     }
 }
 
-impl Store {
+impl FolderOrBucket {
     pub(super) fn folder(&self, name: &str) -> Self {
         match self {
             Self::Folder(folder) => Self::Folder(folder.folder(name)),

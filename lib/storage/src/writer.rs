@@ -3,21 +3,21 @@
 use bytes::Bytes;
 
 use super::Error;
-use super::local_copy::CopyWriter;
+use super::local_copy::LocalCopyWriter;
 use super::store::{StoreFailure, Upload};
 
 /// Writer of a file that becomes visible when finished. Dropping an unfinished writer discards the file.
 pub struct StateWriter {
     upload: Upload,
     /// `None`: no local copy is written.
-    copy: Option<CopyWriter>,
+    copy: Option<LocalCopyWriter>,
     position: u64,
     /// File name for messages.
     file: String,
 }
 
 impl StateWriter {
-    pub(super) fn new(upload: Upload, copy: Option<CopyWriter>, file: String) -> Self {
+    pub(super) fn new(upload: Upload, copy: Option<LocalCopyWriter>, file: String) -> Self {
         Self { upload, copy, position: 0, file }
     }
 
@@ -44,7 +44,7 @@ impl StateWriter {
     /// The store fails; the caller must treat the file as not written.
     pub async fn finish(self) -> Result<u64, Error> {
         self.upload.finish().await.map_err(|refusal| refused(&self.file, refusal))?;
-        self.copy.into_iter().for_each(CopyWriter::finish);
+        self.copy.into_iter().for_each(LocalCopyWriter::finish);
         Ok(self.position)
     }
 }

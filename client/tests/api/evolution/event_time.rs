@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidemill::testing::TestStream;
 use tidemill::{DataStream, Pipe, Windows};
 
-use super::{Job, places};
+use super::{SingleInputTestJob, places};
 
 type Sale = (char, u64);
 
@@ -15,7 +15,7 @@ fn sums(sales: TestStream<Sale>) -> DataStream<impl Pipe<Out = Sale> + use<>> {
 }
 
 /// Fires one window for each of two keys, and leaves a second window open for key `a`.
-fn begin(job: &mut Job<Sale, Sale>) {
+fn begin(job: &mut SingleInputTestJob<Sale, Sale>) {
     job.push([(1_000, ('a', 1)), (1_000, ('b', 1)), (15_000, ('a', 2))]);
     job.watermark(14_999);
     assert_eq!(job.records(), [('a', 1), ('b', 1)]);

@@ -26,7 +26,7 @@ struct RestoreSetup {
     parallelism: (u32, u32),
 }
 
-struct Job<T, U> {
+struct SingleInputTestJob<T, U> {
     job: TestJob,
     input: TestInput<T>,
     output: TestOutput<U>,
@@ -45,17 +45,20 @@ impl RestoreSetup {
         (parallelism, backend): (u32, &str),
         settings: &[String],
         build: impl FnOnce(TestStream<T>) -> DataStream<P>,
-    ) -> Job<T, P::Out> {
+    ) -> SingleInputTestJob<T, P::Out> {
         let settings = settings.iter().flat_map(|setting| ["-D".to_owned(), setting.clone()]);
         let own = ["-p".to_owned(), parallelism.to_string(), format!("-Dstate.backend.type={backend}")];
         let mut job = TestJob::with_arguments(own.into_iter().chain(settings)).unwrap();
         let (input, stream) = job.input();
         let output = job.output(build(stream));
-        Job { job, input, output }
+        SingleInputTestJob { job, input, output }
     }
 
     /// Builds the job that takes the savepoint.
-    fn before<T: Data, P: Pipe>(&self, build: impl FnOnce(TestStream<T>) -> DataStream<P>) -> Job<T, P::Out> {
+    fn before<T: Data, P: Pipe>(
+        &self,
+        build: impl FnOnce(TestStream<T>) -> DataStream<P>,
+    ) -> SingleInputTestJob<T, P::Out> {
         let folder = format!("execution.checkpointing.dir={}", self.path("checkpoints"));
         let settings = [folder, "execution.checkpointing.interval=1 h".to_owned()];
         Self::job((self.parallelism.0, self.backends.0), &settings, build)
@@ -66,18 +69,18 @@ impl RestoreSetup {
         &self,
         settings: &[&str],
         build: impl FnOnce(TestStream<T>) -> DataStream<P>,
-    ) -> Job<T, P::Out> {
+    ) -> SingleInputTestJob<T, P::Out> {
         let from = format!("execution.state-recovery.path={}", self.path("savepoint"));
         let settings: Vec<_> = settings.iter().map(|setting| (*setting).to_owned()).chain([from]).collect();
         Self::job((self.parallelism.1, self.backends.1), &settings, build)
     }
 
-    fn save<T, U>(&self, mut job: Job<T, U>) {
+    fn save<T, U>(&self, mut job: SingleInputTestJob<T, U>) {
         job.job.save(&self.path("savepoint")).unwrap();
     }
 }
 
-impl<T: Data, U: Data + Ord> Job<T, U> {
+impl<T: Data, U: Data + Ord> SingleInputTestJob<T, U> {
     fn push(&mut self, records: impl IntoIterator<Item = (i64, T)>) {
         records.into_iter().for_each(|(time, record)| self.job.push(&self.input, record, time).unwrap());
     }

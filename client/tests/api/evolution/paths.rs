@@ -11,7 +11,7 @@ use tidemill::{
     Windows,
 };
 
-use super::{Job, RestoreSetup, places};
+use super::{RestoreSetup, SingleInputTestJob, places};
 
 /// Key, session gap and sequence number.
 type Click = (u8, u64, u32);
@@ -41,7 +41,7 @@ fn general(clicks: TestStream<Click>) -> DataStream<impl Pipe<Out = Visit> + use
 }
 
 /// Feeds clicks out of order, some of them late.
-fn feed(job: &mut Job<Click, Visit>, numbers: std::ops::Range<u32>) {
+fn feed(job: &mut SingleInputTestJob<Click, Visit>, numbers: std::ops::Range<u32>) {
     for number in numbers {
         let mut random = fastrand::Rng::with_seed(number.into());
         let now = i64::from(number) - 100;

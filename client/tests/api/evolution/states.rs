@@ -180,14 +180,14 @@ enum StateKind {
 /// A type that shares no field with [`Account`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct UnrelatedState {
+struct IncompatibleState {
     seen: Vec<String>,
 }
 
 #[derive(Clone)]
-struct StateQuery(StateKind);
+struct StateDeclaringFunction(StateKind);
 
-impl KeyedProcessFunction<(), i64> for StateQuery {
+impl KeyedProcessFunction<(), i64> for StateDeclaringFunction {
     type Out = i64;
 
     fn open(&mut self, states: &mut StateRegistry<'_, ()>) -> Result<(), UserError> {
@@ -197,7 +197,7 @@ impl KeyedProcessFunction<(), i64> for StateQuery {
             StateKind::Map => states.map::<i64, Account>("state").map(|_| ()),
             StateKind::Reducing => states.reducing("state", |_, _: Account| ()).map(|_| ()),
             StateKind::Aggregating => states.aggregating::<i64, _>("state", Sum).map(|_| ()),
-            StateKind::OtherReducing => states.reducing("state", |_, _: UnrelatedState| ()).map(|_| ()),
+            StateKind::OtherReducing => states.reducing("state", |_, _: IncompatibleState| ()).map(|_| ()),
         };
         Ok(asked?)
     }
@@ -212,7 +212,8 @@ fn changed_state_kind_is_refused() {
     let one_value = [StateKind::Value, StateKind::Reducing, StateKind::Aggregating];
     for before in [StateKind::Value, StateKind::List, StateKind::Map, StateKind::Reducing, StateKind::Aggregating] {
         let places = RestoreSetup::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
-        let mut job = places.before(|amounts| amounts.key_by(|_| ()).process(StateQuery(before)).uid("asking"));
+        let mut job =
+            places.before(|amounts| amounts.key_by(|_| ()).process(StateDeclaringFunction(before)).uid("asking"));
         job.push([(0, 1)]);
         places.save(job);
         for after in [
@@ -223,7 +224,8 @@ fn changed_state_kind_is_refused() {
             StateKind::Aggregating,
             StateKind::OtherReducing,
         ] {
-            let mut job = places.after(&[], |amounts| amounts.key_by(|_| ()).process(StateQuery(after)).uid("asking"));
+            let mut job = places
+                .after(&[], |amounts| amounts.key_by(|_| ()).process(StateDeclaringFunction(after)).uid("asking"));
             let goes_on = before == after
                 || one_value.contains(&before) && one_value.contains(&after)
                 || (before, after) == (StateKind::Reducing, StateKind::OtherReducing);

@@ -9,14 +9,14 @@ use tidemill_test_servers::{Service, s3_options};
 
 use super::*;
 use crate::bucket::Bucket;
-use crate::store::Store;
+use crate::store::FolderOrBucket;
 use crate::{CheckpointStorage, Error, JobStorage};
 
 fn open_storage(server: &Service, bucket: &str) -> CheckpointStorage {
     let ignored = [("AWS_SESSION_TOKEN", String::new()), ("AWS_PAGER", "cat".to_owned())];
     let variables = s3_options(&server.address).into_iter().chain(ignored);
     let store = open_as(variables.map(|(name, value)| (name.to_owned(), value)), bucket, RetryBudget::Short).unwrap();
-    let store = Store::Bucket(Bucket::new(store, Path::from("folder")));
+    let store = FolderOrBucket::Bucket(Bucket::new(store, Path::from("folder")));
     CheckpointStorage::of_store(store, &format!("s3://{bucket}/folder"))
 }
 
