@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_incomplete_utf8_suffix_is_held_back() {
+    fn log_chunk_drops_only_a_partial_utf8_character() {
         let pieces: [&[u8]; 4] = [b"a\xe2\x82", b"a\xe2\x82\xac", b"a\xff", b""];
         assert_eq!(pieces.map(|piece| whole_characters(piece).len()), [1, 4, 2, 0]);
     }

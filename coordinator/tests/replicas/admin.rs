@@ -68,7 +68,7 @@ async fn all_replicas_show_the_same_log_and_the_same_checksum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_query_and_unjoined_coordinator_return_errors() {
+async fn admin_api_answers_503_before_init_and_400_if_invalid() {
     let mut cluster = Cluster::of(1);
     cluster.run_all().await;
     let waiting = cluster.http(0, "/raft").await;

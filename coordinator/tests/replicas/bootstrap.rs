@@ -58,7 +58,7 @@ async fn interrupted_init_is_completed_by_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_process_on_the_directory_is_refused() {
+async fn data_directory_in_use_refuses_a_second_start() {
     let (cluster, _) = Cluster::start(1).await;
     let mut settings = cluster.places[0].settings(cluster.join(), 1000);
     settings.client_port = 0;

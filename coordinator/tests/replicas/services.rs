@@ -45,7 +45,7 @@ async fn get(cluster: &Cluster, index: usize, id: BlobId) -> Result<Vec<u8>, Sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acknowledged_blob_is_on_a_majority_and_gets_repaired() {
+async fn blob_is_stored_on_a_majority_and_lost_copies_return() {
     let (cluster, _) = Cluster::start(3).await;
     let (id, bytes) = blob(3 << 20);
     put(&cluster, id, &bytes).await.expect("it fits");
@@ -86,7 +86,7 @@ async fn reupload_extends_a_blobs_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blob_without_a_majority_is_not_acknowledged() {
+async fn blob_upload_fails_without_a_quorum() {
     let (mut cluster, _) = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let (id, bytes) = blob(1000);
@@ -112,7 +112,7 @@ async fn blob_storage_error_names_leader_folder_and_remedy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_and_oversized_blobs_are_refused() {
+async fn oversized_or_wrong_hash_blob_is_refused() {
     let (cluster, _) = Cluster::start(1).await;
     let (id, _) = blob(10);
     let wrong = put(&cluster, id, &Bytes::from_static(b"other bytes")).await.expect_err("another hash");
@@ -174,7 +174,7 @@ async fn malformed_and_oversized_requests_are_refused_without_harm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_sees_the_job_up_to_its_end() {
+async fn job_watch_streams_status_until_the_job_ends() {
     let (cluster, _) = Cluster::start(1).await;
     let job = cluster.submit().await;
     let mut client = cluster.client(0);
@@ -211,7 +211,7 @@ fn hello(cluster_id: Bytes) -> pb::TaskManagerMessage {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_begins_with_a_welcome_and_ends_with_the_leadership() {
+async fn task_manager_session_ends_when_the_leader_loses_quorum() {
     let (mut cluster, id) = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let mut client = TaskManagerClient::new(channel(&cluster.places[leader].client_address()));
@@ -235,7 +235,7 @@ async fn a_session_begins_with_a_welcome_and_ends_with_the_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_without_a_hello_or_of_another_cluster_is_refused() {
+async fn task_manager_needs_a_handshake_with_the_right_cluster_id() {
     let (cluster, _) = Cluster::start(1).await;
     cluster.leader().await;
     let mut client = TaskManagerClient::new(channel(&cluster.places[0].client_address()));
@@ -249,7 +249,7 @@ async fn a_session_without_a_hello_or_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_chaos_api_writes_swaps_appends_and_reads() {
+async fn chaos_api_reads_back_register_and_list_writes() {
     use pb::chaos_request::Operation;
     let (cluster, _) = Cluster::start(3).await;
     let ask = async |operation: Operation| {

@@ -20,7 +20,7 @@ fn refusal(scope: Scope, overrides: &[&str]) -> String {
 }
 
 #[test]
-fn the_documentation_is_current() {
+fn docs_match_the_declared_options() {
     expect_file!["../../../docs/configuration.md"].assert_eq(&markdown());
 }
 

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn times_print_in_the_largest_unit_that_fits() {
+    fn durations_print_in_the_largest_exact_unit() {
         for (text, printed) in [
             ("500 ms", "500 ms"),
             ("500ms", "500 ms"),

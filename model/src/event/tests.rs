@@ -33,7 +33,7 @@ fn event_line_is_a_flat_object() {
 }
 
 #[test]
-fn records_are_read_back_as_they_were_written() {
+fn event_log_records_round_trip() {
     let job = JobId(Uuid::now_v7());
     let task_manager = TaskManagerId(Uuid::now_v7());
     let attempt = LoggedAttempt { job, vertex: JobVertexId(3), subtask: SubtaskIndex(1), attempt: AttemptNumber(4) };

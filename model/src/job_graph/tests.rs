@@ -45,7 +45,7 @@ fn graph() -> JobGraph {
 }
 
 #[test]
-fn a_graph_prints_as_its_plan() {
+fn graph_prints_vertices_and_edges() {
     expect![[r#"
         v0: Source (parallelism 2)
         v1: Sum (parallelism 3) <- HASH v0
@@ -90,7 +90,7 @@ fn validation_reports_each_kind_of_invalid_graph() {
 }
 
 #[test]
-fn the_plan_shows_named_groups() {
+fn plan_shows_slot_sharing_and_co_location_groups() {
     expect![[r#"
         v0: Source (parallelism 2)
         v1: Sum (parallelism 3, slot sharing group "wide", co-location group "pair") <- HASH v0
@@ -139,7 +139,7 @@ fn co_located_vertices_share_slots_and_have_equal_parallelism() {
 }
 
 #[test]
-fn unreadable_group_name_is_refused() {
+fn invalid_sharing_or_co_location_name_is_refused() {
     for name in ["", "a\nb", &"x".repeat(256)] {
         let mut bad = graph();
         bad.vertices[1].slot_sharing_group = sharing(name);

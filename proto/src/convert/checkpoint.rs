@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn every_report_round_trips() {
+    fn checkpoint_reports_round_trip() {
         for outcome in [
             CheckpointOutcome::Acknowledged(state()),
             CheckpointOutcome::Acknowledged(SubtaskState::default()),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_round_trips_and_an_unknown_action_is_refused() {
+    fn checkpoint_commands_round_trip_and_unknown_ones_fail() {
         let triggers = [CheckpointKind::Periodic, CheckpointKind::Savepoint].map(CheckpointAction::Trigger);
         let others = [CheckpointAction::NotifyComplete, CheckpointAction::Abort, CheckpointAction::Drain];
         for action in triggers.into_iter().chain(others) {

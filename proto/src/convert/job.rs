@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn history_round_trips() {
+    fn job_status_history_round_trips() {
         for cause in [None, Some(failure())] {
             let entry = HistoryEntry { at: Timestamp(5), status: "RESTARTING".into(), cause };
             assert_eq!(HistoryEntry::try_from(pb::HistoryEntry::from(entry.clone())), Ok(entry));

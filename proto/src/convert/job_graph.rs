@@ -188,7 +188,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_group_without_a_name_is_refused() {
+    fn empty_sharing_or_co_location_name_is_refused() {
         let mut message = pb::JobGraph::from(graph());
         message.vertices[1].slot_sharing_group.clear();
         assert_eq!(JobGraph::try_from(message), Err(Error::Missing { field: "JobVertex.slot_sharing_group" }));

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_carries_its_kind_and_the_leader() {
+    fn grpc_error_carries_kind_and_leader_hint() {
         let refusal = status(ErrorKind::NotLeader, "cannot submit job: not the leader", Some("host:1".into()));
         assert_eq!(refusal.code(), Code::FailedPrecondition);
         assert_eq!(refusal.message(), "cannot submit job: not the leader");
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_message_is_cut_between_two_characters() {
+    fn long_error_is_truncated_at_a_char_boundary() {
         let refusal = status(ErrorKind::User, "\u{fc}".repeat(5000), None);
         assert!(refusal.message().len() <= MESSAGE_BYTES_MAX && refusal.message().ends_with("\u{fc} ... (cut)"));
         assert_eq!(status(ErrorKind::User, "x".repeat(MESSAGE_BYTES_MAX), None).message().len(), MESSAGE_BYTES_MAX);

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lower_of_job_and_task_manager_limits_applies() {
+    fn lower_of_job_and_task_manager_memory_limits_wins() {
         let limit = |job, share| MemoryLimit::lowest(job, share).map(|limit| (limit.bytes, limit.source));
         assert_eq!(limit(None, None), None);
         assert_eq!(limit(Some(5), None), Some((5, MemoryLimitOrigin::Job)));

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn cache_tracks_artifact_use_and_removal() {
+    fn artifact_cache_tracks_last_use_and_removal() {
         let root = tempfile::tempdir().expect("a temporary directory");
         let directory = LockedDirectory::open(root.path(), LocalStateRetention::None).expect("open");
         let artifact = BlobId([7; 32]);

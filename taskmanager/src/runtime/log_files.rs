@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn later_process_appends_to_the_log() {
+    fn reopened_log_is_appended_to() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let files = files(&folder);
         LogWriter::new(files.clone(), 20).write(b"first\n");

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn messages_name_the_peers_real_address() {
+    async fn errors_name_the_peer_not_the_relay() {
         let relay = Relay::start(SecurityContext::default(), JobId(Uuid::nil()), 0, Duration::ZERO).await.unwrap();
         let id = TaskManagerId(Uuid::nil());
         let peer = TaskManagerLocation { id, name: TaskManagerName("w2".into()), data_address: "b:6121".into() };

@@ -80,7 +80,7 @@ async fn cgroups_enforce_executor_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_ends_a_killed_agents_daemons() {
+async fn task_manager_restart_kills_leftover_job_daemons() {
     let Some(folder) = delegated("restart") else { return };
     let (_leader, mut agent, _session) = start(&folder, "env -i setsid sh -c 'echo $$; exec sleep 1000' &", &[]).await;
     let daemon: u32 = first_line(&agent).await.parse().expect("a process number");

@@ -268,7 +268,7 @@ async fn unused_artifact_is_evicted_for_a_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn higher_attempt_number_replaces_the_acknowledged_executor() {
+async fn superseded_executor_exits_once_the_leader_acks_its_end() {
     let (_leader, _agent, mut session, spec, old) = running("run").await;
     let new = run(&mut session, &spec, 1).await;
     assert_ne!(old, new);

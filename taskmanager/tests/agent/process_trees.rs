@@ -27,7 +27,7 @@ pub(super) async fn failure_of(session: &mut Session) -> pb::Failure {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_daemon_lives_as_long_as_its_executor() {
+async fn daemonized_child_dies_with_its_executor() {
     let (_leader, agent, session, _, _) = running("sh setsid sh -c 'echo $$; exec sleep 1000' &").await;
     let daemon: u32 = first_line(&agent).await.parse().expect("a process number");
     assert!(runs(daemon));

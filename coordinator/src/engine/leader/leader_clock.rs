@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_ignore_wall_clock_changes() {
+    fn elapsed_time_ignores_clock_jumps() {
         let mut clock = LeaderClock::new(at(0), Timestamp(1_000_000));
         let mut stamps = Vec::new();
         // The clock is right, a year ahead for longer than a minute, and right again.

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_registers_are_separate_and_bounded() {
+    fn list_length_and_key_size_are_limited() {
         let mut state = ChaosState::default();
         for value in 0..i64::try_from(LIST_MAX).unwrap() {
             assert_eq!(state.apply(&ChaosCommand::Append { key: key(), value }), ChaosAnswer::Done);

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_commands_change_nothing() {
+    fn operation_begin_and_end_are_idempotent() {
         let mut operations = Operations::default();
         begin(&mut operations, 1, "a");
         end(&mut operations, 1, Outcome::Done);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn one_jobs_operations_do_not_evict_anothers() {
+    fn async_operation_limits_apply_per_job() {
         let (mut operations, kind) = (Operations::default(), OperationKind::Drain(JobId(Uuid::nil())));
         let drain = |id| OperationCommand::Begin { id: Uuid::from_u128(id), kind: kind.clone() };
         operations.apply(&drain(0), &BTreeMap::new(), Timestamp(1));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn only_ended_operations_are_forgotten() {
+    fn pending_async_operation_is_never_evicted() {
         let mut operations = Operations::default();
         begin(&mut operations, 0, "slow");
         for id in 1..1000 {

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_key_change_is_refused() {
+    fn stale_cluster_key_update_is_refused() {
         let mut state = used();
         state.change(&set_keys(2, "a", false), Timestamp(6)).unwrap();
         assert!(state.change(&set_keys(2, "a", false), Timestamp(6)).is_err());
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn readded_user_inherits_nothing() {
+    fn readded_user_regains_no_jobs_or_secrets() {
         let mut state = used();
         assert_eq!(state.change(&add_ann(1), Timestamp(6)), Ok(()));
         assert!(state.change(&add_ann(2), Timestamp(6)).is_err());

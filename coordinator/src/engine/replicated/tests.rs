@@ -162,7 +162,7 @@ fn job_finishes_only_after_committing_and_stays_finished() {
 }
 
 #[test]
-fn terminal_states_are_final_and_ignore_superseded_attempts() {
+fn repeated_or_superseded_attempt_results_are_ignored() {
     let mut log = Log::led();
     let spec = spec(5);
     log.run(&spec);

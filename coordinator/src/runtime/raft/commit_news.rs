@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn commit_index_is_sent_without_following_entries() {
+    async fn commit_index_is_sent_alone_if_no_entry_follows() {
         let (sender, requests) = mpsc::unbounded();
         let mut sent = Box::pin(with_later_entries(requests));
         let begun = Instant::now();

@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn dead_leader_is_ignored_only_after_its_lease() {
+    async fn follower_drops_a_dead_leader_only_after_its_lease() {
         let contact = LeaderContact::new();
         assert!(contact.admit(4, || 4));
         let admitted = contact.state().admitted;

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn election_pauses_grow_to_a_limit_with_jitter() {
+    fn election_backoff_is_capped_and_jittered() {
         let timeout = Duration::from_millis(200);
         let pauses = |chance| [0, 1, 2, 3, 4, 7, 99].map(|failures| pause(failures, timeout, chance).as_millis());
         assert_eq!(pauses(0), [0, 0, 100, 200, 400, 3200, 3200]);

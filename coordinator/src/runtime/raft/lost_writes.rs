@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn write_count_grows_across_restarts() {
+    async fn clean_restart_is_not_taken_for_data_loss() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let mut said = BTreeMap::new();
         for _ in 0..3 {
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn replica_detects_lost_writes_from_a_peers_count() {
+    async fn replica_detects_data_loss_if_a_peer_saw_more_writes() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let (_storage, standings) = begin(&dir).await;
         let own = standings.tell()[&OWN.0];

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn term_reservation_never_replaces_a_vote() {
+    async fn reserving_a_term_keeps_the_vote_cast_in_it() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let storage = Storage::create(dir.path(), ClusterId(Uuid::nil()), NodeId(1)).expect("a fresh folder");
         let stored = || storage.vote().expect("sound");

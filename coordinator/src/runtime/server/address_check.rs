@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn node_participates_only_at_its_registered_address() {
+    fn node_runs_at_its_registered_address_or_an_alias() {
         assert_eq!(judged("c2:6124", AddressProbeResult::Itself), "takes part");
         assert_eq!(judged("c2:6124", AddressProbeResult::Absent), "takes part", "not every machine can dial itself");
         assert_eq!(

@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn service_panic_ends_the_process_but_a_stop_does_not() {
+    async fn service_panic_is_fatal_but_orderly_shutdown_is_not() {
         let (stop, stopping) = watch::channel(false);
         let (told, mut ended) = watch::channel(None);
         let services = ServiceSupervisor { stopping, ended: told };

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn member_directory_refuses_another_identity() {
+    fn data_directory_refuses_another_node_id() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let mut directory = DataDirectory::open(dir.path()).expect("an empty folder");
         directory.adopt(CLUSTER, NodeId(2)).expect("writable");

@@ -127,7 +127,7 @@ fn diagnosis_shows_a_hot_key_unless_keys_are_hidden() {
 }
 
 #[test]
-fn slow_subtask_is_distinguished_from_a_hot_one() {
+fn busy_subtask_without_data_skew_is_diagnosed() {
     let mut job = job();
     edit(&mut job, 3, &[0], |it| it.recent = work(1000, 9900, 0));
     check(
@@ -139,7 +139,7 @@ fn slow_subtask_is_distinguished_from_a_hot_one() {
 }
 
 #[test]
-fn waiting_sink_is_distinguished_from_a_hanging_one() {
+fn slow_external_system_is_not_diagnosed_as_a_hang() {
     let mut job = job();
     edit(&mut job, 3, &[0, 1], |it| it.recent = Work { waiting_ms: 9500, ..work(50, 10_000, 0) });
     check(
@@ -208,7 +208,7 @@ fn stuck_watermark_is_blamed_on_the_most_upstream_input() {
 }
 
 #[test]
-fn coarse_timestamps_and_a_pause_of_all_inputs_are_healthy() {
+fn short_or_idle_watermark_stall_is_not_diagnosed() {
     let mut job = job();
     edit(&mut job, 2, &[0, 1], |it| it.inputs = vec![input(0, 60, 60_000)]);
     assert_eq!(diagnose(&job), []);

@@ -69,7 +69,7 @@ fn a_deployment_round_trips() {
 }
 
 #[test]
-fn every_state_round_trips() {
+fn execution_states_round_trip() {
     let accumulators = BTreeMap::from([("rows".to_owned(), i64::MIN)]);
     let state = SubtaskState(vec![StateHandle::Inline(vec![7])]);
     let finished = TerminalState::Finished { accumulators, collected: vec![collected(0), collected(5)], state };

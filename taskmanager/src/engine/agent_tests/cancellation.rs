@@ -90,7 +90,7 @@ fn cancel_during_the_artifact_fetch_starts_no_executor() {
 }
 
 #[test]
-fn cancel_of_an_unknown_attempt_is_answered() {
+fn cancelling_an_unknown_attempt_reports_canceled() {
     let mut bench = AgentFixture::registered();
     check(
         bench.cancel(0),

@@ -114,7 +114,7 @@ fn acknowledgement_is_resent_until_a_leader_confirms_it() {
 }
 
 #[test]
-fn acknowledgements_without_a_leader_are_sent_on_reconnect() {
+fn checkpoint_acks_are_buffered_while_disconnected() {
     let mut bench = AgentFixture::running();
     bench.step(Event::SessionLost);
     check(bench.acknowledged(ONE, id(0, 0), 3), expect![[""]]);

@@ -28,7 +28,7 @@ fn attempts_are_deployed_after_the_graph_is_verified() {
 }
 
 #[test]
-fn a_repeated_deployment_starts_nothing_and_reports_again() {
+fn duplicate_deployment_only_resends_attempt_states() {
     let mut bench = AgentFixture::running();
     check(
         bench.deploy(0, &[0, 1]),
@@ -54,7 +54,7 @@ fn an_attempt_that_arrives_later_joins_the_running_executor() {
 }
 
 #[test]
-fn a_lower_attempt_number_is_refused() {
+fn stale_attempt_is_not_deployed() {
     let mut bench = AgentFixture::registered();
     bench.deploy(3, &[0, 1]);
     check(
@@ -86,7 +86,7 @@ fn graph_mismatch_fails_the_attempts_and_kills_the_executor() {
 }
 
 #[test]
-fn a_program_that_refuses_to_be_an_executor_fails_the_attempts() {
+fn program_ending_before_execute_fails_its_attempts() {
     let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });

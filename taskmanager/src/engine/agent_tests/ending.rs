@@ -70,7 +70,7 @@ fn collected_records_are_stored_before_the_attempt_is_finished() {
 }
 
 #[test]
-fn refused_collected_records_fail_the_attempt() {
+fn rejected_collect_upload_fails_the_attempt() {
     let mut bench = AgentFixture::running();
     let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records: "abc".into() };
     bench.change_with(ONE, 1, 0, finished(), vec![collected]);
@@ -85,7 +85,7 @@ fn refused_collected_records_fail_the_attempt() {
 }
 
 #[test]
-fn release_abandons_pending_uploads() {
+fn job_release_cancels_collect_uploads() {
     let mut bench = AgentFixture::running();
     let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records: "abc".into() };
     bench.change_with(ONE, 1, 0, finished(), vec![collected]);
@@ -100,7 +100,7 @@ fn release_abandons_pending_uploads() {
 }
 
 #[test]
-fn files_are_removed_when_the_last_process_has_exited() {
+fn job_files_are_removed_after_the_last_executor_exits() {
     let mut bench = AgentFixture::running();
     bench.deploy(1, &[0]);
     bench.bring_up(TWO);

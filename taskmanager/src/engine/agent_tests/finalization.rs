@@ -8,7 +8,7 @@ fn commit(attempt: u32) -> Finalization {
 }
 
 #[test]
-fn finalization_outcome_is_kept_until_release() {
+fn commit_result_is_kept_until_job_release() {
     let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     bench.change(ONE, 1, 0, finished());
@@ -31,7 +31,7 @@ fn finalization_outcome_is_kept_until_release() {
 }
 
 #[test]
-fn a_task_manager_without_an_executor_starts_one_to_finalize() {
+fn output_abort_starts_an_executor_if_none_runs() {
     let mut bench = AgentFixture::registered();
     check(
         bench.finalize(Finalization::Abort { checkpoint: None, keeps_staged: false }),
@@ -59,7 +59,7 @@ fn a_task_manager_without_an_executor_starts_one_to_finalize() {
 }
 
 #[test]
-fn an_executor_that_exited_is_started_again_to_finalize() {
+fn output_commit_restarts_an_exited_executor() {
     let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     bench.change(ONE, 1, 0, finished());
@@ -77,7 +77,7 @@ fn an_executor_that_exited_is_started_again_to_finalize() {
 }
 
 #[test]
-fn a_finalization_that_can_never_succeed_is_not_tried_again() {
+fn permanently_failed_output_commit_is_not_retried() {
     let mut bench = AgentFixture::running();
     let commit = commit(0);
     bench.finalize(commit.clone());

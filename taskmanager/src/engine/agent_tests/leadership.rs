@@ -18,7 +18,7 @@ fn registering_with_a_new_leader_fences_older_leaders() {
 }
 
 #[test]
-fn events_without_a_leader_are_sent_on_reconnect() {
+fn attempt_states_are_reported_on_reconnect() {
     let mut bench = AgentFixture::running();
     check(bench.step(Event::SessionLost), expect![""]);
     check(bench.change(ONE, 0, 0, finished()), expect![""]);
@@ -60,7 +60,7 @@ fn a_leader_may_ask_for_a_report_of_one_job() {
 }
 
 #[test]
-fn an_acknowledged_attempt_is_not_run_again() {
+fn redeploying_a_finished_attempt_is_a_no_op() {
     let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     bench.directed(TaskManagerCommand::Acknowledge { attempts: vec![id(0, 0)] });
@@ -68,7 +68,7 @@ fn an_acknowledged_attempt_is_not_run_again() {
 }
 
 #[test]
-fn acknowledgement_does_not_remove_a_running_attempt() {
+fn leaders_result_ack_keeps_a_running_attempt() {
     let mut bench = AgentFixture::running();
     bench.directed(TaskManagerCommand::Acknowledge { attempts: vec![id(0, 0)] });
     assert_eq!(bench.agent.report().attempts.len(), 2);

@@ -44,14 +44,14 @@ fn tenants(graph: &JobGraph, schedule: &Schedule) -> BTreeMap<SlotId, BTreeSet<(
 }
 
 #[test]
-fn each_group_has_slots_of_its_own_and_its_members_share_them() {
+fn vertices_share_slots_only_within_their_sharing_group() {
     let graph = graph(&[("default", 1), ("wide", 3), ("default", 2), ("wide", 2)]);
     expect!["v0[0]#0@tm-1/0 v1[0]#0@tm-1/1 v1[1]#0@tm-2/1 v1[2]#0@tm-1/2 v2[0]#0@tm-1/0 v2[1]#0@tm-2/0 v3[0]#0@tm-1/1 v3[1]#0@tm-2/1"]
     .assert_eq(&schedule(&graph, 2, 3).to_string());
 }
 
 #[test]
-fn several_groups_may_be_on_one_task_manager() {
+fn one_task_manager_can_host_two_sharing_groups() {
     let graph = graph(&[("default", 2), ("wide", 1)]);
     let schedule = schedule(&graph, 1, 3);
     assert_eq!(schedule.to_string(), "v0[0]#0@tm-1/0 v0[1]#0@tm-1/1 v1[0]#0@tm-1/2");

@@ -126,7 +126,7 @@ fn task_manager_registering_as_a_job_ends_is_told_to_clean_up() {
 }
 
 #[test]
-fn current_and_later_jobs_learn_of_a_drain() {
+fn all_jobs_are_told_of_a_draining_task_manager() {
     let mut manager = manager().with_draining([task_manager(9).id]);
     let changed = |job: u64, n: u128, draining| {
         Action::Tell(job_id(job), JobMasterEvent::DrainingChanged { task_manager: task_manager(n).id, draining })
@@ -140,7 +140,7 @@ fn current_and_later_jobs_learn_of_a_drain() {
 }
 
 #[test]
-fn waiting_job_learns_the_draining_task_managers() {
+fn slot_shortage_names_the_draining_task_manager() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), hello(1, 1));
@@ -269,7 +269,7 @@ fn leader_pause_resets_the_heartbeat_timeout() {
 }
 
 #[test]
-fn slots_of_inherited_jobs_are_not_given_away_after_a_takeover() {
+fn running_jobs_keep_their_slots_after_a_leader_change() {
     let slot = |index| SlotId { task_manager: task_manager(1).id, index };
     let mut manager = ResourceManager::new(FailureDetectorSettings::default(), [(slot(0), job_id(5))]);
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
@@ -322,7 +322,7 @@ fn job_master_restart_requests_task_states_of_its_job_only() {
 }
 
 #[test]
-fn older_task_manager_reconnects_after_a_job_master_restart() {
+fn job_master_restart_disconnects_old_release_task_managers() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     let mut hello_before = hello(1, 1);
@@ -360,7 +360,7 @@ fn disconnected_task_managers_slots_are_granted_after_its_next_report() {
 }
 
 #[test]
-fn job_waits_with_a_reason_until_its_groups_have_slots() {
+fn job_reports_missing_slots_until_all_are_granted() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), hello(1, 1));

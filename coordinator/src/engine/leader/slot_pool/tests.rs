@@ -83,7 +83,7 @@ fn failing_task_manager_is_the_last_choice_for_that_job() {
 }
 
 #[test]
-fn duplicate_pending_request_counts_once() {
+fn new_slot_request_replaces_the_jobs_pending_one() {
     let mut pool = SlotPool::default();
     pool.request(job(1), FIRST, slots(1), vec![]);
     pool.request(job(1), SlotRequestId(2), slots(2), vec![]);
@@ -235,7 +235,7 @@ fn lost_task_managers_slots_disappear() {
 }
 
 #[test]
-fn groups_get_all_their_slots_or_none() {
+fn job_gets_all_its_slots_or_none() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 2);
     pool.offer(tm(2), 2);

@@ -87,7 +87,7 @@ async fn leader_with_a_skewed_clock_uses_cluster_time() {
 }
 
 #[tokio::test]
-async fn files_written_after_the_jobs_end_are_deleted_without_its_master() {
+async fn new_leader_deletes_late_checkpoint_files_of_an_ended_job() {
     let storage = tempfile::tempdir().expect("a folder");
     let mut spec = spec(5);
     let directory = storage.path().to_str().expect("it is text").to_owned();

@@ -127,7 +127,7 @@ fn checkpoint_ids_and_completions_are_replicated_before_being_sent() {
 }
 
 #[test]
-fn a_late_repeated_or_foreign_acknowledgement_changes_nothing() {
+fn late_duplicate_or_unknown_checkpoint_acks_are_ignored() {
     let mut harness = Harness::run(checkpointed());
     for _ in 0..5 {
         assert_eq!(harness.acknowledge(ALL[0], 0, 1), "");
@@ -141,7 +141,7 @@ fn a_late_repeated_or_foreign_acknowledgement_changes_nothing() {
 }
 
 #[test]
-fn subsumed_files_are_deleted_once_the_successor_is_confirmed() {
+fn subsumed_checkpoint_is_deleted_once_all_tasks_are_notified() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.tick_after(SECOND);
@@ -290,7 +290,7 @@ fn new_leader_aborts_a_partly_acknowledged_checkpoint() {
 }
 
 #[test]
-fn broken_stream_aborts_the_checkpoint_and_triggers_the_next() {
+fn task_manager_reconnect_aborts_an_unacknowledged_checkpoint() {
     let mut harness = Harness::run(checkpointed());
     ALL[..2].iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));
     // Subtask 0 of vertex 1 is on the same task manager and has not acknowledged.

@@ -125,7 +125,7 @@ fn commit_without_a_task_manager_can_be_cancelled() {
 }
 
 #[test]
-fn a_panic_while_committing_is_not_repeated() {
+fn commit_that_panics_fails_the_job_without_a_retry() {
     let mut harness = committing(spec(5));
     let failed = harness.finalized(1, COMMIT, Some(FailureKind::Panic));
     assert_eq!(failed, "propose fail: panic: broken\ntm-1 <- abort\n", "nothing could publish it any more");

@@ -171,7 +171,7 @@ fn job_cancelled_during_the_restart_delay_does_not_wait_for_tasks() {
 }
 
 #[test]
-fn commit_is_resent_after_a_broken_stream() {
+fn output_commit_is_resent_on_reconnect() {
     let mut harness = Harness::running();
     for (vertex, subtask) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
         harness.change(vertex, subtask, ExecutionState::Terminal(finished()));
@@ -183,7 +183,7 @@ fn commit_is_resent_after_a_broken_stream() {
 }
 
 #[test]
-fn abort_is_resent_after_a_broken_stream() {
+fn output_abort_is_resent_on_reconnect() {
     let mut harness = Harness::running();
     harness.fail(0, 0, FailureKind::ExecutorLost);
     harness.stopped(0);

@@ -14,7 +14,7 @@ use crate::engine::fixture::{attempt, failure, finished, report, spec};
 use crate::engine::replicated::{CommandBody, JobState, Response};
 
 #[test]
-fn only_the_region_of_a_failure_is_replaced() {
+fn only_the_failed_region_restarts() {
     let mut harness = Harness::run(pipelines());
     expect![[r#"
         propose terminal v0[1]#0

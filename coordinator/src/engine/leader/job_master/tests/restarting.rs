@@ -37,7 +37,7 @@ fn restarted_job_master_releases_unknown_slots() {
 }
 
 #[test]
-fn job_leaves_a_task_manager_that_cannot_run_it() {
+fn io_failure_gives_up_the_task_managers_slot() {
     let mut harness = Harness::running();
     let failed = harness.fail(0, 1, FailureKind::Io);
     expect![[r#"

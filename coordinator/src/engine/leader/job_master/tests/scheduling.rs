@@ -83,7 +83,7 @@ fn region_restarts_after_the_delay_and_the_old_attempts_end() {
 }
 
 #[test]
-fn restarts_are_counted_and_the_last_failure_is_final() {
+fn job_fails_once_its_restarts_are_exhausted() {
     let mut harness = Harness::running();
     for number in 0..3 {
         harness.fail(0, 0, FailureKind::ExecutorLost);
@@ -191,7 +191,7 @@ fn late_grant_of_a_withdrawn_request_is_released() {
 }
 
 #[test]
-fn cancelled_job_never_deploys_its_schedule() {
+fn job_cancelled_while_scheduling_deploys_no_tasks() {
     let mut harness = Harness::new();
     harness.register(1, vec![]);
     harness.register(2, vec![]);

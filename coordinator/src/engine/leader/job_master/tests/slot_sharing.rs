@@ -19,7 +19,7 @@ fn harness() -> Harness {
 }
 
 #[test]
-fn groups_get_their_own_slots_and_one_deployment() {
+fn sharing_groups_deploy_together_in_separate_slots() {
     let mut harness = Harness::inherit(JobState::new(grouped_spec(5), Timestamp(1)));
     harness.check(
         JobMasterEvent::Started,
@@ -38,7 +38,7 @@ fn groups_get_their_own_slots_and_one_deployment() {
 }
 
 #[test]
-fn groups_keep_their_placement_after_a_failure() {
+fn sharing_groups_keep_their_slots_on_failover() {
     let mut harness = harness();
     harness.grant_four();
     harness.fail(0, 0, FailureKind::ExecutorLost);
@@ -56,7 +56,7 @@ fn groups_keep_their_placement_after_a_failure() {
 }
 
 #[test]
-fn a_new_leader_adopts_the_attempts_of_every_group() {
+fn new_leader_adopts_attempts_of_all_sharing_groups() {
     let mut former = harness();
     former.grant_four();
     let mut harness = Harness::inherit(former.master.job().clone());

@@ -71,7 +71,7 @@ fn silent_task_manager_is_lost_after_the_reconcile_timeout() {
 }
 
 #[test]
-fn an_attempt_that_ended_without_a_leader_is_recorded_and_not_restarted() {
+fn attempt_that_finished_during_an_election_is_not_restarted() {
     let mut harness = Harness::inherit(Harness::running_job());
     let ended = [0, 1].map(|vertex| report(attempt(&harness.spec, vertex, 0, 0), ExecutionState::Terminal(finished())));
     let recorded = harness.register(1, ended.into());
@@ -85,7 +85,7 @@ fn an_attempt_that_ended_without_a_leader_is_recorded_and_not_restarted() {
 }
 
 #[test]
-fn a_new_leader_repeats_the_commit() {
+fn new_leader_resends_the_output_commit() {
     let mut job = Harness::running_job();
     let ended = [(0, 0), (0, 1), (1, 0), (1, 1)].map(|(v, s)| (attempt(&job.spec, v, s, 0), finished())).into();
     job.apply(&CommandBody::RecordTerminal { job: job.spec.id, ended }, Timestamp(3));
@@ -131,7 +131,7 @@ fn new_leader_fails_the_job_for_an_unhandled_panic() {
 }
 
 #[test]
-fn superseded_attempts_are_cancelled_or_released() {
+fn reconnecting_task_manager_must_drop_superseded_attempts() {
     let mut harness = Harness::running();
     harness.fail(0, 0, FailureKind::ExecutorLost);
     harness.tick_after(Duration::from_secs(1));
@@ -146,7 +146,7 @@ fn superseded_attempts_are_cancelled_or_released() {
 }
 
 #[test]
-fn returning_attempt_is_cancelled_during_a_pending_failover() {
+fn failover_cancels_attempts_of_a_rejoining_task_manager() {
     let mut harness = Harness::running();
     let lost = JobMasterEvent::TaskManagerLost { task_manager: task_manager(2).id, reason: "silent".into() };
     let proposed = harness.master.step(Instant::default(), lost);
