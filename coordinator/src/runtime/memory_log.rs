@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use tidemill_model::id::NodeId;
 use tokio::sync::watch;
 
-use super::replicated_log::{ApplyResult, Error, Leadership, ReplicatedLog, SharedState};
+use super::replicated_log::{ApplyResult, Error, Leadership, ReplicatedLog, SharedClusterState};
 use crate::engine::replicated::Command;
 
 const TERM: u64 = 1;
@@ -14,7 +14,7 @@ const TERM: u64 = 1;
 /// A [`ReplicatedLog`] with a single in-memory replica. It lives as long as the embedded cluster's process.
 #[derive(Debug)]
 pub struct MemoryLog {
-    state: SharedState,
+    state: SharedClusterState,
     last_index: Mutex<u64>,
     leadership: watch::Sender<Leadership>,
 }
@@ -22,7 +22,7 @@ pub struct MemoryLog {
 impl Default for MemoryLog {
     fn default() -> Self {
         let leadership = watch::Sender::new(Leadership::Leader { term: TERM });
-        Self { state: SharedState::default(), last_index: Mutex::new(0), leadership }
+        Self { state: SharedClusterState::default(), last_index: Mutex::new(0), leadership }
     }
 }
 
@@ -39,7 +39,7 @@ impl ReplicatedLog for MemoryLog {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn state(&self) -> &SharedState {
+    fn state(&self) -> &SharedClusterState {
         &self.state
     }
 

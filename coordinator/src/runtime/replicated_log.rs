@@ -72,7 +72,7 @@ pub struct AppliedCommand {
 
 /// The state as applied on this replica, shared between the log (the only writer) and readers.
 #[derive(Debug, Clone)]
-pub struct SharedState {
+pub struct SharedClusterState {
     state: Arc<RwLock<ClusterState>>,
     applied: watch::Sender<u64>,
     /// Cached (index, checksum) of the last request.
@@ -83,7 +83,7 @@ pub struct SharedState {
     journal: Journal,
 }
 
-impl Default for SharedState {
+impl Default for SharedClusterState {
     fn default() -> Self {
         let applied = watch::Sender::new(0);
         let checksum = Arc::default();
@@ -102,7 +102,7 @@ impl Default for SharedState {
     }
 }
 
-impl SharedState {
+impl SharedClusterState {
     /// Reads the applied state. Short critical sections only: apply waits for them.
     pub fn read<T>(&self, read: impl FnOnce(&ClusterState) -> T) -> T {
         read(&self.state.read().unwrap_or_else(PoisonError::into_inner))
@@ -199,7 +199,7 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     fn linearize(&self) -> BoxFuture<'_, Result<(), Error>>;
 
     /// Returns the locally applied state.
-    fn state(&self) -> &SharedState;
+    fn state(&self) -> &SharedClusterState;
 
     /// Subscribes to leadership changes.
     fn leadership(&self) -> watch::Receiver<Leadership>;
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn subscriber_gets_every_command_in_log_order() {
-        let shared = SharedState::default();
+        let shared = SharedClusterState::default();
         shared.apply(1, 1, &cancel(9));
         let mut commands = shared.follow(8);
         shared.apply(2, 1, &cancel(3));
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn lagging_subscriber_is_closed_instead_of_skipping() {
-        let shared = SharedState::default();
+        let shared = SharedClusterState::default();
         let mut commands = shared.follow(1);
         for index in 1..=3 {
             shared.apply(index, 1, &cancel(index));
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn new_subscriber_replaces_the_former_one() {
-        let shared = SharedState::default();
+        let shared = SharedClusterState::default();
         let mut former = shared.follow(1);
         let _new = shared.follow(1);
         assert_eq!(former.blocking_recv(), None);

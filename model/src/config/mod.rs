@@ -34,7 +34,7 @@ pub use option::{
 };
 pub use options::*;
 
-use option::{Kind, OptionDefault};
+use option::{OptionDefault, ValueSyntax};
 use value::Value;
 
 /// Upper bound of the alignment time when `execution.checkpointing.unaligned.enabled` is unset.
@@ -48,7 +48,7 @@ const ALIGNED_MAX: Duration = Duration::from_secs(10);
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration =
         value::milliseconds(text.trim()).map(Duration::from_millis).filter(|time| *time <= value::MAX_DURATION);
-    duration.ok_or_else(|| format!("write {}", option::Kind::Duration { min: Duration::ZERO }.allowed()))
+    duration.ok_or_else(|| format!("write {}", option::ValueSyntax::Duration { min: Duration::ZERO }.allowed()))
 }
 
 /// The validated configuration of one process.
@@ -107,14 +107,14 @@ impl Configuration {
         };
         let range = text.split_once(['-', ',']).filter(|(_, last)| last.trim().parse::<u16>().is_ok());
         let value = match (declaration.kind, declaration.fallback, text.trim(), range) {
-            (Kind::Duration { .. }, OptionDefault::Unset { .. }, "0" | "-1", _)
-            | (Kind::Count { .. }, OptionDefault::Unset { .. }, "-1" | "infinite", _) => Value::Unset,
+            (ValueSyntax::Duration { .. }, OptionDefault::Unset { .. }, "0" | "-1", _)
+            | (ValueSyntax::Count { .. }, OptionDefault::Unset { .. }, "-1" | "infinite", _) => Value::Unset,
             (_, _, "0", _) if key == TASK_CANCELLATION_TIMEOUT.key() => Value::Duration(value::MAX_DURATION),
             (_, _, "0", _) if key == TASKMANAGER_MEMORY_MANAGED_SIZE.key() => {
                 self.warn(key, "only RocksDB takes this memory, so 0 saves none");
                 return Ok(None);
             }
-            (Kind::Port, _, _, Some((first, _))) => {
+            (ValueSyntax::Port, _, _, Some((first, _))) => {
                 self.warnings
                     .push(format!("option {key} uses only the first port of its range; 0 chooses a free port"));
                 declaration.kind.parse(written, first)?

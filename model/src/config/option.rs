@@ -31,7 +31,7 @@ impl fmt::Display for Scope {
 
 /// The syntax and bounds of an option's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ValueSyntax {
     Duration {
         min: Duration,
     },
@@ -101,7 +101,7 @@ pub struct OptionDeclaration {
     pub key: &'static str,
     /// Processes that read the option.
     pub scopes: &'static [Scope],
-    pub(super) kind: Kind,
+    pub(super) kind: ValueSyntax,
     pub(super) fallback: OptionDefault,
     pub(super) doc: &'static str,
 }
@@ -125,7 +125,7 @@ impl<T> ConfigOption<T> {
     pub(super) const fn new(
         key: &'static str,
         scopes: &'static [Scope],
-        allowed: TypedOptionKind<T>,
+        allowed: TypedValueSyntax<T>,
         doc: &'static str,
     ) -> Self {
         let declaration = OptionDeclaration { key, scopes, kind: allowed.kind, fallback: allowed.fallback, doc };
@@ -152,106 +152,106 @@ pub type OptionalTextOption = ConfigOption<Option<String>>;
 pub type AddressesOption = ConfigOption<Vec<String>>;
 pub type RuntimeModeOption = ConfigOption<RuntimeMode>;
 
-/// Ties a kind and default to the value type `T`, so that they cannot disagree.
-pub(super) struct TypedOptionKind<T> {
-    kind: Kind,
+/// Ties a syntax and default to the value type `T`, so that they cannot disagree.
+pub(super) struct TypedValueSyntax<T> {
+    kind: ValueSyntax,
     fallback: OptionDefault,
     value: PhantomData<fn() -> T>,
 }
 
-impl<T> TypedOptionKind<T> {
-    const fn new(kind: Kind, fallback: OptionDefault) -> Self {
+impl<T> TypedValueSyntax<T> {
+    const fn new(kind: ValueSyntax, fallback: OptionDefault) -> Self {
         Self { kind, fallback, value: PhantomData }
     }
 }
 
 /// Declares a duration of at least 1 ms.
-pub(super) const fn duration(default: &'static str) -> TypedOptionKind<Duration> {
-    TypedOptionKind::new(Kind::Duration { min: Duration::from_millis(1) }, OptionDefault::Value(default))
+pub(super) const fn duration(default: &'static str) -> TypedValueSyntax<Duration> {
+    TypedValueSyntax::new(ValueSyntax::Duration { min: Duration::from_millis(1) }, OptionDefault::Value(default))
 }
 
 /// Declares an optional duration of at least 1 ms.
-pub(super) const fn optional_duration(meaning: &'static str) -> TypedOptionKind<Option<Duration>> {
-    TypedOptionKind::new(Kind::Duration { min: Duration::from_millis(1) }, OptionDefault::Unset { meaning })
+pub(super) const fn optional_duration(meaning: &'static str) -> TypedValueSyntax<Option<Duration>> {
+    TypedValueSyntax::new(ValueSyntax::Duration { min: Duration::from_millis(1) }, OptionDefault::Unset { meaning })
 }
 
 /// Declares a duration that may be zero.
-pub(super) const fn pause(default: &'static str) -> TypedOptionKind<Duration> {
-    TypedOptionKind::new(Kind::Duration { min: Duration::ZERO }, OptionDefault::Value(default))
+pub(super) const fn pause(default: &'static str) -> TypedValueSyntax<Duration> {
+    TypedValueSyntax::new(ValueSyntax::Duration { min: Duration::ZERO }, OptionDefault::Value(default))
 }
 
-pub(super) const fn duration_from(min: Duration, default: &'static str) -> TypedOptionKind<Duration> {
-    TypedOptionKind::new(Kind::Duration { min }, OptionDefault::Value(default))
+pub(super) const fn duration_from(min: Duration, default: &'static str) -> TypedValueSyntax<Duration> {
+    TypedValueSyntax::new(ValueSyntax::Duration { min }, OptionDefault::Value(default))
 }
 
-pub(super) const fn memory_size(min_bytes: u64, default: &'static str) -> TypedOptionKind<u64> {
-    TypedOptionKind::new(Kind::MemorySize { min_bytes }, OptionDefault::Value(default))
+pub(super) const fn memory_size(min_bytes: u64, default: &'static str) -> TypedValueSyntax<u64> {
+    TypedValueSyntax::new(ValueSyntax::MemorySize { min_bytes }, OptionDefault::Value(default))
 }
 
-pub(super) const fn optional_memory_size(min_bytes: u64, meaning: &'static str) -> TypedOptionKind<Option<u64>> {
-    TypedOptionKind::new(Kind::MemorySize { min_bytes }, OptionDefault::Unset { meaning })
+pub(super) const fn optional_memory_size(min_bytes: u64, meaning: &'static str) -> TypedValueSyntax<Option<u64>> {
+    TypedValueSyntax::new(ValueSyntax::MemorySize { min_bytes }, OptionDefault::Unset { meaning })
 }
 
-pub(super) const fn count(min: u32, max: u32, default: &'static str) -> TypedOptionKind<u32> {
-    TypedOptionKind::new(Kind::Count { min, max }, OptionDefault::Value(default))
+pub(super) const fn count(min: u32, max: u32, default: &'static str) -> TypedValueSyntax<u32> {
+    TypedValueSyntax::new(ValueSyntax::Count { min, max }, OptionDefault::Value(default))
 }
 
-pub(super) const fn optional_count(min: u32, max: u32, meaning: &'static str) -> TypedOptionKind<Option<u32>> {
-    TypedOptionKind::new(Kind::Count { min, max }, OptionDefault::Unset { meaning })
+pub(super) const fn optional_count(min: u32, max: u32, meaning: &'static str) -> TypedValueSyntax<Option<u32>> {
+    TypedValueSyntax::new(ValueSyntax::Count { min, max }, OptionDefault::Unset { meaning })
 }
 
-pub(super) const fn decimal(min: Permille, max: Permille, default: &'static str) -> TypedOptionKind<Permille> {
-    TypedOptionKind::new(Kind::Decimal { min: min.0, max: max.0 }, OptionDefault::Value(default))
+pub(super) const fn decimal(min: Permille, max: Permille, default: &'static str) -> TypedValueSyntax<Permille> {
+    TypedValueSyntax::new(ValueSyntax::Decimal { min: min.0, max: max.0 }, OptionDefault::Value(default))
 }
 
-pub(super) const fn port(default: &'static str) -> TypedOptionKind<u16> {
-    TypedOptionKind::new(Kind::Port, OptionDefault::Value(default))
+pub(super) const fn port(default: &'static str) -> TypedValueSyntax<u16> {
+    TypedValueSyntax::new(ValueSyntax::Port, OptionDefault::Value(default))
 }
 
-pub(super) const fn text(default: &'static str) -> TypedOptionKind<String> {
-    TypedOptionKind::new(Kind::Text, OptionDefault::Value(default))
+pub(super) const fn text(default: &'static str) -> TypedValueSyntax<String> {
+    TypedValueSyntax::new(ValueSyntax::Text, OptionDefault::Value(default))
 }
 
-pub(super) const fn required_text() -> TypedOptionKind<String> {
-    TypedOptionKind::new(Kind::Text, OptionDefault::Required)
+pub(super) const fn required_text() -> TypedValueSyntax<String> {
+    TypedValueSyntax::new(ValueSyntax::Text, OptionDefault::Required)
 }
 
-pub(super) const fn optional_text(meaning: &'static str) -> TypedOptionKind<Option<String>> {
-    TypedOptionKind::new(Kind::Text, OptionDefault::Unset { meaning })
+pub(super) const fn optional_text(meaning: &'static str) -> TypedValueSyntax<Option<String>> {
+    TypedValueSyntax::new(ValueSyntax::Text, OptionDefault::Unset { meaning })
 }
 
-pub(super) const fn addresses(default: &'static str) -> TypedOptionKind<Vec<String>> {
-    TypedOptionKind::new(Kind::Addresses, OptionDefault::Value(default))
+pub(super) const fn addresses(default: &'static str) -> TypedValueSyntax<Vec<String>> {
+    TypedValueSyntax::new(ValueSyntax::Addresses, OptionDefault::Value(default))
 }
 
-pub(super) const fn flag(default: &'static str) -> TypedOptionKind<bool> {
-    TypedOptionKind::new(Kind::Choice(&["false", "true"]), OptionDefault::Value(default))
+pub(super) const fn flag(default: &'static str) -> TypedValueSyntax<bool> {
+    TypedValueSyntax::new(ValueSyntax::Choice(&["false", "true"]), OptionDefault::Value(default))
 }
 
-pub(super) const fn optional_flag(meaning: &'static str) -> TypedOptionKind<Option<bool>> {
-    TypedOptionKind::new(Kind::Choice(&["false", "true"]), OptionDefault::Unset { meaning })
+pub(super) const fn optional_flag(meaning: &'static str) -> TypedValueSyntax<Option<bool>> {
+    TypedValueSyntax::new(ValueSyntax::Choice(&["false", "true"]), OptionDefault::Unset { meaning })
 }
 
-pub(super) const fn runtime_mode(default: &'static str) -> TypedOptionKind<RuntimeMode> {
-    TypedOptionKind::new(Kind::Choice(&["automatic", "batch", "streaming"]), OptionDefault::Value(default))
+pub(super) const fn runtime_mode(default: &'static str) -> TypedValueSyntax<RuntimeMode> {
+    TypedValueSyntax::new(ValueSyntax::Choice(&["automatic", "batch", "streaming"]), OptionDefault::Value(default))
 }
 
-pub(super) const fn restart_strategy(default: &'static str) -> TypedOptionKind<RestartStrategyKind> {
+pub(super) const fn restart_strategy(default: &'static str) -> TypedValueSyntax<RestartStrategyKind> {
     let words = &["exponential-delay", "fixed-delay", "failure-rate", "none"];
-    TypedOptionKind::new(Kind::Choice(words), OptionDefault::Value(default))
+    TypedValueSyntax::new(ValueSyntax::Choice(words), OptionDefault::Value(default))
 }
 
-pub(super) const fn state_backend(default: &'static str) -> TypedOptionKind<StateBackendKind> {
-    TypedOptionKind::new(Kind::Choice(&["heap", "rocksdb"]), OptionDefault::Value(default))
+pub(super) const fn state_backend(default: &'static str) -> TypedValueSyntax<StateBackendKind> {
+    TypedValueSyntax::new(ValueSyntax::Choice(&["heap", "rocksdb"]), OptionDefault::Value(default))
 }
 
-pub(super) const fn checkpointing_mode(default: &'static str) -> TypedOptionKind<CheckpointingMode> {
-    TypedOptionKind::new(Kind::Choice(&["exactly-once", "at-least-once"]), OptionDefault::Value(default))
+pub(super) const fn checkpointing_mode(default: &'static str) -> TypedValueSyntax<CheckpointingMode> {
+    TypedValueSyntax::new(ValueSyntax::Choice(&["exactly-once", "at-least-once"]), OptionDefault::Value(default))
 }
 
-pub(super) const fn externalized_retention(default: &'static str) -> TypedOptionKind<ExternalizedRetention> {
+pub(super) const fn externalized_retention(default: &'static str) -> TypedValueSyntax<ExternalizedRetention> {
     let choices = &["no-externalized-checkpoints", "delete-on-cancellation", "retain-on-cancellation"];
-    TypedOptionKind::new(Kind::Choice(choices), OptionDefault::Value(default))
+    TypedValueSyntax::new(ValueSyntax::Choice(choices), OptionDefault::Value(default))
 }
 
 mod sealed {

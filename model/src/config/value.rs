@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::option::{Kind, Permille};
+use super::option::{Permille, ValueSyntax};
 use super::{Error, flink};
 
 /// Upper bound for durations, so that adding one to a clock cannot overflow.
@@ -60,7 +60,7 @@ impl fmt::Display for Value {
     }
 }
 
-impl Kind {
+impl ValueSyntax {
     /// Parses and validates the text given for `key`.
     pub(super) fn parse(&self, key: &str, text: &str) -> Result<Value, Error> {
         let error = || Error::Value { key: key.to_owned(), value: text.to_owned(), allowed: self.allowed() };
@@ -212,10 +212,10 @@ fn print_with_unit(amount: u64, units: &[(&[&str], u64)]) -> String {
 mod tests {
     use super::*;
 
-    const TIME: Kind = Kind::Duration { min: Duration::from_millis(1) };
-    const SIZE: Kind = Kind::MemorySize { min_bytes: 1024 };
+    const TIME: ValueSyntax = ValueSyntax::Duration { min: Duration::from_millis(1) };
+    const SIZE: ValueSyntax = ValueSyntax::MemorySize { min_bytes: 1024 };
 
-    fn parsed(kind: Kind, text: &str) -> Option<String> {
+    fn parsed(kind: ValueSyntax, text: &str) -> Option<String> {
         kind.parse("key", text).ok().map(|value| value.to_string())
     }
 
@@ -268,33 +268,33 @@ mod tests {
     #[test]
     fn addresses_are_hosts_with_ports() {
         for text in ["", "a:1", "a:1,b-c.d_e:65535", "127.0.0.1:6123", "[::1]:6123"] {
-            assert_eq!(parsed(Kind::Addresses, text).as_deref(), Some(text));
+            assert_eq!(parsed(ValueSyntax::Addresses, text).as_deref(), Some(text));
         }
-        assert_eq!(parsed(Kind::Addresses, " a:1 , b:2 ").as_deref(), Some("a:1,b:2"));
+        assert_eq!(parsed(ValueSyntax::Addresses, " a:1 , b:2 ").as_deref(), Some("a:1,b:2"));
         for text in
             ["a", ":1", "a:", "a:0", "a:65536", "a:1,", ",", "a b:1", "::1:80", "[x]:1", "a:1,a:1", "http://a:1"]
         {
-            assert_eq!(parsed(Kind::Addresses, text), None, "{text:?}");
+            assert_eq!(parsed(ValueSyntax::Addresses, text), None, "{text:?}");
         }
     }
 
     #[test]
     fn out_of_range_counts_ports_texts_and_choices_are_refused() {
-        let count = Kind::Count { min: 1, max: 10 };
+        let count = ValueSyntax::Count { min: 1, max: 10 };
         assert_eq!(parsed(count, "10").as_deref(), Some("10"));
         assert!(["0", "11", "x", "", "+1", "99999999999999999999"].iter().all(|text| parsed(count, text).is_none()));
-        let factor = Kind::Decimal { min: 1000, max: 10_000 };
+        let factor = ValueSyntax::Decimal { min: 1000, max: 10_000 };
         for (text, printed) in [("1.5", "1.5"), ("2", "2"), ("1.050", "1.05"), ("10.0", "10")] {
             assert_eq!(parsed(factor, text).as_deref(), Some(printed));
         }
         for text in ["0.9", "10.001", "1.", ".5", "1.0001", "-1", "1e1", "", "x", "1.x"] {
             assert_eq!(parsed(factor, text), None, "{text:?}");
         }
-        assert_eq!(parsed(Kind::Port, "0").as_deref(), Some("0"));
-        assert_eq!(parsed(Kind::Port, "65536"), None);
-        assert_eq!(parsed(Kind::Text, " a b ").as_deref(), Some("a b"));
-        assert!(["", "  ", "a\nb"].iter().all(|text| parsed(Kind::Text, text).is_none()));
-        assert_eq!(parsed(Kind::Choice(&["batch", "streaming"]), "BATCH").as_deref(), Some("batch"));
-        assert_eq!(parsed(Kind::Choice(&["batch", "streaming"]), "bat"), None);
+        assert_eq!(parsed(ValueSyntax::Port, "0").as_deref(), Some("0"));
+        assert_eq!(parsed(ValueSyntax::Port, "65536"), None);
+        assert_eq!(parsed(ValueSyntax::Text, " a b ").as_deref(), Some("a b"));
+        assert!(["", "  ", "a\nb"].iter().all(|text| parsed(ValueSyntax::Text, text).is_none()));
+        assert_eq!(parsed(ValueSyntax::Choice(&["batch", "streaming"]), "BATCH").as_deref(), Some("batch"));
+        assert_eq!(parsed(ValueSyntax::Choice(&["batch", "streaming"]), "bat"), None);
     }
 }

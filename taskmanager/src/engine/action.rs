@@ -6,7 +6,7 @@ use tidemill_model::id::{AttemptNumber, BlobId, ClusterId, ExecutionAttemptId, J
 use tidemill_model::job::JobSpec;
 use tidemill_model::protocol::{CollectedRecords, ExecutorCommand, TaskManagerMessage};
 
-use super::executor_lifecycle::{AttemptGroupId, ExecutorId};
+use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId};
 use super::memory_limit::MemoryLimit;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub enum Action {
     },
     /// Remove a generation's directory. Its process has exited, but the job continues.
     RemoveGenerationFiles {
-        generation: AttemptGroupId,
+        generation: ExecutorGenerationId,
     },
     /// Cancel a pending `StoreCollected`.
     AbandonCollected {

@@ -16,7 +16,7 @@ pub struct Handshake {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AdmissionDecision {
+pub enum HandshakeDecision {
     Accepted(ExecutorId),
     /// The executor is not ready. The peer should retry.
     NotYet,
@@ -26,34 +26,34 @@ pub enum AdmissionDecision {
 
 impl Agent {
     /// Finds the executor for a data connection.
-    pub fn admit(&self, handshake: &Handshake) -> AdmissionDecision {
+    pub fn admit(&self, handshake: &Handshake) -> HandshakeDecision {
         if handshake.to != self.settings.task_manager {
             let here = self.settings.task_manager;
-            return AdmissionDecision::Refused(format!(
+            return HandshakeDecision::Refused(format!(
                 "the connection is for task manager {}, but reached {here}",
                 handshake.to
             ));
         }
         match self.cluster {
-            None => return AdmissionDecision::NotYet,
+            None => return HandshakeDecision::NotYet,
             Some(cluster) if cluster != handshake.cluster => {
-                return AdmissionDecision::Refused(format!(
+                return HandshakeDecision::Refused(format!(
                     "the connection is for cluster {}, but reached cluster {cluster}",
                     handshake.cluster
                 ));
             }
             Some(_) => {}
         }
-        let Some(hosted) = self.jobs.get(&handshake.job) else { return AdmissionDecision::NotYet };
+        let Some(hosted) = self.jobs.get(&handshake.job) else { return HandshakeDecision::NotYet };
         let job = handshake.job;
         let number = handshake.attempt;
         match hosted.generations.get(&number) {
             // `no-zombie`: a connection only reaches the executor with the same attempt number.
-            Some(generation) => generation.phase.ready().map_or(AdmissionDecision::NotYet, AdmissionDecision::Accepted),
+            Some(generation) => generation.phase.ready().map_or(HandshakeDecision::NotYet, HandshakeDecision::Accepted),
             None if hosted.has_retired(number) => {
-                AdmissionDecision::Refused(format!("attempt {number} of job {job} was superseded and has ended here"))
+                HandshakeDecision::Refused(format!("attempt {number} of job {job} was superseded and has ended here"))
             }
-            None => AdmissionDecision::NotYet,
+            None => HandshakeDecision::NotYet,
         }
     }
 }

@@ -13,9 +13,9 @@ use tidemill_model::time::Instant;
 
 use super::action::Action;
 use super::event::Event;
-use super::executor_lifecycle::{AttemptGroupId, ExecutorId};
-use super::fence::{EpochFence, FenceOutcome};
-use super::generation::AttemptGroup;
+use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId};
+use super::fence::{EpochCheckResult, EpochFence};
+use super::generation::ExecutorGeneration;
 use super::hosted_job::HostedJob;
 use super::outbox::Outbox;
 
@@ -38,8 +38,8 @@ pub struct Settings {
 
 /// One hosted generation, for metrics and heartbeats.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AttemptGroupOverview {
-    pub generation: AttemptGroupId,
+pub struct ExecutorGenerationStatus {
+    pub generation: ExecutorGenerationId,
     pub spec: Arc<JobSpec>,
     pub progress: Progress,
     /// `None`: no executor process is running.
@@ -60,11 +60,11 @@ pub struct Agent {
     contact: LeaderConnection,
     pub(super) jobs: BTreeMap<JobId, HostedJob>,
     /// Killed executors whose exit has not been observed yet.
-    pub(super) dying: BTreeMap<ExecutorId, AttemptGroupId>,
+    pub(super) dying: BTreeMap<ExecutorId, ExecutorGenerationId>,
     /// Jobs whose files are removed once their last executor exits.
     pub(super) released: BTreeSet<JobId>,
     /// Retired generations of hosted jobs. Their files are removed once their executors exit.
-    pub(super) retired: BTreeSet<AttemptGroupId>,
+    pub(super) retired: BTreeSet<ExecutorGenerationId>,
     pub(super) fetching: BTreeSet<BlobId>,
     pub(super) last_executor: u64,
 }
@@ -100,8 +100,8 @@ impl Agent {
     }
 
     /// Lists the hosted generations, ordered by job and attempt number.
-    pub fn overview(&self) -> Vec<AttemptGroupOverview> {
-        let overview = |generation: &AttemptGroup| AttemptGroupOverview {
+    pub fn overview(&self) -> Vec<ExecutorGenerationStatus> {
+        let overview = |generation: &ExecutorGeneration| ExecutorGenerationStatus {
             generation: generation.name(),
             spec: Arc::clone(&generation.spec),
             progress: generation.progress.clone(),
@@ -111,7 +111,7 @@ impl Agent {
     }
 
     pub fn slots_used(&self) -> usize {
-        self.generations().flat_map(AttemptGroup::slots).collect::<BTreeSet<_>>().len()
+        self.generations().flat_map(ExecutorGeneration::slots).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns whether any job is here. Only jobs have deadlines.
@@ -131,17 +131,17 @@ impl Agent {
 
     pub(super) fn report_of(&self, wanted: impl Fn(JobId) -> bool) -> Report {
         let generations = || self.generations().filter(|generation| wanted(generation.name().job));
-        let executor = |generation: &AttemptGroup| {
+        let executor = |generation: &ExecutorGeneration| {
             let report =
                 |process_id| ExecutorProcess { job: generation.job(), attempt: generation.name().attempt, process_id };
             generation.phase.process_id().map(report)
         };
         Report {
-            attempts: generations().flat_map(AttemptGroup::attempt_reports).collect(),
+            attempts: generations().flat_map(ExecutorGeneration::attempt_reports).collect(),
             executors: generations().filter_map(executor).collect(),
-            finalized: generations().filter_map(AttemptGroup::outcome).collect(),
+            finalized: generations().filter_map(ExecutorGeneration::outcome).collect(),
             hosted: self.jobs.keys().copied().filter(|job| wanted(*job)).collect(),
-            checkpoints: generations().flat_map(AttemptGroup::unconfirmed).collect(),
+            checkpoints: generations().flat_map(ExecutorGeneration::unconfirmed).collect(),
         }
     }
 
@@ -163,7 +163,7 @@ impl Agent {
                 self.contact = LeaderConnection::Lost { since: now };
                 if mutant::active(Mutant::ResultDroppedAtFlap) {
                     let hosted = self.jobs.values_mut().flat_map(|job| job.generations.values_mut());
-                    hosted.for_each(AttemptGroup::forget_ended);
+                    hosted.for_each(ExecutorGeneration::forget_ended);
                 }
             }
             Event::SessionLost => {}
@@ -187,26 +187,26 @@ impl Agent {
             Event::Shutdown => self.end_all("the task manager was shut down", &mut outbox),
         }
         if cfg!(debug_assertions) {
-            self.generations().for_each(AttemptGroup::check_invariants);
+            self.generations().for_each(ExecutorGeneration::check_invariants);
         }
         outbox.into_actions()
     }
 
     /// Iterates in order of job and attempt number.
-    pub(super) fn generations(&self) -> impl Iterator<Item = &AttemptGroup> {
+    pub(super) fn generations(&self) -> impl Iterator<Item = &ExecutorGeneration> {
         self.jobs.values().flat_map(|job| job.generations.values())
     }
 
-    pub(super) fn generation(&mut self, name: AttemptGroupId) -> Option<&mut AttemptGroup> {
+    pub(super) fn generation(&mut self, name: ExecutorGenerationId) -> Option<&mut ExecutorGeneration> {
         self.jobs.get_mut(&name.job)?.generations.get_mut(&name.attempt)
     }
 
-    pub(super) fn generation_of(&mut self, id: &ExecutionAttemptId) -> Option<&mut AttemptGroup> {
-        self.generation(AttemptGroupId { job: id.job, attempt: id.attempt })
+    pub(super) fn generation_of(&mut self, id: &ExecutionAttemptId) -> Option<&mut ExecutorGeneration> {
+        self.generation(ExecutorGenerationId { job: id.job, attempt: id.attempt })
     }
 
     /// Finds the generation that `executor` serves. Returns `None` once the executor is killed or has exited.
-    pub(super) fn served_by(&mut self, executor: ExecutorId) -> Option<&mut AttemptGroup> {
+    pub(super) fn served_by(&mut self, executor: ExecutorId) -> Option<&mut ExecutorGeneration> {
         let mut generations = self.jobs.values_mut().flat_map(|job| job.generations.values_mut());
         generations.find(|generation| generation.phase.executor() == Some(executor))
     }
@@ -218,8 +218,8 @@ impl Agent {
             return false;
         }
         match self.fence.admit(epoch) {
-            FenceOutcome::Current => true,
-            FenceOutcome::Stale { fence } => {
+            EpochCheckResult::Current => true,
+            EpochCheckResult::Stale { fence } => {
                 outbox.refuse(format!("the command's leader epoch {epoch} is older than the current epoch {fence}"));
                 false
             }
@@ -241,7 +241,7 @@ impl Agent {
         }
         // Raise the fence before reporting, so that an older leader cannot change the reported state.
         let mut raised = self.fence;
-        if let FenceOutcome::Stale { fence } = raised.admit(epoch) {
+        if let EpochCheckResult::Stale { fence } = raised.admit(epoch) {
             let reason = format!("the leader's epoch {epoch} is older than the current epoch {fence}");
             return outbox.push(Action::DropSession { reason });
         }

@@ -6,7 +6,7 @@ use tidemill_model::id::BlobId;
 use tidemill_model::time::Timestamp;
 
 use super::agent::Agent;
-use super::generation::AttemptGroup;
+use super::generation::ExecutorGeneration;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CachedArtifact {
@@ -20,7 +20,7 @@ impl Agent {
     /// Selects the least recently used artifacts for eviction until the rest fit the budget. Skips artifacts of hosted
     /// jobs and artifacts being fetched.
     pub fn surplus_artifacts(&self, mut cached: Vec<CachedArtifact>) -> Vec<BlobId> {
-        let hosted = self.generations().filter_map(|generation: &AttemptGroup| generation.spec.artifact());
+        let hosted = self.generations().filter_map(|generation: &ExecutorGeneration| generation.spec.artifact());
         let in_use: BTreeSet<BlobId> = hosted.chain(self.fetching.iter().copied()).collect();
         let mut size_bytes: u64 = cached.iter().map(|cached| cached.size_bytes).sum();
         cached.retain(|cached| !in_use.contains(&cached.artifact));

@@ -7,7 +7,7 @@ use tidemill_model::protocol::{ExecutorCommand, TaskManagerMessage};
 use super::action::Action;
 use super::agent::Agent;
 use super::commands::by_generation;
-use super::generation::AttemptGroup;
+use super::generation::ExecutorGeneration;
 use super::outbox::Outbox;
 
 /// Unconfirmed acknowledgements retained per attempt; more than a leader has pending checkpoints. Discarding an
@@ -51,7 +51,7 @@ fn decline(command: &CheckpointCommand, reason: &str, outbox: &mut Outbox) {
     }
 }
 
-impl AttemptGroup {
+impl ExecutorGeneration {
     /// Forwards an executor's checkpoint report. Retains an acknowledgement for the next leader until the checkpoint is
     /// completed or aborted.
     pub(super) fn checkpoint_reported(&mut self, report: CheckpointReport, outbox: &mut Outbox) {

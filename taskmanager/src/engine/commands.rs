@@ -9,7 +9,7 @@ use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManager
 use tidemill_model::time::Instant;
 
 use super::agent::Agent;
-use super::executor_lifecycle::{AttemptGroupId, ExecutorPhase};
+use super::executor_lifecycle::{ExecutorGenerationId, ExecutorPhase};
 use super::generation::FinalizationOutcome;
 use super::outbox::Outbox;
 
@@ -43,7 +43,7 @@ impl Agent {
             Ok(number) => number,
             Err(reason) => return outbox.refuse(format!("cannot deploy job {}: {reason}", spec.id)),
         };
-        let name = AttemptGroupId { job: spec.id, attempt: number };
+        let name = ExecutorGenerationId { job: spec.id, attempt: number };
         let hosted = self.jobs.entry(name.job).or_default();
         let superseded =
             deployment.start.iter().find_map(|id| Some((id.vertex, hosted.superseded(id.vertex, number)?)));
@@ -133,7 +133,7 @@ impl Agent {
             number = attempts.values().max().copied().unwrap_or_default();
         }
         // Any executor of the job can finalize. The newest is the most likely to be running.
-        let name = AttemptGroupId { job, attempt: hosted.newest().unwrap_or(number) };
+        let name = ExecutorGenerationId { job, attempt: hosted.newest().unwrap_or(number) };
         let wish = hosted.generation(spec, name.attempt).finalize(finalization, outbox);
         self.released.remove(&job);
         self.retired.remove(&name);
@@ -155,10 +155,12 @@ impl Agent {
     }
 }
 
-pub(super) fn by_generation(attempts: &[ExecutionAttemptId]) -> BTreeMap<AttemptGroupId, Vec<ExecutionAttemptId>> {
-    let mut generations: BTreeMap<AttemptGroupId, Vec<ExecutionAttemptId>> = BTreeMap::new();
+pub(super) fn by_generation(
+    attempts: &[ExecutionAttemptId],
+) -> BTreeMap<ExecutorGenerationId, Vec<ExecutionAttemptId>> {
+    let mut generations: BTreeMap<ExecutorGenerationId, Vec<ExecutionAttemptId>> = BTreeMap::new();
     for &id in attempts {
-        generations.entry(AttemptGroupId { job: id.job, attempt: id.attempt }).or_default().push(id);
+        generations.entry(ExecutorGenerationId { job: id.job, attempt: id.attempt }).or_default().push(id);
     }
     generations
 }

@@ -16,12 +16,12 @@ impl fmt::Display for ExecutorId {
 
 /// One attempt number of a job. Each generation has its own executor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct AttemptGroupId {
+pub struct ExecutorGenerationId {
     pub job: JobId,
     pub attempt: AttemptNumber,
 }
 
-impl fmt::Display for AttemptGroupId {
+impl fmt::Display for ExecutorGenerationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "attempt {} of job {}", self.attempt, self.job)
     }

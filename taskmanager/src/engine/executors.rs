@@ -13,8 +13,8 @@ use tidemill_model::time::Instant;
 use super::action::{Action, ExecutorStart};
 use super::agent::Agent;
 use super::event::ExecutorExit;
-use super::executor_lifecycle::{AttemptGroupId, ExecutorId, ExecutorPhase};
-use super::generation::AttemptGroup;
+use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId, ExecutorPhase};
+use super::generation::ExecutorGeneration;
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
 
@@ -44,7 +44,7 @@ impl Agent {
     }
 
     /// Cancels the uploads and kills the executor of a removed generation.
-    pub(super) fn end(&mut self, generation: &AttemptGroup, outbox: &mut Outbox) {
+    pub(super) fn end(&mut self, generation: &ExecutorGeneration, outbox: &mut Outbox) {
         for attempt in generation.storing() {
             outbox.push(Action::AbandonCollected { attempt });
         }
@@ -63,13 +63,13 @@ impl Agent {
         }
     }
 
-    pub(super) fn kill(&mut self, executor: ExecutorId, generation: AttemptGroupId, outbox: &mut Outbox) {
+    pub(super) fn kill(&mut self, executor: ExecutorId, generation: ExecutorGenerationId, outbox: &mut Outbox) {
         outbox.push(Action::KillExecutor { executor });
         self.dying.insert(executor, generation);
     }
 
     /// Begins starting an executor if the generation needs one and has none.
-    pub(super) fn ensure_executor(&mut self, name: AttemptGroupId, outbox: &mut Outbox) {
+    pub(super) fn ensure_executor(&mut self, name: ExecutorGenerationId, outbox: &mut Outbox) {
         let Some(generation) = self.generation(name) else { return };
         if generation.phase != ExecutorPhase::Exited || !generation.needs_executor() {
             return;
@@ -81,11 +81,11 @@ impl Agent {
         }
     }
 
-    fn waiting_for(&self, artifact: BlobId) -> Vec<AttemptGroupId> {
-        let waits = |generation: &&AttemptGroup| {
+    fn waiting_for(&self, artifact: BlobId) -> Vec<ExecutorGenerationId> {
+        let waits = |generation: &&ExecutorGeneration| {
             generation.phase == ExecutorPhase::WaitingForArtifact && generation.spec.artifact() == Some(artifact)
         };
-        self.generations().filter(waits).map(AttemptGroup::name).collect()
+        self.generations().filter(waits).map(ExecutorGeneration::name).collect()
     }
 
     pub(super) fn artifact_ready(&mut self, now: Instant, artifact: BlobId, outbox: &mut Outbox) {
@@ -187,7 +187,7 @@ impl Agent {
     }
 
     /// Removes a retired generation's directory once none of its processes can write there.
-    fn remove_files(&mut self, name: AttemptGroupId, outbox: &mut Outbox) {
+    fn remove_files(&mut self, name: ExecutorGenerationId, outbox: &mut Outbox) {
         if !self.dying.values().any(|&dying| dying == name) && self.retired.remove(&name) {
             outbox.push(Action::RemoveGenerationFiles { generation: name });
         }
@@ -204,7 +204,7 @@ impl Agent {
     pub(super) fn end_overdue(&mut self, now: Instant, outbox: &mut Outbox) {
         let limit = self.settings.cancellation_timeout;
         let start_limit = self.settings.start_timeout;
-        let overdue = |generation: &AttemptGroup| {
+        let overdue = |generation: &ExecutorGeneration| {
             let what = if generation.cancellation_overdue(now) {
                 format!("a task did not stop within {limit:?} of its cancellation")
             } else if generation.removal_waits() && generation.start_overdue(now, limit) {
@@ -228,7 +228,7 @@ impl Agent {
     /// Kills all executors. Retains the jobs for later reports.
     pub(super) fn end_all(&mut self, reason: &str, outbox: &mut Outbox) {
         let failure = executor_lost(reason.to_owned());
-        let names: Vec<AttemptGroupId> = self.generations().map(AttemptGroup::name).collect();
+        let names: Vec<ExecutorGenerationId> = self.generations().map(ExecutorGeneration::name).collect();
         for name in names {
             let Some(generation) = self.generation(name) else { continue };
             let executor = generation.phase.executor();

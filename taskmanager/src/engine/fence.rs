@@ -4,7 +4,7 @@ use tidemill_model::id::LeaderEpoch;
 use tidemill_model::mutant::{self, Mutant};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FenceOutcome {
+pub enum EpochCheckResult {
     /// The epoch is at least the highest seen so far.
     Current,
     Stale {
@@ -21,12 +21,12 @@ pub struct EpochFence {
 
 impl EpochFence {
     /// Raises the fence to `epoch`, unless `epoch` is stale.
-    pub fn admit(&mut self, epoch: LeaderEpoch) -> FenceOutcome {
+    pub fn admit(&mut self, epoch: LeaderEpoch) -> EpochCheckResult {
         if epoch < self.highest && !mutant::active(Mutant::LowerEpochAccepted) {
-            return FenceOutcome::Stale { fence: self.highest };
+            return EpochCheckResult::Stale { fence: self.highest };
         }
         self.highest = epoch;
-        FenceOutcome::Current
+        EpochCheckResult::Current
     }
 
     pub fn highest(&self) -> LeaderEpoch {
@@ -41,10 +41,10 @@ mod tests {
     #[test]
     fn fencing_epoch_never_decreases() {
         let mut fence = EpochFence::default();
-        assert_eq!(fence.admit(LeaderEpoch(4)), FenceOutcome::Current);
-        assert_eq!(fence.admit(LeaderEpoch(4)), FenceOutcome::Current);
-        assert_eq!(fence.admit(LeaderEpoch(9)), FenceOutcome::Current);
-        assert_eq!(fence.admit(LeaderEpoch(8)), FenceOutcome::Stale { fence: LeaderEpoch(9) });
+        assert_eq!(fence.admit(LeaderEpoch(4)), EpochCheckResult::Current);
+        assert_eq!(fence.admit(LeaderEpoch(4)), EpochCheckResult::Current);
+        assert_eq!(fence.admit(LeaderEpoch(9)), EpochCheckResult::Current);
+        assert_eq!(fence.admit(LeaderEpoch(8)), EpochCheckResult::Stale { fence: LeaderEpoch(9) });
         assert_eq!(fence.highest(), LeaderEpoch(9));
     }
 }

@@ -18,13 +18,13 @@ use tidemill_model::time::Instant;
 pub(crate) use self::finalization::FinalizationOutcome;
 use self::finalization::FinalizationState;
 use super::action::Action;
-use super::executor_lifecycle::{AttemptGroupId, ExecutorId, ExecutorPhase};
+use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId, ExecutorPhase};
 use super::hosted_attempt::{AttemptState, HostedAttempt};
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
 
 #[derive(Debug)]
-pub(crate) struct AttemptGroup {
+pub(crate) struct ExecutorGeneration {
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) attempt: AttemptNumber,
     pub(crate) phase: ExecutorPhase,
@@ -42,7 +42,7 @@ pub(crate) struct AttemptGroup {
     pub(super) acknowledged: BTreeMap<(ExecutionVertexId, CheckpointId), SubtaskState>,
 }
 
-impl AttemptGroup {
+impl ExecutorGeneration {
     pub(crate) fn new(spec: Arc<JobSpec>, attempt: AttemptNumber) -> Self {
         Self {
             spec,
@@ -58,8 +58,8 @@ impl AttemptGroup {
         }
     }
 
-    pub(crate) fn name(&self) -> AttemptGroupId {
-        AttemptGroupId { job: self.job(), attempt: self.attempt }
+    pub(crate) fn name(&self) -> ExecutorGenerationId {
+        ExecutorGenerationId { job: self.job(), attempt: self.attempt }
     }
 
     pub(crate) fn job(&self) -> JobId {

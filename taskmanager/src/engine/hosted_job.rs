@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId};
 use tidemill_model::job::JobSpec;
 
-use super::generation::AttemptGroup;
+use super::generation::ExecutorGeneration;
 
 /// Number of retired generations whose data connections are refused immediately. Connections for older generations get
 /// `NotYet` and retry without success.
@@ -15,7 +15,7 @@ const REMEMBERED_GENERATIONS: usize = 64;
 /// A job's generations. Several can coexist, because a failover replaces only one region's attempts.
 #[derive(Debug, Default)]
 pub(crate) struct HostedJob {
-    pub(crate) generations: BTreeMap<AttemptNumber, AttemptGroup>,
+    pub(crate) generations: BTreeMap<AttemptNumber, ExecutorGeneration>,
     /// Guarantee `no-zombie`: each subtask's highest attempt number deployed here, retained until the job is released.
     known: BTreeMap<ExecutionVertexId, AttemptNumber>,
     /// The newest retired generations.
@@ -23,9 +23,9 @@ pub(crate) struct HostedJob {
 }
 
 impl HostedJob {
-    pub(crate) fn generation(&mut self, spec: JobSpec, number: AttemptNumber) -> &mut AttemptGroup {
+    pub(crate) fn generation(&mut self, spec: JobSpec, number: AttemptNumber) -> &mut ExecutorGeneration {
         self.retired.remove(&number);
-        self.generations.entry(number).or_insert_with(|| AttemptGroup::new(Arc::new(spec), number))
+        self.generations.entry(number).or_insert_with(|| ExecutorGeneration::new(Arc::new(spec), number))
     }
 
     pub(crate) fn newest(&self) -> Option<AttemptNumber> {
@@ -49,7 +49,7 @@ impl HostedJob {
     }
 
     /// Removes and returns settled generations. Retains the newest generation, which may have to finalize the job.
-    pub(crate) fn take_settled(&mut self) -> Vec<AttemptGroup> {
+    pub(crate) fn take_settled(&mut self) -> Vec<ExecutorGeneration> {
         let newest = self.newest();
         let settled: Vec<AttemptNumber> = self
             .generations

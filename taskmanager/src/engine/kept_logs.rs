@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::executor_lifecycle::AttemptGroupId;
+use super::executor_lifecycle::ExecutorGenerationId;
 
 /// Minimum accounted size of a generation's logs, in bytes. Bounds the number of tiny logs, which slow down directory
 /// scans.
@@ -12,7 +12,7 @@ const SIZE_MIN: u64 = 64 << 10;
 /// Log files of one generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetainedLogFiles {
-    pub generation: AttemptGroupId,
+    pub generation: ExecutorGenerationId,
     pub size_bytes: u64,
     /// Time since the last write.
     pub age: Duration,
@@ -29,7 +29,7 @@ pub struct LogLimits {
 
 impl LogLimits {
     /// Selects closed logs to delete: expired logs first, then the oldest until the rest fit.
-    pub fn surplus(&self, mut kept: Vec<RetainedLogFiles>) -> Vec<AttemptGroupId> {
+    pub fn surplus(&self, mut kept: Vec<RetainedLogFiles>) -> Vec<ExecutorGenerationId> {
         let size = |logs: &RetainedLogFiles| logs.size_bytes.max(SIZE_MIN);
         let mut size_bytes: u64 = kept.iter().map(size).sum();
         kept.retain(|logs| !logs.open);
@@ -53,7 +53,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
 
     fn logs(attempt: u32, size_bytes: u64, hours: u32) -> RetainedLogFiles {
-        let generation = AttemptGroupId { job: JobId(Uuid::nil()), attempt: AttemptNumber(attempt) };
+        let generation = ExecutorGenerationId { job: JobId(Uuid::nil()), attempt: AttemptNumber(attempt) };
         RetainedLogFiles { generation, size_bytes, age: HOUR * hours, open: false }
     }
 

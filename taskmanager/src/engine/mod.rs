@@ -24,11 +24,11 @@ mod outbox;
 mod agent_tests;
 
 pub use action::{Action, ExecutorStart};
-pub use admission::{AdmissionDecision, Handshake};
-pub use agent::{Agent, AttemptGroupOverview, Settings};
+pub use admission::{Handshake, HandshakeDecision};
+pub use agent::{Agent, ExecutorGenerationStatus, Settings};
 pub use artifact_cache::CachedArtifact;
 pub use event::{Event, ExecutorExit, ExitStatus};
-pub use executor_lifecycle::{AttemptGroupId, ExecutorId, ExecutorPhase};
-pub use fence::{EpochFence, FenceOutcome};
+pub use executor_lifecycle::{ExecutorGenerationId, ExecutorId, ExecutorPhase};
+pub use fence::{EpochCheckResult, EpochFence};
 pub use kept_logs::{LogLimits, RetainedLogFiles};
 pub use memory_limit::{MemoryLimit, MemoryLimitOrigin};

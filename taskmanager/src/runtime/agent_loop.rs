@@ -25,7 +25,7 @@ use super::process::Spawner;
 use super::spawn::{TaskKind, spawn};
 use super::{clock, collected};
 use crate::engine::{
-    Action, AdmissionDecision, Agent, AttemptGroupId, AttemptGroupOverview, Event, ExecutorId, Handshake,
+    Action, Agent, Event, ExecutorGenerationId, ExecutorGenerationStatus, ExecutorId, Handshake, HandshakeDecision,
 };
 
 /// Interval between deadline checks. The engine's timeouts are seconds or longer.
@@ -36,15 +36,15 @@ const SHUTDOWN_LIMIT: Duration = Duration::from_secs(5);
 
 /// Snapshot of the agent's state for other tasks of this process.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Status {
+pub(crate) struct AgentStatus {
     pub(crate) fence: LeaderEpoch,
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) connected: bool,
     pub(crate) slots_used: usize,
-    pub(crate) generations: Vec<AttemptGroupOverview>,
+    pub(crate) generations: Vec<ExecutorGenerationStatus>,
 }
 
-impl Status {
+impl AgentStatus {
     /// Sums each job's progress over its local executors.
     pub(crate) fn progress(&self) -> BTreeMap<JobId, Progress> {
         let mut jobs: BTreeMap<JobId, Progress> = BTreeMap::new();
@@ -96,7 +96,7 @@ pub(crate) struct AgentLoop {
     spawner: Spawner,
     sender: mpsc::Sender<AgentMessage>,
     inbox: mpsc::Receiver<AgentMessage>,
-    status: watch::Sender<Status>,
+    status: watch::Sender<AgentStatus>,
     metrics: Arc<Metrics>,
     session: Option<SessionHandle>,
     executors: BTreeMap<ExecutorId, ExecutorHandle>,
@@ -108,7 +108,7 @@ pub(crate) struct AgentLoop {
 pub(crate) struct AgentChannels {
     pub(crate) sender: mpsc::Sender<AgentMessage>,
     pub(crate) inbox: mpsc::Receiver<AgentMessage>,
-    pub(crate) status: watch::Sender<Status>,
+    pub(crate) status: watch::Sender<AgentStatus>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) witness: EventObserver,
 }
@@ -226,9 +226,9 @@ impl AgentLoop {
 
     fn rule(&self, handshake: &Handshake) -> DataConnectionDecision {
         match self.agent.admit(handshake) {
-            AdmissionDecision::NotYet => DataConnectionDecision::NotYet,
-            AdmissionDecision::Refused(reason) => DataConnectionDecision::Refused(reason),
-            AdmissionDecision::Accepted(executor) => match self.executors.get(&executor) {
+            HandshakeDecision::NotYet => DataConnectionDecision::NotYet,
+            HandshakeDecision::Refused(reason) => DataConnectionDecision::Refused(reason),
+            HandshakeDecision::Accepted(executor) => match self.executors.get(&executor) {
                 Some(handle) => DataConnectionDecision::Pass(handle.connections()),
                 None => DataConnectionDecision::NotYet,
             },
@@ -245,7 +245,7 @@ impl AgentLoop {
             debug!("{action}");
             self.dispatch(action);
         }
-        let status = Status {
+        let status = AgentStatus {
             fence: self.agent.fence(),
             cluster: self.agent.cluster(),
             connected: self.agent.connected(),
@@ -308,7 +308,7 @@ impl AgentLoop {
                 }
             }
             Action::RemoveJobFiles { job } => remove_files(self.directory.job(job)),
-            Action::RemoveGenerationFiles { generation: AttemptGroupId { job, attempt } } => {
+            Action::RemoveGenerationFiles { generation: ExecutorGenerationId { job, attempt } } => {
                 remove_files(self.directory.executor(job, attempt));
             }
             Action::DropSession { reason } => {

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::machine;
 use super::process_tree::field;
-use super::usage_watch::Limits;
+use super::usage_watch::ResourceLimits;
 
 const AGENT: &str = "agent";
 
@@ -53,7 +53,7 @@ impl DelegatedCgroup {
     }
 
     /// Creates a group with `limits`. Also returns the file into which a process writes `0` to enter the group.
-    pub(super) fn create(&self, name: &str, limits: Limits) -> io::Result<(ExecutorCgroup, File)> {
+    pub(super) fn create(&self, name: &str, limits: ResourceLimits) -> io::Result<(ExecutorCgroup, File)> {
         let group = ExecutorCgroup(self.0.join(format!("{EXECUTOR}{name}")));
         fs::create_dir(&group.0)?;
         if let Some(bytes) = limits.memory_bytes {

@@ -13,7 +13,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 #[derive(Debug, Default)]
-struct KnownAddresses {
+struct CoordinatorAddresses {
     leader: Option<String>,
     /// Whether the last session went through a follower, because the leader's own address is out of reach.
     is_forwarded: bool,
@@ -28,7 +28,7 @@ pub(crate) struct CoordinatorConnector {
     forwarding: ChannelPool,
     configured: Vec<String>,
     message_limit: usize,
-    state: Mutex<KnownAddresses>,
+    state: Mutex<CoordinatorAddresses>,
     /// The leader's `heartbeat.timeout`.
     heartbeat_timeout_ms: AtomicU64,
 }
@@ -110,7 +110,7 @@ impl CoordinatorConnector {
         Ok(ClientClient::new(channels.shared(address)?).max_decoding_message_size(self.message_limit))
     }
 
-    fn locked<R>(&self, use_state: impl FnOnce(&mut KnownAddresses) -> R) -> R {
+    fn locked<R>(&self, use_state: impl FnOnce(&mut CoordinatorAddresses) -> R) -> R {
         use_state(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

@@ -20,7 +20,7 @@ use tracing::{debug, warn};
 use super::agent_loop::{AgentMessage, DataConnectionDecision};
 use super::executor::Connection;
 use super::gate::AccessGate;
-use super::metrics::{Metrics, RefusalReason};
+use super::metrics::{ConnectionRefusalReason, Metrics};
 use super::{frame, relay};
 use crate::engine::Handshake;
 
@@ -56,7 +56,7 @@ async fn serve(
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no handshake within {HANDSHAKE_TIMEOUT:?}"),
     };
-    metrics.refuse_connection(RefusalReason::NoHandshake);
+    metrics.refuse_connection(ConnectionRefusalReason::NoHandshake);
     debug!("cannot receive data connection: {error}");
 }
 
@@ -80,7 +80,7 @@ async fn receive(
     }
     let version = handshake.protocol_version;
     if version != DATA_PROTOCOL_VERSION {
-        metrics.refuse_connection(RefusalReason::Version);
+        metrics.refuse_connection(ConnectionRefusalReason::Version);
         let here = DATA_PROTOCOL_VERSION;
         let reason = format!("the peer uses protocol version {version}, but this release uses {here}");
         warn!("refused a data connection: {reason}");
@@ -89,7 +89,7 @@ async fn receive(
     match rule(&handshake, inbox).await {
         DataConnectionDecision::NotYet => last_words(socket, Answer::NotYet, "the executor is not there yet").await,
         DataConnectionDecision::Refused(reason) => {
-            metrics.refuse_connection(RefusalReason::Misled);
+            metrics.refuse_connection(ConnectionRefusalReason::Misled);
             warn!("refused a data connection: {reason}");
             last_words(socket, Answer::Refused, &reason).await
         }

@@ -29,7 +29,7 @@ pub(crate) struct EventObserver {
 }
 
 /// Data captured from an event before the agent consumes it.
-pub(crate) enum CapturedEventData {
+pub(crate) enum EventLogFields {
     Welcome(LoggedLeaderCommand),
     Command(LoggedLeaderCommand, Vec<Written>),
     Checkpoint(CheckpointReport),
@@ -43,13 +43,13 @@ impl EventObserver {
     }
 
     /// Captures an event for [`after`](Self::after). Returns `None` if there is nothing to log.
-    pub(crate) fn before(&mut self, event: &Event) -> Option<CapturedEventData> {
+    pub(crate) fn before(&mut self, event: &Event) -> Option<EventLogFields> {
         if !self.events.is_on() {
             return None;
         }
         match event {
             Event::Welcomed { epoch, task_manager, .. } => {
-                Some(CapturedEventData::Welcome(self.call("welcome", *epoch, *task_manager, None, None)))
+                Some(EventLogFields::Welcome(self.call("welcome", *epoch, *task_manager, None, None)))
             }
             Event::Commanded(FencedCommand { epoch, task_manager, command }) => {
                 let (kind, job, attempt) = describe(command);
@@ -58,15 +58,15 @@ impl EventObserver {
                     call.ckpt = Some(command.checkpoint.0);
                 }
                 self.learn(command);
-                Some(CapturedEventData::Command(call, restores(command)))
+                Some(EventLogFields::Command(call, restores(command)))
             }
             Event::ExecutorSent { message, .. } => match message {
                 ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)) => {
-                    Some(CapturedEventData::Checkpoint(report.clone()))
+                    Some(EventLogFields::Checkpoint(report.clone()))
                 }
                 ExecutorMessage::Task(ExecutorEvent::Attempt { .. })
                 | ExecutorMessage::Refused(_)
-                | ExecutorMessage::Finalized { .. } => Some(CapturedEventData::Other),
+                | ExecutorMessage::Finalized { .. } => Some(EventLogFields::Other),
                 ExecutorMessage::Ready(_) | ExecutorMessage::Progress(_) => None,
             },
             Event::CollectedStored { .. }
@@ -75,15 +75,15 @@ impl EventObserver {
             | Event::ExecutorExited { .. }
             | Event::ArtifactFailed { .. }
             | Event::Shutdown
-            | Event::Tick => Some(CapturedEventData::Other),
+            | Event::Tick => Some(EventLogFields::Other),
             Event::SessionLost | Event::ArtifactReady { .. } | Event::ExecutorStarted { .. } => None,
         }
     }
 
     /// Logs the outcome of an event.
-    pub(crate) fn after(&mut self, seen: CapturedEventData, actions: &[Action], agent: &Agent) {
+    pub(crate) fn after(&mut self, seen: EventLogFields, actions: &[Action], agent: &Agent) {
         match seen {
-            CapturedEventData::Welcome(call) => {
+            EventLogFields::Welcome(call) => {
                 let term = call.term;
                 self.judge(call, actions, agent.fence());
                 if agent.connected() && agent.fence() == term {
@@ -91,13 +91,13 @@ impl EventObserver {
                     self.events.write(|| Written::TmRegister { leader_term: term, task_manager });
                 }
             }
-            CapturedEventData::Command(call, restores) => {
+            EventLogFields::Command(call, restores) => {
                 if self.judge(call, actions, agent.fence()) {
                     restores.into_iter().for_each(|restore| self.events.write(|| restore));
                 }
             }
-            CapturedEventData::Checkpoint(report) => self.checkpoint(report),
-            CapturedEventData::Other => {}
+            EventLogFields::Checkpoint(report) => self.checkpoint(report),
+            EventLogFields::Other => {}
         }
         self.compare(agent);
     }

@@ -9,7 +9,7 @@ use tidemill_model::protocol::TaskManagerMessage;
 use tidemill_model::status::ExecutorFigures;
 use tidemill_proto::pb;
 
-use super::agent_loop::Status;
+use super::agent_loop::AgentStatus;
 
 /// Room for figures in one heartbeat: half of the least `rpc.max-message-size`. A larger message would end the session.
 const FIGURES_BYTES_MAX: usize = 1 << 20;
@@ -37,7 +37,7 @@ fn fitted(mut figures: Vec<Arc<ExecutorFigures>>) -> (usize, Vec<Arc<ExecutorFig
 }
 
 impl HeartbeatBuilder {
-    pub(super) fn next(&mut self, status: &Status) -> pb::TaskManagerMessage {
+    pub(super) fn next(&mut self, status: &AgentStatus) -> pb::TaskManagerMessage {
         self.sequence += 1;
         let mut jobs: Vec<_> = status.progress().into_iter().collect();
         self.sent.retain(|job, _| jobs.binary_search_by_key(job, |(job, _)| *job).is_ok());

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tonic::body::Body;
 use tower::ServiceExt;
 
-use super::agent_loop::Status;
+use super::agent_loop::AgentStatus;
 use super::gate::AccessGate;
 use super::metrics::Metrics;
 
@@ -21,7 +21,7 @@ use super::metrics::Metrics;
 struct HttpState {
     guard: SecurityContext,
     metrics: Arc<Metrics>,
-    status: watch::Receiver<Status>,
+    status: watch::Receiver<AgentStatus>,
     /// The leader's reason for avoiding this task manager; `None`: not avoided.
     avoided: watch::Receiver<Option<String>>,
 }
@@ -31,7 +31,7 @@ pub(crate) async fn run(
     listener: TcpListener,
     gate: AccessGate,
     metrics: Arc<Metrics>,
-    status: watch::Receiver<Status>,
+    status: watch::Receiver<AgentStatus>,
     avoided: watch::Receiver<Option<String>>,
 ) {
     let router = Router::new()

@@ -6,7 +6,7 @@ use tidemill_metrics::{Labels, MetricsPage, job_labels, shortened};
 use tidemill_model::id::{JobId, JobVertexId};
 use tidemill_model::status::{MetricValue, ProcessFigures, SubtaskFigures, UserMetric, VertexFigures};
 
-use super::agent_loop::Status;
+use super::agent_loop::AgentStatus;
 
 type Figure = (&'static str, &'static str, fn(&VertexFigures) -> Option<f64>);
 
@@ -31,7 +31,7 @@ const FLINK: [Figure; 12] = [
 ];
 
 /// Sums up the running subtasks by vertex, or each alone.
-fn series(status: &Status, name: &str, by_subtask: bool) -> Vec<(Labels, VertexFigures)> {
+fn series(status: &AgentStatus, name: &str, by_subtask: bool) -> Vec<(Labels, VertexFigures)> {
     let mut groups: BTreeMap<Series, (Labels, BTreeMap<u32, &SubtaskFigures>)> = BTreeMap::new();
     // Generations come in ascending order, so a subtask's newest attempt replaces the others.
     for overview in status.generations.iter().filter(|overview| overview.process_id.is_some()) {
@@ -56,7 +56,7 @@ fn series(status: &Status, name: &str, by_subtask: bool) -> Vec<(Labels, VertexF
 }
 
 /// Adds the figures without a name in Flink to `own`, and returns the page of the others.
-pub(super) fn register(own: &mut MetricsPage, status: &Status, name: &str, by_subtask: bool) -> MetricsPage {
+pub(super) fn register(own: &mut MetricsPage, status: &AgentStatus, name: &str, by_subtask: bool) -> MetricsPage {
     let series = series(status, name, by_subtask);
     let values = |figure: fn(&VertexFigures) -> Option<f64>| {
         series.iter().filter_map(move |(labels, figures)| Some((labels.clone(), figure(figures)?)))
@@ -72,7 +72,7 @@ pub(super) fn register(own: &mut MetricsPage, status: &Status, name: &str, by_su
     flink
 }
 
-fn register_executors(page: &mut MetricsPage, status: &Status) {
+fn register_executors(page: &mut MetricsPage, status: &AgentStatus) {
     let values = |figure: fn(&ProcessFigures) -> u64| {
         let running = status.generations.iter().filter(|overview| overview.process_id.is_some());
         running.filter_map(move |overview| {

@@ -22,7 +22,7 @@ use tracing::warn;
 
 use super::log_files::{LogFiles, LogWriter};
 use super::spawn::{TaskKind, spawn};
-use crate::engine::{AttemptGroupId, LogLimits, RetainedLogFiles};
+use crate::engine::{ExecutorGenerationId, LogLimits, RetainedLogFiles};
 
 /// Interval between scans for expired logs.
 const LOOK: Duration = Duration::from_secs(600);
@@ -40,7 +40,7 @@ pub(crate) struct JobLogStore {
     stream_bytes: u64,
     limits: LogLimits,
     /// Number of writing processes per generation.
-    open: Mutex<BTreeMap<AttemptGroupId, u32>>,
+    open: Mutex<BTreeMap<ExecutorGenerationId, u32>>,
     closed: Notify,
 }
 
@@ -55,7 +55,7 @@ impl JobLogStore {
     }
 
     /// Opens the logs for a new process. The returned value protects them from deletion.
-    pub(crate) fn open(self: &Arc<Self>, generation: AttemptGroupId) -> Arc<ProcessLogs> {
+    pub(crate) fn open(self: &Arc<Self>, generation: ExecutorGenerationId) -> Arc<ProcessLogs> {
         *self.opened().entry(generation).or_default() += 1;
         Arc::new(ProcessLogs { logs: Arc::clone(self), generation })
     }
@@ -67,7 +67,7 @@ impl JobLogStore {
         let mut logs = Vec::new();
         for attempt in attempts.into_iter().take(LISTED_ATTEMPTS).map(AttemptNumber) {
             for stream in LogStream::ALL {
-                let (start, end) = self.files(AttemptGroupId { job, attempt }, stream).extent()?;
+                let (start, end) = self.files(ExecutorGenerationId { job, attempt }, stream).extent()?;
                 if start < end {
                     logs.push(JobLog { attempt, stream, start, end });
                 }
@@ -79,7 +79,7 @@ impl JobLogStore {
     /// Reads a log as [`LogFiles::read`] does.
     pub(crate) fn read(&self, job: JobId, place: LogPlace, limit: u64) -> io::Result<(u64, Vec<u8>)> {
         let LogPlace { attempt, stream, offset } = place;
-        self.files(AttemptGroupId { job, attempt }, stream).read(offset, limit)
+        self.files(ExecutorGenerationId { job, attempt }, stream).read(offset, limit)
     }
 
     /// Enforces the retention limits periodically and whenever a log is closed.
@@ -100,7 +100,7 @@ impl JobLogStore {
     fn tidy(&self) -> io::Result<()> {
         // Hold the lock throughout, so that a concurrently opened log is not deleted.
         let open = self.opened();
-        for AttemptGroupId { job, attempt } in self.limits.surplus(self.kept(&open)?) {
+        for ExecutorGenerationId { job, attempt } in self.limits.surplus(self.kept(&open)?) {
             let folder = self.folder.join(job.to_string());
             fs::remove_dir_all(folder.join(attempt.to_string()))?;
             if !open.keys().any(|generation| generation.job == job) {
@@ -111,11 +111,11 @@ impl JobLogStore {
         Ok(())
     }
 
-    fn kept(&self, open: &BTreeMap<AttemptGroupId, u32>) -> io::Result<Vec<RetainedLogFiles>> {
+    fn kept(&self, open: &BTreeMap<ExecutorGenerationId, u32>) -> io::Result<Vec<RetainedLogFiles>> {
         let mut kept = Vec::new();
         for job in named::<JobId>(&self.folder)? {
             for attempt in named(&self.folder.join(job.to_string()))?.into_iter().map(AttemptNumber) {
-                let generation = AttemptGroupId { job, attempt };
+                let generation = ExecutorGenerationId { job, attempt };
                 let (size_bytes, age) = size_and_age(&self.generation_folder(generation))?;
                 kept.push(RetainedLogFiles { generation, size_bytes, age, open: open.contains_key(&generation) });
             }
@@ -123,15 +123,15 @@ impl JobLogStore {
         Ok(kept)
     }
 
-    fn generation_folder(&self, AttemptGroupId { job, attempt }: AttemptGroupId) -> PathBuf {
+    fn generation_folder(&self, ExecutorGenerationId { job, attempt }: ExecutorGenerationId) -> PathBuf {
         self.folder.join(job.to_string()).join(attempt.to_string())
     }
 
-    fn files(&self, generation: AttemptGroupId, stream: LogStream) -> LogFiles {
+    fn files(&self, generation: ExecutorGenerationId, stream: LogStream) -> LogFiles {
         LogFiles::new(self.generation_folder(generation), stream)
     }
 
-    fn opened(&self) -> MutexGuard<'_, BTreeMap<AttemptGroupId, u32>> {
+    fn opened(&self) -> MutexGuard<'_, BTreeMap<ExecutorGenerationId, u32>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -169,7 +169,7 @@ fn size_and_age(folder: &Path) -> io::Result<(u64, Duration)> {
 #[derive(Debug)]
 pub(crate) struct ProcessLogs {
     logs: Arc<JobLogStore>,
-    generation: AttemptGroupId,
+    generation: ExecutorGenerationId,
 }
 
 impl ProcessLogs {
@@ -244,7 +244,7 @@ mod tests {
     }
 
     fn write(logs: &Arc<JobLogStore>, attempt: u32, text: &str) -> Arc<ProcessLogs> {
-        let open = logs.open(AttemptGroupId { job: JOB, attempt: AttemptNumber(attempt) });
+        let open = logs.open(ExecutorGenerationId { job: JOB, attempt: AttemptNumber(attempt) });
         LogWriter::new(open.files(LogStream::Stdout), 1 << 20).write(text.as_bytes());
         open
     }

@@ -9,11 +9,10 @@ use tidemill_model::execution::FailureKind;
 use tidemill_model::id::JobId;
 use tidemill_security::SecurityContext;
 
-use super::agent_loop::Status;
+use super::agent_loop::AgentStatus;
 
-/// Reason for refusing a data connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RefusalReason {
+pub(crate) enum ConnectionRefusalReason {
     /// The handshake was malformed or timed out.
     NoHandshake,
     /// The peer uses another protocol version.
@@ -22,7 +21,7 @@ pub(crate) enum RefusalReason {
     Misled,
 }
 
-impl RefusalReason {
+impl ConnectionRefusalReason {
     fn label(self) -> &'static str {
         match self {
             Self::NoHandshake => "no handshake",
@@ -33,7 +32,8 @@ impl RefusalReason {
 }
 
 /// All label values start at 0. Otherwise, an alert on an increase would miss the first occurrence.
-const REASONS: [RefusalReason; 3] = [RefusalReason::NoHandshake, RefusalReason::Version, RefusalReason::Misled];
+const REASONS: [ConnectionRefusalReason; 3] =
+    [ConnectionRefusalReason::NoHandshake, ConnectionRefusalReason::Version, ConnectionRefusalReason::Misled];
 const KINDS: [FailureKind; 9] = [
     FailureKind::Panic,
     FailureKind::InvalidInput,
@@ -87,7 +87,7 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn refuse_connection(&self, reason: RefusalReason) {
+    pub(crate) fn refuse_connection(&self, reason: ConnectionRefusalReason) {
         self.refused_connections.get_or_create(&by_reason(reason)).increase();
     }
 
@@ -97,7 +97,7 @@ impl Metrics {
     }
 
     /// Renders the `/metrics` page.
-    pub(crate) fn render(&self, status: &Status, guard: &SecurityContext) -> String {
+    pub(crate) fn render(&self, status: &AgentStatus, guard: &SecurityContext) -> String {
         let mut page = MetricsPage::new("tidemill_taskmanager");
         let executors = status.generations.iter().filter(|generation| generation.process_id.is_some()).count();
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
@@ -134,7 +134,7 @@ impl Metrics {
 }
 
 /// Adds the record counts. Each executor counts from 0, so the totals are labelled by attempt.
-fn register_records(page: &mut MetricsPage, status: &Status) {
+fn register_records(page: &mut MetricsPage, status: &AgentStatus) {
     let by_job = |job: JobId| vec![("job_id", job.to_string())];
     let attempts: BTreeMap<Labels, _> = status
         .generations
@@ -158,7 +158,7 @@ fn register_records(page: &mut MetricsPage, status: &Status) {
     page.gauges("job_outage", "1 while a source or sink of the job waits for another system", outages);
 }
 
-fn by_reason(reason: RefusalReason) -> Labels {
+fn by_reason(reason: ConnectionRefusalReason) -> Labels {
     vec![("reason", reason.label().to_owned())]
 }
 
@@ -169,7 +169,7 @@ fn by_kind(kind: FailureKind) -> Labels {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{AttemptGroupId, AttemptGroupOverview};
+    use crate::engine::{ExecutorGenerationId, ExecutorGenerationStatus};
     use tidemill_model::id::{AttemptNumber, JobId};
     use tidemill_model::job::{JobSpec, Program};
     use tidemill_model::protocol::Progress;
@@ -178,11 +178,11 @@ mod tests {
     fn the_metrics_show_slots_executors_and_each_jobs_records() {
         let metrics = Metrics::new("w1".to_owned(), false, 4, Path::new("/"));
         metrics.heartbeats.increase();
-        metrics.refuse_connection(RefusalReason::Version);
+        metrics.refuse_connection(ConnectionRefusalReason::Version);
         metrics.fail_attempt(FailureKind::ConnectionLost);
         let progress = Progress { records_in: 7, records_out: 5, ..Progress::default() };
-        let generation = |attempt| AttemptGroupOverview {
-            generation: AttemptGroupId { job: JobId(uuid::Uuid::nil()), attempt: AttemptNumber(attempt) },
+        let generation = |attempt| ExecutorGenerationStatus {
+            generation: ExecutorGenerationId { job: JobId(uuid::Uuid::nil()), attempt: AttemptNumber(attempt) },
             spec: std::sync::Arc::new(JobSpec {
                 id: JobId(uuid::Uuid::nil()),
                 name: "job".to_owned(),
@@ -194,7 +194,7 @@ mod tests {
             process_id: Some(1),
         };
         let generations = vec![generation(0), generation(3)];
-        let status = Status { slots_used: 2, generations, ..Status::default() };
+        let status = AgentStatus { slots_used: 2, generations, ..AgentStatus::default() };
         let text = metrics.render(&status, &SecurityContext::default());
         for line in [
             "tidemill_taskmanager_slots 4",

@@ -35,9 +35,9 @@ use super::logs::{JobLogStore, ProcessLogs};
 use super::masking::SecretMasker;
 use super::secrets::Secrets;
 use super::spawn::PanicGuard;
-use super::usage_watch::{Limits, ResourceMonitor};
+use super::usage_watch::{ResourceLimits, ResourceMonitor};
 use super::{confinement, frame, process_tree};
-use crate::engine::{AttemptGroupId, ExecutorExit, ExecutorStart, ExitStatus};
+use crate::engine::{ExecutorExit, ExecutorGenerationId, ExecutorStart, ExitStatus};
 
 /// The first bytes on descriptor 3: they tell a program that it is an executor.
 pub(crate) const MAGIC: &[u8] = b"TIDEMILL-EXECUTOR-1\n";
@@ -151,7 +151,7 @@ fn serve(
     settings: &ExecutorSettings,
 ) {
     for SpawnRequest { start, fetched, reply } in inbox {
-        let logs = logs.open(AttemptGroupId { job: start.spec.id, attempt: start.attempt });
+        let logs = logs.open(ExecutorGenerationId { job: start.spec.id, attempt: start.attempt });
         if let Err(Ok(mut orphan)) = reply.send(spawn(&start, directory, logs, task_manager, settings, fetched)) {
             // The requesting task is gone, so the process would run unsupervised.
             orphan.process.kill();
@@ -203,7 +203,8 @@ fn spawn(
     let child_lifeline = OwnedFd::from(child_lifeline);
     let mut command = command(program, directory);
     let folders = (Path::new(&program.working_directory), folder.as_path());
-    let limits = Limits { memory_bytes: start.memory_limit.map(|limit| limit.bytes), threads: settings.threads_max };
+    let limits =
+        ResourceLimits { memory_bytes: start.memory_limit.map(|limit| limit.bytes), threads: settings.threads_max };
     let tag = start.executor.0;
     let name = format!("{}-{tag}", start.spec.id);
     let group = settings.delegated.as_ref().map(|delegated| delegated.create(&name, limits));
@@ -344,7 +345,7 @@ pub(crate) struct Process {
     pid: Pid,
     pidfd: OwnedFd,
     logs: Arc<ProcessLogs>,
-    limits: Limits,
+    limits: ResourceLimits,
     /// `None` if no control group is delegated.
     group: Option<ExecutorCgroup>,
     _lifeline: io::PipeWriter,
@@ -354,7 +355,7 @@ impl Process {
     fn new(
         mut child: Child,
         logs: Arc<ProcessLogs>,
-        limits: Limits,
+        limits: ResourceLimits,
         lifeline: io::PipeWriter,
         group: Option<ExecutorCgroup>,
     ) -> io::Result<Self> {

@@ -25,7 +25,7 @@ use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
 use super::absence::LeaderlessPeriod;
-use super::agent_loop::{AgentMessage, SessionHandle, Status};
+use super::agent_loop::{AgentMessage, AgentStatus, SessionHandle};
 use super::backoff::pause;
 use super::coordinators::CoordinatorConnector;
 use super::heartbeats::HeartbeatBuilder;
@@ -63,7 +63,7 @@ pub(crate) struct LeaderConnector {
     /// Template for `Hello`. Each session fills in the fence and the cluster.
     pub(crate) hello: TaskManagerHello,
     pub(crate) installation: pb::Installation,
-    pub(crate) status: watch::Receiver<Status>,
+    pub(crate) status: watch::Receiver<AgentStatus>,
     pub(crate) inbox: mpsc::Sender<AgentMessage>,
     pub(crate) metrics: Arc<Metrics>,
     /// The leader's reason for avoiding this task manager; `None`: not avoided.

@@ -30,7 +30,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
-use super::agent_loop::{AgentChannels, AgentLoop, Status};
+use super::agent_loop::{AgentChannels, AgentLoop, AgentStatus};
 use super::control_groups::DelegatedCgroup;
 use super::coordinators::CoordinatorConnector;
 use super::directory::{self, LocalStateRetention, LockedDirectory};
@@ -241,7 +241,7 @@ impl TaskManager {
         let hello = self.hello();
         let installation = self.installation();
         let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);
-        let (status_sender, status) = watch::channel(Status::default());
+        let (status_sender, status) = watch::channel(AgentStatus::default());
         let metrics = Arc::new(Metrics::new(
             self.name.0.clone(),
             self.metrics_by_subtask,

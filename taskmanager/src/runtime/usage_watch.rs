@@ -20,19 +20,19 @@ const STOPPED_MAX: u32 = 50;
 
 /// In each field, `None` means no limit.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct ResourceLimits {
     pub(super) memory_bytes: Option<u64>,
     pub(super) threads: Option<u64>,
 }
 
 pub(super) struct ResourceMonitor {
     executor: u32,
-    limits: Limits,
+    limits: ResourceLimits,
     peak_bytes: u64,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Usage {
+struct ResourceUsage {
     /// Resident and swapped memory, without mapped files.
     resident_bytes: u64,
     /// The executor's private, writable mappings, which its own `RLIMIT_DATA` limits.
@@ -40,7 +40,7 @@ struct Usage {
     threads: u64,
 }
 
-impl Usage {
+impl ResourceUsage {
     /// Sums `/proc/PID/status` of the executor and its descendants.
     fn of(statuses: &[String]) -> Self {
         let number = |status: &str, name| field(status, name).unwrap_or_default();
@@ -62,7 +62,7 @@ impl Usage {
 }
 
 impl ResourceMonitor {
-    pub(super) fn new(executor: u32, limits: Limits) -> Self {
+    pub(super) fn new(executor: u32, limits: ResourceLimits) -> Self {
         Self { executor, limits, peak_bytes: 0 }
     }
 
@@ -90,7 +90,7 @@ impl ResourceMonitor {
             if stopped >= STOPPED_MAX {
                 return Some(format!("a stop signal had suspended the process for {:?}", INTERVAL * STOPPED_MAX));
             }
-            let Usage { mut resident_bytes, data_bytes, threads } = Usage::of(&statuses);
+            let ResourceUsage { mut resident_bytes, data_bytes, threads } = ResourceUsage::of(&statuses);
             // The exact figure is slow to read, so it only confirms a sum that matters.
             if processes.len() > 1 && self.limits.memory_bytes.is_some_and(|limit| resident_bytes > limit / 10 * 9) {
                 resident_bytes = proportional_bytes(&processes).unwrap_or(resident_bytes);
@@ -150,13 +150,17 @@ mod tests {
         };
         let tree =
             [status(5, 1, 90, 10), status(6, 5, 90, 10), status(7, 5, 80, 100), status(8, 5, 80, 100), String::new()];
-        assert_eq!(Usage::of(&tree), Usage { resident_bytes: 213 << 10, data_bytes: 9 << 10, threads: 8 });
+        assert_eq!(
+            ResourceUsage::of(&tree),
+            ResourceUsage { resident_bytes: 213 << 10, data_bytes: 9 << 10, threads: 8 }
+        );
     }
 
     #[tokio::test]
     async fn executor_suspended_by_sigstop_is_detected() {
         let mut child = std::process::Command::new("sh").args(["-c", "kill -STOP $$"]).spawn().unwrap();
-        let reason = ResourceMonitor::new(child.id(), Limits { memory_bytes: None, threads: None }).excess().await;
+        let reason =
+            ResourceMonitor::new(child.id(), ResourceLimits { memory_bytes: None, threads: None }).excess().await;
         child.kill().and_then(|()| child.wait()).unwrap();
         assert_eq!(reason.as_deref(), Some("a stop signal had suspended the process for 10s"));
     }

@@ -36,7 +36,7 @@ pub(super) use self::participants::CheckpointParticipants;
 use self::pending::PendingCheckpoint;
 pub(super) use self::request::CheckpointRequest;
 use self::savepoint::SavepointRequestState;
-use crate::engine::replicated::{Checkpoints, CommandBody, Response};
+use crate::engine::replicated::{CommandBody, JobCheckpointState, Response};
 
 /// Number of ids reserved per log entry.
 const RESERVED_AT_ONCE: u64 = 64;
@@ -218,7 +218,7 @@ impl CheckpointCoordinator {
     }
 
     /// Discards all pending checkpoints and notifications after the job has ended.
-    pub(super) fn abandon(&mut self, replicated: &Checkpoints) {
+    pub(super) fn abandon(&mut self, replicated: &JobCheckpointState) {
         for (id, pending) in std::mem::take(&mut self.pending) {
             if pending.is_described() {
                 self.cleaning.undescribe(id);
@@ -300,7 +300,7 @@ impl CheckpointCoordinator {
 
     /// Tells whether `drive` needs the participants, of which `finished` have finished. This runs for every subtask's
     /// message. Most messages change nothing and must not cost a scan of all subtasks.
-    pub(super) fn asks_for_participants(&self, now: Instant, replicated: &Checkpoints, finished: usize) -> bool {
+    pub(super) fn asks_for_participants(&self, now: Instant, replicated: &JobCheckpointState, finished: usize) -> bool {
         let completed = |pending: &PendingCheckpoint| !pending.proposed && pending.missing_count() <= finished;
         let told = |notification: &CompletionNotification| {
             replicated.latest() <= Some(notification.id)
@@ -314,7 +314,7 @@ impl CheckpointCoordinator {
     pub(super) fn drive(
         &mut self,
         now: Instant,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         participants: Option<&CheckpointParticipants>,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
@@ -331,7 +331,7 @@ impl CheckpointCoordinator {
     fn settle_inherited(
         &mut self,
         now: Instant,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         participants: &CheckpointParticipants,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
@@ -351,7 +351,7 @@ impl CheckpointCoordinator {
     /// Announces the latest completion. Each leader repeats this until all participants have confirmed it.
     fn make_known(
         &mut self,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         participants: &CheckpointParticipants,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
@@ -381,7 +381,7 @@ impl CheckpointCoordinator {
     fn trigger(
         &mut self,
         now: Instant,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         participants: &CheckpointParticipants,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
@@ -398,7 +398,7 @@ impl CheckpointCoordinator {
     /// Takes the next id that this leader may use. If none is left, requests a reservation and returns `None`.
     pub(super) fn next_id(
         &mut self,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         wishes: &mut Vec<CheckpointRequest>,
     ) -> Option<CheckpointId> {
         self.ids.start = self.ids.start.max(replicated.min_completable.0);

@@ -38,8 +38,8 @@ pub use event::{
 use self::attempts::AttemptTracker;
 use self::committing::CommitProgress;
 use self::ending::TeardownProgress;
-pub use self::folders::MarkerFiles;
 use self::folders::SharedFolderCheck;
+pub use self::folders::SharedFolderMarkers;
 use self::hosts::JobTaskManagers;
 use self::reconciliation::ReconciliationProgress;
 use self::scheduling::JobSlots;

@@ -36,15 +36,15 @@ pub enum SlotPlacement {
 
 /// A pending request. `former` lists the last task manager of each slot's subtasks, in grant order.
 #[derive(Debug, Clone)]
-struct WaitingRequest {
-    asking: Allocation,
+struct PendingSlotRequest {
+    asking: SlotRequester,
     requirements: SlotRequirements,
     former: Vec<Option<TaskManagerId>>,
 }
 
 /// The job and request that hold a slot or wait for slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Allocation {
+struct SlotRequester {
     job: JobId,
     request: SlotRequestId,
 }
@@ -63,9 +63,9 @@ pub struct SlotPool {
     /// Task managers that could not reach each other, in both orders, with the job that found it.
     cuts: BTreeSet<(JobId, TaskManagerId, TaskManagerId)>,
     /// May name slots of task managers that have not registered with this leader yet.
-    allocated: BTreeMap<SlotId, Allocation>,
+    allocated: BTreeMap<SlotId, SlotRequester>,
     /// Requests for additional slots. Invariant: at most one per job.
-    waiting: VecDeque<WaitingRequest>,
+    waiting: VecDeque<PendingSlotRequest>,
     /// Number of requests at the end of `waiting` that have not been tried since slots last became free.
     untried: usize,
 }
@@ -77,7 +77,7 @@ impl SlotPool {
 
     /// Records an allocation from the replicated schedule.
     pub fn adopt(&mut self, slot: SlotId, job: JobId) {
-        self.allocated.insert(slot, Allocation { job, request: SlotRequestId::default() });
+        self.allocated.insert(slot, SlotRequester { job, request: SlotRequestId::default() });
     }
 
     pub fn offer(&mut self, task_manager: TaskManagerId, count: u32) {
@@ -152,7 +152,7 @@ impl SlotPool {
         if requirements.total() == 0 {
             return;
         }
-        self.waiting.push_back(WaitingRequest { asking: Allocation { job, request }, requirements, former });
+        self.waiting.push_back(PendingSlotRequest { asking: SlotRequester { job, request }, requirements, former });
         // A repeated request may have replaced an untried request.
         self.untried = (self.untried + 1).min(self.waiting.len());
     }
@@ -160,7 +160,7 @@ impl SlotPool {
     /// Discards a restarted job master's pending request. Returns the job's slots, each with the request that obtained
     /// it, and the last known request id.
     pub fn begin_again(&mut self, job: JobId) -> (BTreeMap<SlotId, SlotRequestId>, SlotRequestId) {
-        let own = |holder: &Allocation| (holder.job == job).then_some(holder.request);
+        let own = |holder: &SlotRequester| (holder.job == job).then_some(holder.request);
         let held = self.allocated.iter().filter_map(|(&slot, holder)| Some((slot, own(holder)?)));
         let held: BTreeMap<SlotId, SlotRequestId> = held.collect();
         let waited = self.waiting.iter().filter_map(|waiting| own(&waiting.asking));
@@ -175,7 +175,7 @@ impl SlotPool {
     pub fn give_back(&mut self, job: JobId, slots: &BTreeMap<SlotId, SlotRequestId>) {
         let held = self.allocated.len();
         let returned =
-            |slot: &SlotId, holder: &Allocation| holder.job == job && slots.get(slot) == Some(&holder.request);
+            |slot: &SlotId, holder: &SlotRequester| holder.job == job && slots.get(slot) == Some(&holder.request);
         self.allocated.retain(|slot, holder| !returned(slot, holder));
         if held != self.allocated.len() {
             self.untried = self.waiting.len();

@@ -13,7 +13,7 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Timestamp;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Checkpoints {
+pub struct JobCheckpointState {
     /// Highest id that any leader may have used. Invariant: never decreases, so no id is used twice.
     pub reserved: CheckpointId,
     /// Lower ids are void, because participating attempts were replaced. Invariant: never decreases.
@@ -59,7 +59,7 @@ pub(super) struct CheckpointCompletion {
     pub(super) retained: u32,
 }
 
-impl Checkpoints {
+impl JobCheckpointState {
     /// Returns the newest completed checkpoint, which a restore uses (guarantee `last-completed`).
     pub fn latest(&self) -> Option<CheckpointId> {
         self.completed.last_key_value().map(|(&id, _)| id)

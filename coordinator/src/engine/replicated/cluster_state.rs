@@ -14,7 +14,7 @@ use tidemill_model::time::Timestamp;
 
 use super::chaos::ChaosState;
 use super::command::{Command, CommandBody, Response};
-use super::job_keys::{JobKey, JobKeys};
+use super::job_keys::{IdempotencyKey, IdempotencyKeys};
 use super::job_state::JobState;
 use super::operations::Operations;
 use super::security::{SecurityCommand, SecurityState};
@@ -83,7 +83,7 @@ pub struct ClusterState {
     pub operations: Operations,
     /// The codec stores them last, as format version 5, if there are any.
     #[serde(skip)]
-    pub job_keys: JobKeys,
+    pub job_keys: IdempotencyKeys,
 }
 
 impl ClusterState {
@@ -170,7 +170,7 @@ impl ClusterState {
     }
 
     /// Answers `Done` if the key has a job already.
-    fn submit_keyed(&mut self, spec: &JobSpec, key: &JobKey) -> Response {
+    fn submit_keyed(&mut self, spec: &JobSpec, key: &IdempotencyKey) -> Response {
         let response = match self.job_keys.find(key) {
             Err(reason) => Response::Rejected(reason),
             Ok(Some(_)) => Response::Done,

@@ -16,7 +16,7 @@ use tidemill_model::time::Timestamp;
 
 use super::chaos::{ChaosAnswer, ChaosCommand};
 use super::checkpoints::Garbage;
-use super::job_keys::JobKey;
+use super::job_keys::IdempotencyKey;
 use super::operations::OperationCommand;
 use super::security::{RequestOrigin, SecurityCommand};
 
@@ -169,7 +169,7 @@ pub enum CommandBody {
     /// Submits a job unless its key has one. Format version 5.
     SubmitKeyedJob {
         spec: Box<JobSpec>,
-        key: JobKey,
+        key: IdempotencyKey,
     },
 }
 

@@ -9,14 +9,14 @@ use tidemill_model::security::Digest;
 const ENDED_KEPT: usize = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobKey {
+pub struct IdempotencyKey {
     pub name: String,
     /// Identifies the program and its arguments.
     pub digest: Digest,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobKeyEntry {
+pub struct IdempotencyKeyEntry {
     pub job: JobId,
     digest: Digest,
     /// Name of the final status; `None` until the job has ended.
@@ -24,19 +24,19 @@ pub struct JobKeyEntry {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct JobKeys {
-    by_name: BTreeMap<String, JobKeyEntry>,
+pub struct IdempotencyKeys {
+    by_name: BTreeMap<String, IdempotencyKeyEntry>,
     /// The keys of ended jobs, oldest first.
     ended: VecDeque<String>,
 }
 
-impl JobKeys {
+impl IdempotencyKeys {
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
     /// Returns the key's job, or `None` for an unused key. An error is the reason for the caller.
-    pub fn find(&self, key: &JobKey) -> Result<Option<&JobKeyEntry>, String> {
+    pub fn find(&self, key: &IdempotencyKey) -> Result<Option<&IdempotencyKeyEntry>, String> {
         match self.by_name.get(&key.name) {
             Some(known) if known.digest != key.digest => Err(format!(
                 "the key {:?} belongs to job {}, which has another program, arguments or options; {}use a new key",
@@ -48,8 +48,8 @@ impl JobKeys {
         }
     }
 
-    pub(super) fn add(&mut self, key: &JobKey, job: JobId) {
-        self.by_name.insert(key.name.clone(), JobKeyEntry { job, digest: key.digest, ended: None });
+    pub(super) fn add(&mut self, key: &IdempotencyKey, job: JobId) {
+        self.by_name.insert(key.name.clone(), IdempotencyKeyEntry { job, digest: key.digest, ended: None });
     }
 
     pub(super) fn end(&mut self, job: JobId, status: &str) {
@@ -71,8 +71,8 @@ mod tests {
 
     #[test]
     fn oldest_idempotency_key_of_an_ended_job_is_evicted_first() {
-        let key = |number: u64| JobKey { name: format!("{:05}", 99_999 - number), digest: Digest([0; 32]) };
-        let mut keys = JobKeys::default();
+        let key = |number: u64| IdempotencyKey { name: format!("{:05}", 99_999 - number), digest: Digest([0; 32]) };
+        let mut keys = IdempotencyKeys::default();
         keys.add(&key(0), job_id(0));
         for number in (1..).take(ENDED_KEPT + 1) {
             keys.add(&key(number), job_id(number));

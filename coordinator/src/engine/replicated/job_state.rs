@@ -13,7 +13,7 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::restart::{FailureHistory, RestartDecision};
 use tidemill_model::time::Timestamp;
 
-use super::checkpoints::Checkpoints;
+use super::checkpoints::JobCheckpointState;
 use super::command::{CommandBody, Response, TerminalJobStatus};
 
 /// Maximum history length. The first entry (the submission) stays, and the oldest other entries are dropped.
@@ -45,7 +45,7 @@ pub struct JobState {
     pub pause: Duration,
     /// `None`: never scheduled.
     pub first_scheduled: Option<Timestamp>,
-    pub checkpoints: Checkpoints,
+    pub checkpoints: JobCheckpointState,
     /// Stop requested by a client, if any. The job keeps running until the stop is possible.
     pub stop: Option<StopMode>,
     /// Checkpoint at which the job was suspended, if it was. Invariant: the checkpoint is retained.
@@ -77,7 +77,7 @@ impl JobState {
             failures: FailureHistory::default(),
             pause: Duration::ZERO,
             first_scheduled: None,
-            checkpoints: Checkpoints::default(),
+            checkpoints: JobCheckpointState::default(),
             stop: None,
             suspended_at: None,
         };

@@ -10,13 +10,13 @@ mod operations;
 mod security;
 
 pub use chaos::{ChaosAnswer, ChaosCommand, ChaosState};
-pub use checkpoints::{Checkpoints, Garbage};
+pub use checkpoints::{Garbage, JobCheckpointState};
 pub use cluster_state::{BlobState, ClusterState, Takeover};
 pub use command::{Command, CommandBody, Response, TerminalJobStatus};
-pub use job_keys::{JobKey, JobKeyEntry, JobKeys};
+pub use job_keys::{IdempotencyKey, IdempotencyKeyEntry, IdempotencyKeys};
 pub use job_state::JobState;
-pub use operations::{Operation, OperationCommand, OperationKind, Operations, Outcome};
-pub use security::{EnrolledTaskManager, KeyChange, RequestOrigin, SecurityCommand, SecurityState, User};
+pub use operations::{Operation, OperationCommand, OperationKind, OperationOutcome, Operations};
+pub use security::{ClusterKeyChange, EnrolledTaskManager, RequestOrigin, SecurityCommand, SecurityState, User};
 
 #[cfg(test)]
 mod tests;

@@ -40,7 +40,7 @@ impl OperationKind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum OperationOutcome {
     Checkpoint(CheckpointId),
     /// The savepoint's checkpoint and folder.
     Savepoint(CheckpointId, String),
@@ -53,7 +53,7 @@ pub enum OperationCommand {
     /// The caller chooses the id, and may repeat the command.
     Begin { id: Uuid, kind: OperationKind },
     /// Only the first outcome counts.
-    End { id: Uuid, outcome: Outcome },
+    End { id: Uuid, outcome: OperationOutcome },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +64,7 @@ pub struct Operation {
     /// The job's newest savepoint at that time, or 0. Only a later one fulfils the operation.
     pub after: CheckpointId,
     /// `None` while the operation is pending.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<OperationOutcome>,
 }
 
 /// The pending operations and the newest ended ones, in the order of their beginning.
@@ -87,7 +87,7 @@ impl Operations {
     /// Lists the folders of a job's written savepoints.
     pub fn savepoints(&self, job: JobId) -> impl Iterator<Item = (CheckpointId, String)> {
         self.0.iter().filter(move |operation| operation.kind.job() == Some(job)).filter_map(|operation| {
-            let Some(Outcome::Savepoint(id, folder)) = &operation.outcome else { return None };
+            let Some(OperationOutcome::Savepoint(id, folder)) = &operation.outcome else { return None };
             Some((*id, folder.clone()))
         })
     }
@@ -151,7 +151,7 @@ mod tests {
         operations.apply(&command, &BTreeMap::new(), Timestamp(1))
     }
 
-    fn end(operations: &mut Operations, id: u128, outcome: Outcome) {
+    fn end(operations: &mut Operations, id: u128, outcome: OperationOutcome) {
         operations.apply(&OperationCommand::End { id: Uuid::from_u128(id), outcome }, &BTreeMap::new(), Timestamp(2));
     }
 
@@ -159,11 +159,11 @@ mod tests {
     fn operation_begin_and_end_are_idempotent() {
         let mut operations = Operations::default();
         begin(&mut operations, 1, "a");
-        end(&mut operations, 1, Outcome::Done);
+        end(&mut operations, 1, OperationOutcome::Done);
         let before = operations.clone();
         assert_eq!(begin(&mut operations, 1, "a"), Response::Done);
         assert!(matches!(begin(&mut operations, 1, "b"), Response::Rejected(_)));
-        end(&mut operations, 1, Outcome::Failed(String::new()));
+        end(&mut operations, 1, OperationOutcome::Failed(String::new()));
         assert_eq!(operations, before);
     }
 
@@ -172,11 +172,11 @@ mod tests {
         let (mut operations, kind) = (Operations::default(), OperationKind::Drain(JobId(Uuid::nil())));
         let drain = |id| OperationCommand::Begin { id: Uuid::from_u128(id), kind: kind.clone() };
         operations.apply(&drain(0), &BTreeMap::new(), Timestamp(1));
-        end(&mut operations, 0, Outcome::Done);
+        end(&mut operations, 0, OperationOutcome::Done);
         for id in 1..1100 {
             begin(&mut operations, id, "a");
             if id < 1000 {
-                end(&mut operations, id, Outcome::Done);
+                end(&mut operations, id, OperationOutcome::Done);
             }
         }
         assert!(operations.get(Uuid::nil()).is_some());
@@ -189,9 +189,9 @@ mod tests {
         begin(&mut operations, 0, "slow");
         for id in 1..1000 {
             begin(&mut operations, id, "quick");
-            end(&mut operations, id, Outcome::Done);
+            end(&mut operations, id, OperationOutcome::Done);
         }
-        end(&mut operations, 0, Outcome::Done);
+        end(&mut operations, 0, OperationOutcome::Done);
         assert_eq!((operations.0.len(), operations.0[0].id), (ENDED_KEPT, Uuid::nil()));
         let refused = (1000..1100).filter(|id| begin(&mut operations, *id, "many") != Response::Done).count();
         assert_eq!(refused, 100 - PENDING_MAX);

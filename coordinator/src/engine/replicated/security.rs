@@ -54,7 +54,7 @@ pub struct RequestOrigin {
 pub enum SecurityCommand {
     /// Replaces the keys of the preceding version. The first such command raises the format to version 2.
     SetKeys {
-        change: KeyChange,
+        change: ClusterKeyChange,
         keys: Box<Keys>,
         /// Token of a prepared cluster's user `admin`; `None` for other clusters.
         first_admin: Option<Digest>,
@@ -102,7 +102,7 @@ pub enum SecurityCommand {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeyChange {
+pub enum ClusterKeyChange {
     Secure,
     Close,
     RotateAuthority,
@@ -245,7 +245,7 @@ mod tests {
         let trust = Trust { cluster: cluster.to_owned(), authorities: vec![vec![1]] };
         let [authority_key, join_secret] = [2, 3].map(|byte| EncryptedBytes(vec![byte]));
         let keys = Keys { version, generation: 1, trust, bridges: Vec::new(), authority_key, join_secret, closed };
-        SecurityCommand::SetKeys { change: KeyChange::Secure, keys: Box::new(keys), first_admin: None }
+        SecurityCommand::SetKeys { change: ClusterKeyChange::Secure, keys: Box::new(keys), first_admin: None }
     }
 
     fn add_ann(token: u8) -> SecurityCommand {

@@ -369,7 +369,8 @@ fn savepoint_operations_are_encoded_in_format_version_4() {
 #[test]
 fn idempotency_key_admits_one_job_and_uses_format_version_5() {
     let submit = |id: u64, digest: u8| {
-        let key = super::JobKey { name: "k".to_owned(), digest: tidemill_model::security::Digest([digest; 32]) };
+        let key =
+            super::IdempotencyKey { name: "k".to_owned(), digest: tidemill_model::security::Digest([digest; 32]) };
         CommandBody::SubmitKeyedJob { spec: Box::new(spec(id)), key }
     };
     let mut log = Log::led();

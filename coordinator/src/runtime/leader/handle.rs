@@ -21,7 +21,7 @@ use crate::engine::leader::{
     TaskManagerObservation,
 };
 use crate::engine::replicated::{
-    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, JobKey, OperationCommand, RequestOrigin, Response,
+    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, IdempotencyKey, OperationCommand, RequestOrigin, Response,
     SecurityCommand,
 };
 use crate::runtime::spawn::spawn;
@@ -138,7 +138,7 @@ impl LeaderHandle {
 
     /// Creates no job if the key has one already.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
-    pub async fn submit_with_key(&self, spec: JobSpec, key: Option<JobKey>) -> Result<AcceptedJob, Error> {
+    pub async fn submit_with_key(&self, spec: JobSpec, key: Option<IdempotencyKey>) -> Result<AcceptedJob, Error> {
         let id = spec.id;
         spec.graph
             .validate()

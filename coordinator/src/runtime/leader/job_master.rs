@@ -18,7 +18,7 @@ use super::context::{LeaderContext, MAILBOX_CAPACITY};
 use super::dispatcher::{self, Dispatcher};
 use super::handle::JobObservation;
 use super::resource_manager::{self, ResourceManagerActor};
-use super::storage::{self, Request};
+use super::storage::{self, StorageRequest};
 use crate::engine::leader::{CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, StorageResponse};
 use crate::engine::replicated::{CommandBody, Garbage};
 use crate::runtime::codec;
@@ -57,13 +57,12 @@ impl MasterReplacedFlag {
 #[derive(Clone, Default)]
 pub(super) struct PendingProposals(Arc<watch::Sender<usize>>);
 
-/// Counts one proposal as in flight until dropped.
-struct ProposalGuard(PendingProposals);
+struct InFlightProposalGuard(PendingProposals);
 
 impl PendingProposals {
-    fn begin(&self) -> ProposalGuard {
+    fn begin(&self) -> InFlightProposalGuard {
         self.0.send_modify(|count| *count += 1);
-        ProposalGuard(self.clone())
+        InFlightProposalGuard(self.clone())
     }
 
     /// Waits until no proposal is in flight. A failed proposal ends the leadership and its masters.
@@ -73,7 +72,7 @@ impl PendingProposals {
     }
 }
 
-impl Drop for ProposalGuard {
+impl Drop for InFlightProposalGuard {
     fn drop(&mut self) {
         self.0.0.send_modify(|count| *count -= 1);
     }
@@ -229,17 +228,17 @@ impl JobMasterActor {
             JobMasterAction::Ask(event) => {
                 deliver(resource_manager.tell(resource_manager::ForwardedEvent(event)).try_send())
             }
-            JobMasterAction::DeleteFiles(garbage) => self.ask_storage(Request::Delete(garbage), me),
+            JobMasterAction::DeleteFiles(garbage) => self.ask_storage(StorageRequest::Delete(garbage), me),
             JobMasterAction::Describe { checkpoint, states, marks } => {
                 let context = &self.arguments.context;
                 let spec = &self.engine.job().spec;
                 let now = context.clock.wall();
                 let coordinator = context.log.name();
                 let described = Savepoint::describe((job, &spec.name, &spec.graph), (checkpoint, now), &states);
-                self.ask_storage(Request::Describe { checkpoint: Box::new(described), marks, coordinator }, me);
+                self.ask_storage(StorageRequest::Describe { checkpoint: Box::new(described), marks, coordinator }, me);
             }
             JobMasterAction::Note(note) => self.note(note),
-            JobMasterAction::ListFiles => self.ask_storage(Request::List, me),
+            JobMasterAction::ListFiles => self.ask_storage(StorageRequest::List, me),
             JobMasterAction::Send { task_manager, command } => {
                 tracing::debug!(task_manager_id = %task_manager, %command, "send");
                 deliver(
@@ -288,7 +287,7 @@ impl JobMasterActor {
     }
 
     /// Runs the request in a separate task, so that unresponsive storage blocks nothing else.
-    fn ask_storage(&self, request: Request, me: &ActorRef<Self>) {
+    fn ask_storage(&self, request: StorageRequest, me: &ActorRef<Self>) {
         let Some(settings) = &self.engine.job().spec.settings.checkpointing else { return };
         let directory = settings.directory.clone();
         let job = self.arguments.job;
@@ -316,7 +315,7 @@ fn note_deleted(events: &EventLog, job: JobId, garbage: &Garbage) {
 }
 
 #[tracing::instrument(skip_all, fields(leader_epoch = %context.epoch, command = body.name()))]
-async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: ProposalGuard) {
+async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: InFlightProposalGuard) {
     // An older member would stop at the entry, and could take the majority with it.
     while codec::version_of(&body) == codec::UNPUBLISHED {
         let old = context.log.members_before(codec::UNPUBLISHED).await;

@@ -8,16 +8,16 @@ use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_model::savepoint::Savepoint;
 use tidemill_storage::{CheckpointStorage, Error, JobStorage, RetryBudget};
 
-use crate::engine::leader::{MarkerFiles, StorageResponse};
+use crate::engine::leader::{SharedFolderMarkers, StorageResponse};
 use crate::engine::replicated::Garbage;
 
 /// A request about one job's folder.
-pub(super) enum Request {
+pub(super) enum StorageRequest {
     Delete(Garbage),
     List,
     Describe {
         checkpoint: Box<Savepoint>,
-        marks: MarkerFiles,
+        marks: SharedFolderMarkers,
         /// This coordinator's name, for error messages.
         coordinator: String,
     },
@@ -31,11 +31,11 @@ const LOOKS: u32 = 5;
 const LOOK_AGAIN: Duration = Duration::from_millis(300);
 
 /// Performs a request and waits for its result.
-pub(super) async fn answer(directory: String, job: JobId, request: Request) -> StorageResponse {
+pub(super) async fn answer(directory: String, job: JobId, request: StorageRequest) -> StorageResponse {
     let answered = match request {
-        Request::Delete(garbage) => delete(directory, job, garbage).await,
-        Request::List => list(directory, job).await,
-        Request::Describe { checkpoint, marks, coordinator } => {
+        StorageRequest::Delete(garbage) => delete(directory, job, garbage).await,
+        StorageRequest::List => list(directory, job).await,
+        StorageRequest::Describe { checkpoint, marks, coordinator } => {
             return describe(directory, job, &checkpoint, &marks, &coordinator).await;
         }
     };
@@ -68,7 +68,7 @@ async fn describe(
     directory: String,
     job: JobId,
     checkpoint: &Savepoint,
-    marks: &MarkerFiles,
+    marks: &SharedFolderMarkers,
     coordinator: &str,
 ) -> StorageResponse {
     let describe = async {

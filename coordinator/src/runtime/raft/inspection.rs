@@ -50,7 +50,7 @@ pub struct RaftDebugState {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoggedEntry {
+pub struct RaftEntrySummary {
     pub index: u64,
     pub term: u64,
     /// A command's name, `Membership` or `Blank`.
@@ -100,7 +100,7 @@ impl RaftLog {
     }
 
     /// Returns up to `limit` retained entries, starting at index `from`.
-    pub async fn entries(&self, from: u64, limit: u64) -> io::Result<Vec<LoggedEntry>> {
+    pub async fn entries(&self, from: u64, limit: u64) -> io::Result<Vec<RaftEntrySummary>> {
         let closed = || io::Error::other("cannot read log: the coordinator is stopping");
         let mut log = LogStore::new(self.storage().upgrade().ok_or_else(closed)?);
         let entries = log.try_get_log_entries(from..from.saturating_add(limit)).await?;
@@ -108,14 +108,14 @@ impl RaftLog {
     }
 }
 
-fn logged(entry: Entry) -> LoggedEntry {
+fn logged(entry: Entry) -> RaftEntrySummary {
     let index = entry.log_id.index();
     let term = **entry.log_id.committed_leader_id();
     match entry.payload {
         EntryPayload::Blank => {
-            LoggedEntry { index, term, kind: "Blank".to_owned(), epoch: None, job: None, text: String::new() }
+            RaftEntrySummary { index, term, kind: "Blank".to_owned(), epoch: None, job: None, text: String::new() }
         }
-        EntryPayload::Membership(membership) => LoggedEntry {
+        EntryPayload::Membership(membership) => RaftEntrySummary {
             index,
             term,
             kind: "Membership".to_owned(),
@@ -123,7 +123,7 @@ fn logged(entry: Entry) -> LoggedEntry {
             job: None,
             text: membership.to_string(),
         },
-        EntryPayload::Normal(command) => LoggedEntry {
+        EntryPayload::Normal(command) => RaftEntrySummary {
             index,
             term,
             kind: command.body.name().to_owned(),

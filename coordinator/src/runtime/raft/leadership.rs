@@ -82,14 +82,14 @@ impl std::fmt::Display for ReplicaFailure {
     }
 }
 
-pub(crate) struct MetricSubscriptions {
+pub(crate) struct RaftMetricsReceivers {
     /// All metrics. Openraft sends them on each loop iteration, several times per entry, even if unchanged.
     pub(crate) metrics: WatchReceiverOf<TypeConfig, Metrics>,
     /// The subset that changes with elections and membership.
     pub(crate) server: WatchReceiverOf<TypeConfig, ServerMetrics>,
 }
 
-impl MetricSubscriptions {
+impl RaftMetricsReceivers {
     /// Waits for a possible leadership change, for at most `tick`, because a lease expires without an event. Returns
     /// `false` if openraft has stopped. A leader that awaits a quorum's acknowledgement wakes on every metrics update.
     async fn changed(&mut self, announced: Leadership, tick: Duration) -> bool {
@@ -113,7 +113,7 @@ impl MetricSubscriptions {
 
 /// Announces leadership until Raft stops.
 pub(crate) async fn watch_leadership(
-    mut observed: MetricSubscriptions,
+    mut observed: RaftMetricsReceivers,
     heard: LastLeaderContact,
     lease: Duration,
     announcements: LeadershipChannels,

@@ -35,7 +35,7 @@ mod votes;
 
 pub use health::HealthAlarm;
 pub(crate) use identify::identify_all;
-pub use inspection::{LoggedEntry, RaftDebugState, RaftStatus};
+pub use inspection::{RaftDebugState, RaftEntrySummary, RaftStatus};
 pub use leadership::ReplicaFailure;
 pub use member::Member;
 pub use membership::{Error as MembershipError, MemberView};

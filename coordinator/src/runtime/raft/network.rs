@@ -46,7 +46,7 @@ pub(crate) fn raft_client(channels: &ChannelPool, address: &str) -> Option<RaftC
 #[derive(Debug)]
 pub(crate) struct Network {
     /// Template addressed to this replica. Each peer gets a copy with its own node id.
-    frames: FrameBuilder,
+    frames: RaftFrameBuilder,
     refusals: PeerRejections,
     channels: ChannelPool,
     reservations: TermReservationStore,
@@ -54,7 +54,7 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn new(
-        frames: FrameBuilder,
+        frames: RaftFrameBuilder,
         refusals: PeerRejections,
         channels: ChannelPool,
         reservations: TermReservationStore,
@@ -68,20 +68,20 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Peer {
         let client = raft_client(&self.channels, &member.raft_address);
-        let frames = FrameBuilder { to: NodeId(target), ..self.frames.clone() };
+        let frames = RaftFrameBuilder { to: NodeId(target), ..self.frames.clone() };
         Peer { client, frames, refusals: self.refusals.clone(), reservations: self.reservations.clone() }
     }
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct FrameBuilder {
+pub(crate) struct RaftFrameBuilder {
     pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(super) standings: DurableWriteTracker,
 }
 
-impl FrameBuilder {
+impl RaftFrameBuilder {
     pub(crate) fn frame<T: Serialize>(&self, message: &T) -> pb::RaftFrame {
         self.raw(codec::encode(message).into())
     }
@@ -101,7 +101,7 @@ impl FrameBuilder {
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     client: Option<RaftClient<Channel>>,
-    frames: FrameBuilder,
+    frames: RaftFrameBuilder,
     refusals: PeerRejections,
     reservations: TermReservationStore,
 }

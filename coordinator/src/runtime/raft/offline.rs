@@ -18,7 +18,7 @@ use super::types::{Committed, LogId, Membership, SnapshotMeta, StoredMembership,
 use crate::engine::replicated::ClusterState;
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::codec;
-use crate::runtime::replicated_log::SharedState;
+use crate::runtime::replicated_log::SharedClusterState;
 
 /// Gap between the old cluster's log and the new cluster's, so that no epoch is reused. Reuse would require the lost
 /// coordinators to be this many entries ahead.
@@ -49,7 +49,7 @@ impl SurvivingReplicaData {
     /// Fails if the database is missing, damaged, in use, or belongs to another node or cluster.
     pub async fn read(path: &Path, cluster: ClusterId, node: NodeId) -> Result<Self, Error> {
         let storage = Storage::open(path, cluster, node)?;
-        let shared = SharedState::default();
+        let shared = SharedClusterState::default();
         let witness = CommandRecorder { node, events: EventLog::off(), audit: AuditTrail::default() };
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness)?;
         let mut log = LogStore::new(storage);

@@ -20,11 +20,11 @@ use super::dead_leader::{LeaderContact, replace_dead_leaders};
 use super::elections::pace_elections;
 use super::health::Health;
 use super::identify::identify_all;
-use super::leadership::{LeadershipChannels, MetricSubscriptions, watch_leadership};
+use super::leadership::{LeadershipChannels, RaftMetricsReceivers, watch_leadership};
 use super::log_store::LogStore;
 use super::lost_writes::DurableWriteTracker;
 use super::member::Member;
-use super::network::{FrameBuilder, Network};
+use super::network::{Network, RaftFrameBuilder};
 use super::reads::{LastLeaderContact, ReadIndexPolicy};
 use super::refusals::PeerRejections;
 use super::settings::RaftSettings;
@@ -34,7 +34,7 @@ use super::types::{Metrics, TypeConfig};
 use super::votes::TermReservationStore;
 use crate::engine::replicated::{Command, Response};
 use crate::runtime::audit::AuditTrail;
-use crate::runtime::replicated_log::{self, ApplyResult, Leadership, ReplicatedLog, SharedState};
+use crate::runtime::replicated_log::{self, ApplyResult, Leadership, ReplicatedLog, SharedClusterState};
 use crate::runtime::spawn::spawn_vital;
 
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +56,7 @@ pub struct RaftLog {
     raft: Raft,
     cluster: ClusterId,
     node: NodeId,
-    shared: SharedState,
+    shared: SharedClusterState,
     refusals: PeerRejections,
     standings: DurableWriteTracker,
     channels: ChannelPool,
@@ -99,12 +99,12 @@ impl RaftLog {
         let applied = Arc::clone(storage.applied());
         let sync_times = storage.sync_times();
         let refusals = PeerRejections::default();
-        let shared = SharedState::default();
+        let shared = SharedClusterState::default();
         let witness = CommandRecorder { node, events, audit };
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness);
         let machine = machine.map_err(super::storage::Error::from)?;
         let standings = DurableWriteTracker::begin(&storage, node).await.map_err(super::storage::Error::from)?;
-        let frames = FrameBuilder { cluster, from: node, to: node, standings: standings.clone() };
+        let frames = RaftFrameBuilder { cluster, from: node, to: node, standings: standings.clone() };
         let reservations = TermReservationStore { node, storage: weak_storage.clone() };
         let network = Network::new(frames, refusals.clone(), channels.clone(), reservations.clone());
         let log = LogStore::new(storage);
@@ -116,7 +116,7 @@ impl RaftLog {
         let heard = LastLeaderContact::default();
         let announcements = LeadershipChannels { leadership: leader, failure: health.failure.clone() };
         let watching = watch_leadership(
-            MetricSubscriptions { metrics: raft.metrics(), server: raft.server_metrics() },
+            RaftMetricsReceivers { metrics: raft.metrics(), server: raft.server_metrics() },
             heard.clone(),
             settings.lease(),
             announcements,
@@ -195,8 +195,8 @@ impl RaftLog {
         &self.health
     }
 
-    pub(super) fn frames_to(&self, to: NodeId) -> FrameBuilder {
-        FrameBuilder { cluster: self.cluster, from: self.node, to, standings: self.standings.clone() }
+    pub(super) fn frames_to(&self, to: NodeId) -> RaftFrameBuilder {
+        RaftFrameBuilder { cluster: self.cluster, from: self.node, to, standings: self.standings.clone() }
     }
 
     pub(super) fn contact(&self) -> &LeaderContact {
@@ -363,7 +363,7 @@ impl ReplicatedLog for RaftLog {
         .boxed()
     }
 
-    fn state(&self) -> &SharedState {
+    fn state(&self) -> &SharedClusterState {
         &self.shared
     }
 

@@ -12,7 +12,7 @@ use tidemill_proto::{convert, pb};
 use tonic::{Status, Streaming};
 
 use super::lost_writes::ReplicaLostWritesError;
-use super::network::FrameBuilder;
+use super::network::RaftFrameBuilder;
 use super::raft_log::RaftLog;
 use super::rpc_error::RpcError;
 use super::storage::diverged;
@@ -31,7 +31,7 @@ fn stopped(error: impl std::fmt::Display) -> RpcError {
 
 impl RaftLog {
     /// Validates a frame's recipient, version and standings. Returns the builder for response frames, and the payload.
-    pub(super) fn accept(&self, frame: pb::RaftFrame) -> Result<(FrameBuilder, Bytes), RpcError> {
+    pub(super) fn accept(&self, frame: pb::RaftFrame) -> Result<(RaftFrameBuilder, Bytes), RpcError> {
         let theirs = convert::cluster_id(&frame.cluster_id, "RaftFrame.cluster_id");
         let theirs = theirs.map_err(|error| RpcError::Malformed(error.to_string()))?;
         let from = NodeId(frame.from_node);
@@ -81,7 +81,7 @@ impl RaftLog {
         &self,
         what: &'static str,
         frame: pb::RaftFrame,
-    ) -> Result<(FrameBuilder, T), RpcError> {
+    ) -> Result<(RaftFrameBuilder, T), RpcError> {
         let from = NodeId(frame.from_node);
         let message = self.message(what, frame)?;
         if let Some(reason) = self.withheld() {
@@ -97,14 +97,14 @@ impl RaftLog {
         &self,
         what: &'static str,
         frame: pb::RaftFrame,
-    ) -> Result<(FrameBuilder, T), RpcError> {
+    ) -> Result<(RaftFrameBuilder, T), RpcError> {
         let (frames, payload) = self.accept(frame)?;
         let message = codec::decode(what, &payload).map_err(|error| RpcError::Malformed(error.to_string()))?;
         Ok((frames, message))
     }
 
     /// Decodes and admits the leader's entries.
-    fn leaders_entries(&self, frame: pb::RaftFrame) -> Result<(FrameBuilder, AppendEntriesRequest), RpcError> {
+    fn leaders_entries(&self, frame: pb::RaftFrame) -> Result<(RaftFrameBuilder, AppendEntriesRequest), RpcError> {
         let (frames, rpc) = self.message::<AppendEntriesRequest>("entries", frame)?;
         self.admit_entries(&rpc.vote, rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id)))?;
         Ok((frames, rpc))

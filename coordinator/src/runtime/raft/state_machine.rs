@@ -21,7 +21,7 @@ use super::types::{EntryResponder, LogId, Membership, Snapshot, SnapshotMeta, St
 use crate::engine::replicated::{ClusterState, Command, CommandBody, Response};
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::codec;
-use crate::runtime::replicated_log::SharedState;
+use crate::runtime::replicated_log::SharedClusterState;
 
 /// Keys of the snapshot's metadata (in `meta`) and state (in `snapshot`). Both are written atomically.
 const DESCRIPTION: &str = "snapshot";
@@ -31,7 +31,7 @@ const STATE: &str = "state";
 #[derive(Debug, Clone)]
 pub(crate) struct StateMachine {
     storage: Storage,
-    shared: SharedState,
+    shared: SharedClusterState,
     applied: Arc<Mutex<LastAppliedMetadata>>,
     /// Serializes snapshot writes: a locally built snapshot may race with one from the leader.
     writing: Arc<Mutex<()>>,
@@ -100,7 +100,7 @@ pub(crate) struct SnapshotBuilder {
 
 impl StateMachine {
     /// Loads the newest snapshot into `shared`.
-    pub(crate) fn load(storage: Storage, shared: SharedState, witness: CommandRecorder) -> io::Result<Self> {
+    pub(crate) fn load(storage: Storage, shared: SharedClusterState, witness: CommandRecorder) -> io::Result<Self> {
         let machine = Self { storage, shared, applied: Arc::default(), writing: Arc::default(), witness };
         if let Some(snapshot) = read_snapshot(&machine.storage)? {
             let state = decode_state(&machine.storage, &snapshot.snapshot)?;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tidemill_proto::version::PROTOCOL_VERSION;
 
 use super::node::{Node, Replica};
-use crate::runtime::raft::LoggedEntry;
+use crate::runtime::raft::RaftEntrySummary;
 use crate::runtime::replicated_log::ReplicatedLog;
 
 /// Default number of entries that `/raftlog` returns.
@@ -127,7 +127,7 @@ pub(super) async fn checksum(State(node): State<Arc<Node>>) -> Answer {
     }))
 }
 
-fn line(entry: &LoggedEntry) -> Value {
+fn line(entry: &RaftEntrySummary) -> Value {
     json!({
         "index": entry.index,
         "term": entry.term,

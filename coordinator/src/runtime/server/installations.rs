@@ -8,9 +8,9 @@ use tidemill_proto::pb;
 type Entry = (String, pb::Installation);
 
 #[derive(Default)]
-pub(super) struct InstallationRegistry(Mutex<Vec<Weak<Entry>>>);
+pub(super) struct TaskManagerInstallations(Mutex<Vec<Weak<Entry>>>);
 
-impl InstallationRegistry {
+impl TaskManagerInstallations {
     /// Lists a task manager for as long as its session holds the result.
     pub(super) fn add(&self, name: String, installation: pb::Installation) -> Arc<Entry> {
         let entry = Arc::new((name, installation));

@@ -49,5 +49,5 @@ pub use data_directory::{DataDirectory, Error as DataDirectoryError, Identity};
 pub use membership::{Error as MembershipError, MembershipChange, MembershipChangeResult};
 pub use newest_checkpoints::JobRecoveryArguments;
 pub use node::{Node, Replica};
-pub use recovery::{Error as RecoveryError, Plan as RecoveryPlan, RecoveredCluster};
+pub use recovery::{Error as RecoveryError, RecoveredCluster, RecoveryPlan};
 pub use settings::{ChaosApiMode, CoordinatorSettings, Error as SettingsError};

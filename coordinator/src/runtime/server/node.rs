@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::blob_store::BlobStore;
 use super::data_directory::{self, DataDirectory, Identity};
-use super::installations::InstallationRegistry;
+use super::installations::TaskManagerInstallations;
 use super::log_readers::LogStreamRegistry;
 use super::security::{AuditDeduplicator, KeyStore, TaskManagerSecurityReports};
 use super::settings::CoordinatorSettings;
@@ -73,7 +73,7 @@ pub struct Node {
     /// Channels to the other coordinators.
     channels: ChannelPool,
     log_readers: LogStreamRegistry,
-    pub(super) installations: InstallationRegistry,
+    pub(super) installations: TaskManagerInstallations,
     clock: Clock,
     keys: KeyStore,
     audit: AuditTrail,
@@ -113,7 +113,7 @@ impl Node {
             reports: TaskManagerSecurityReports::default(),
             notes: AuditDeduplicator::default(),
             log_readers: LogStreamRegistry::default(),
-            installations: InstallationRegistry::default(),
+            installations: TaskManagerInstallations::default(),
             clock: Clock::default(),
         };
         match identity.member {

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::node::Replica;
 use crate::engine::leader::SavepointLease;
-use crate::engine::replicated::{JobState, Operation, OperationCommand, OperationKind, Outcome};
+use crate::engine::replicated::{JobState, Operation, OperationCommand, OperationKind, OperationOutcome};
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::AbortOnDropTask;
@@ -84,7 +84,7 @@ impl OperationRunner {
     async fn run(self, operation: Operation) {
         let result = match &operation.kind {
             OperationKind::Checkpoint(job) => {
-                self.trigger(*job, &operation).await.map(|(_, taken)| Outcome::Checkpoint(taken.id))
+                self.trigger(*job, &operation).await.map(|(_, taken)| OperationOutcome::Checkpoint(taken.id))
             }
             OperationKind::Savepoint(job, folder) => self.save(*job, folder, &operation).await,
             OperationKind::Suspend(job, folder) => self.suspend(*job, folder.as_deref()).await,
@@ -97,7 +97,7 @@ impl OperationRunner {
             Err(Error::Leader(
                 leader::Error::NotLeader | leader::Error::Unknown { .. } | leader::Error::Stopped { .. },
             )) => return,
-            Err(error) => Outcome::Failed(error.to_string()),
+            Err(error) => OperationOutcome::Failed(error.to_string()),
         };
         let ended = self
             .handle
@@ -138,10 +138,10 @@ impl OperationRunner {
         }
     }
 
-    async fn save(&self, job: JobId, folder: &str, operation: &Operation) -> Result<Outcome, Error> {
+    async fn save(&self, job: JobId, folder: &str, operation: &Operation) -> Result<OperationOutcome, Error> {
         let (target, written) = target(job, folder, |found| found > operation.after).await?;
         if let Some(id) = written {
-            return Ok(Outcome::Savepoint(id, folder.to_owned()));
+            return Ok(OperationOutcome::Savepoint(id, folder.to_owned()));
         }
         let keep =
             |checkpoint, time| self.handle.keep_savepoint(job, SavepointLease { copy: operation.id, checkpoint, time });
@@ -168,7 +168,7 @@ impl OperationRunner {
         };
         keep(taken.id, Duration::ZERO).await?;
         copied?;
-        Ok(Outcome::Savepoint(taken.id, folder.to_owned()))
+        Ok(OperationOutcome::Savepoint(taken.id, folder.to_owned()))
     }
 
     /// Asks the job to stop, and waits for its end.
@@ -184,7 +184,7 @@ impl OperationRunner {
         }
     }
 
-    async fn suspend(&self, job: JobId, folder: Option<&str>) -> Result<Outcome, Error> {
+    async fn suspend(&self, job: JobId, folder: Option<&str>) -> Result<OperationOutcome, Error> {
         // An unusable folder must be found while the job still runs.
         let suspended_at = self.read(job, |state| state.suspended_at)?;
         let target = match folder {
@@ -220,22 +220,22 @@ impl OperationRunner {
         {
             tracing::warn!(job_id = %job, %error, "cannot delete a stopped job's checkpoints after its savepoint");
         }
-        Ok(Outcome::Savepoint(taken.id, path))
+        Ok(OperationOutcome::Savepoint(taken.id, path))
     }
 
-    async fn dispose(&self, folder: &str, operation: &Operation) -> Result<Outcome, Error> {
+    async fn dispose(&self, folder: &str, operation: &Operation) -> Result<OperationOutcome, Error> {
         let is_inherited = self.handle.age(operation.began) > self.handle.lasts();
         match async { CheckpointStorage::open_savepoint(folder)?.folder().delete_savepoint().await }.await {
             // The earlier leader may have deleted it.
-            Err(tidemill_storage::Error::NoSavepoint { .. }) if is_inherited => Ok(Outcome::Done),
-            deleted => Ok(deleted.map(|()| Outcome::Done)?),
+            Err(tidemill_storage::Error::NoSavepoint { .. }) if is_inherited => Ok(OperationOutcome::Done),
+            deleted => Ok(deleted.map(|()| OperationOutcome::Done)?),
         }
     }
 
-    async fn drain(&self, job: JobId) -> Result<Outcome, Error> {
+    async fn drain(&self, job: JobId) -> Result<OperationOutcome, Error> {
         let status = self.stop(job, StopMode::Drain).await?.status;
         if matches!(status, JobStatus::Finished(_)) {
-            Ok(Outcome::Done)
+            Ok(OperationOutcome::Done)
         } else {
             Err(Error::Job(format!("cannot drain job {job}: the job ended as {status}; see `tidemill status {job}`")))
         }

@@ -65,7 +65,7 @@ pub enum Error {
 }
 
 /// A prepared recovery that awaits confirmation.
-pub struct Plan {
+pub struct RecoveryPlan {
     /// Description of the consequences, for the administrator.
     pub report: String,
     /// Confirmation phrase that the administrator must enter.
@@ -90,7 +90,7 @@ pub struct RecoveredCluster {
     pub kept: Option<PathBuf>,
 }
 
-impl Plan {
+impl RecoveryPlan {
     /// Plans a recovery from a survivor's data directory. First rolls back any interrupted recovery.
     pub async fn recover(dir: &Path, choices: &JobRecoveryArguments) -> Result<Self, Error> {
         let no_member = || Error::NoMember { dir: dir.to_owned() };

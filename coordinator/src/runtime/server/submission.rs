@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::node::{Node, Replica};
 use super::refusal;
-use crate::engine::replicated::JobKey;
+use crate::engine::replicated::IdempotencyKey;
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -62,7 +62,8 @@ pub(super) async fn submit_keyed(
     handle: &LeaderHandle,
     request: pb::SubmitKeyedJobRequest,
 ) -> Result<pb::SubmitKeyedJobResponse, Status> {
-    let key = JobKey { name: request.key, digest: convert::digest(&request.digest, "SubmitKeyedJobRequest.digest")? };
+    let key =
+        IdempotencyKey { name: request.key, digest: convert::digest(&request.digest, "SubmitKeyedJobRequest.digest")? };
     if key.name.trim().is_empty() || key.name.len() > KEY_BYTES_MAX {
         return Err(refusal::user(format!("cannot submit job: its key must have 1 to {KEY_BYTES_MAX} bytes")));
     }

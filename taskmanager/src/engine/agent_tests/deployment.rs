@@ -125,19 +125,19 @@ fn bad_artifact_fails_waiting_attempts_and_can_be_refetched() {
 fn data_connections_reach_the_ready_executor_of_their_attempt_only() {
     let mut bench = AgentFixture::new();
     let here = Handshake { cluster: CLUSTER, job: JOB, attempt: AttemptNumber(1), to: HERE };
-    let refused = |admission: AdmissionDecision| match admission {
-        AdmissionDecision::Refused(reason) => reason,
-        AdmissionDecision::Accepted(_) | AdmissionDecision::NotYet => panic!("{admission:?}"),
+    let refused = |admission: HandshakeDecision| match admission {
+        HandshakeDecision::Refused(reason) => reason,
+        HandshakeDecision::Accepted(_) | HandshakeDecision::NotYet => panic!("{admission:?}"),
     };
-    assert_eq!(bench.agent.admit(&here), AdmissionDecision::NotYet);
+    assert_eq!(bench.agent.admit(&here), HandshakeDecision::NotYet);
     bench.step(Event::Welcomed { epoch: LeaderEpoch(5), task_manager: HERE, cluster: CLUSTER });
-    assert_eq!(bench.agent.admit(&here), AdmissionDecision::NotYet);
+    assert_eq!(bench.agent.admit(&here), HandshakeDecision::NotYet);
     bench.deploy(1, &[0]);
-    assert_eq!(bench.agent.admit(&here), AdmissionDecision::NotYet);
+    assert_eq!(bench.agent.admit(&here), HandshakeDecision::NotYet);
     bench.bring_up(ONE);
-    assert_eq!(bench.agent.admit(&here), AdmissionDecision::Accepted(ONE));
-    assert_eq!(bench.agent.admit(&Handshake { attempt: AttemptNumber(2), ..here }), AdmissionDecision::NotYet);
-    assert_eq!(bench.agent.admit(&Handshake { attempt: AttemptNumber(0), ..here }), AdmissionDecision::NotYet);
+    assert_eq!(bench.agent.admit(&here), HandshakeDecision::Accepted(ONE));
+    assert_eq!(bench.agent.admit(&Handshake { attempt: AttemptNumber(2), ..here }), HandshakeDecision::NotYet);
+    assert_eq!(bench.agent.admit(&Handshake { attempt: AttemptNumber(0), ..here }), HandshakeDecision::NotYet);
     assert!(refused(bench.agent.admit(&Handshake { to: ELSEWHERE, ..here })).contains("is for task manager"));
     let foreign = ClusterId(Uuid::from_u128(77));
     assert!(refused(bench.agent.admit(&Handshake { cluster: foreign, ..here })).contains("cluster"));

@@ -229,14 +229,14 @@ fn job_cleanup_removes_the_folder_of_an_exiting_executor() {
 fn a_data_connection_reaches_the_executor_of_its_attempt_number() {
     let (mut bench, _) = two_generations();
     let to = |attempt| Handshake { cluster: CLUSTER, job: JOB, attempt: AttemptNumber(attempt), to: HERE };
-    assert_eq!(bench.agent.admit(&to(0)), AdmissionDecision::Accepted(ONE));
-    assert_eq!(bench.agent.admit(&to(1)), AdmissionDecision::Accepted(TWO));
-    assert_eq!(bench.agent.admit(&to(2)), AdmissionDecision::NotYet);
+    assert_eq!(bench.agent.admit(&to(0)), HandshakeDecision::Accepted(ONE));
+    assert_eq!(bench.agent.admit(&to(1)), HandshakeDecision::Accepted(TWO));
+    assert_eq!(bench.agent.admit(&to(2)), HandshakeDecision::NotYet);
     bench.change(ONE, 1, 0, canceled());
     bench.change(ONE, 0, 0, finished());
     acknowledge(&mut bench, &[id(0, 0), id(1, 0)]);
-    let AdmissionDecision::Refused(reason) = bench.agent.admit(&to(0)) else { panic!("attempt 0 has ended here") };
+    let HandshakeDecision::Refused(reason) = bench.agent.admit(&to(0)) else { panic!("attempt 0 has ended here") };
     check(reason, expect!["attempt 0 of job 00000000000000000000000000000004 was superseded and has ended here"]);
     let elsewhere = Handshake { to: ELSEWHERE, ..to(1) };
-    assert!(matches!(bench.agent.admit(&elsewhere), AdmissionDecision::Refused(_)));
+    assert!(matches!(bench.agent.admit(&elsewhere), HandshakeDecision::Refused(_)));
 }

@@ -3,7 +3,7 @@
 use tidemill_model::execution::{Failure, Finalization};
 use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManagerMessage};
 
-use super::AttemptGroup;
+use super::ExecutorGeneration;
 use crate::engine::outbox::Outbox;
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) enum FinalizationOutcome {
     NeedsExecutor,
 }
 
-impl AttemptGroup {
+impl ExecutorGeneration {
     /// Handles the leader's request to publish or discard staged output.
     pub(crate) fn finalize(&mut self, wanted: Finalization, outbox: &mut Outbox) -> FinalizationOutcome {
         match &self.finalization {

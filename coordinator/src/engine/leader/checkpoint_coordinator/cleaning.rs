@@ -9,7 +9,7 @@ use tidemill_model::time::Instant;
 
 use super::sweep::{FolderSweepState, leftovers};
 use super::{CheckpointCoordinator, CheckpointRequest};
-use crate::engine::replicated::{Checkpoints, CommandBody, Garbage};
+use crate::engine::replicated::{CommandBody, Garbage, JobCheckpointState};
 
 /// Maximum number of files per delete request.
 const DELETED_AT_ONCE: usize = 1000;
@@ -76,7 +76,7 @@ impl CleanupState {
     }
 
     /// Marks for deletion the metadata of checkpoints that are no longer retained.
-    fn look_at_retained(&mut self, replicated: &Checkpoints) {
+    fn look_at_retained(&mut self, replicated: &JobCheckpointState) {
         if self.retained.iter().eq(replicated.completed.keys()) {
             return;
         }
@@ -110,7 +110,7 @@ impl CleanupState {
 
     /// Tells whether a listing is due. In an active job, all aborted checkpoints must be older than all retained ones.
     /// Only then can their files be distinguished from files that may still be needed.
-    fn can_look(&self, now: Instant, replicated: &Checkpoints) -> bool {
+    fn can_look(&self, now: Instant, replicated: &JobCheckpointState) -> bool {
         if self.sweep != FolderSweepState::JobActive {
             return self.sweep.is_due(now) && self.describing.is_empty();
         }
@@ -128,7 +128,7 @@ impl CheckpointCoordinator {
     pub(in crate::engine::leader) fn clean(
         &mut self,
         now: Instant,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
         self.cleaning.look_at_retained(replicated);
@@ -165,7 +165,7 @@ impl CheckpointCoordinator {
     pub(in crate::engine::leader) fn listed(
         &mut self,
         now: Instant,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         paths: Vec<String>,
         wishes: &mut Vec<CheckpointRequest>,
     ) {
@@ -198,7 +198,7 @@ impl CheckpointCoordinator {
     pub(in crate::engine::leader) fn deleted(
         &mut self,
         now: Instant,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         garbage: Garbage,
         wishes: &mut Vec<CheckpointRequest>,
     ) {

@@ -10,7 +10,7 @@ use tidemill_model::time::Instant;
 
 use super::pending::AcknowledgedCheckpoint;
 use super::{CheckpointCoordinator, CheckpointParticipants, CheckpointRequest};
-use crate::engine::replicated::{Checkpoints, CommandBody};
+use crate::engine::replicated::{CommandBody, JobCheckpointState};
 
 impl CheckpointCoordinator {
     /// Requests the metadata write for each fully acknowledged checkpoint.
@@ -60,7 +60,7 @@ impl CheckpointCoordinator {
     /// Requests the final checkpoint's metadata write. Returns `None` while no id is reserved.
     pub(in crate::engine::leader) fn describe_final(
         &mut self,
-        replicated: &Checkpoints,
+        replicated: &JobCheckpointState,
         states: impl FnOnce() -> BTreeMap<ExecutionVertexId, SubtaskState>,
         wishes: &mut Vec<CheckpointRequest>,
     ) -> Option<CheckpointId> {

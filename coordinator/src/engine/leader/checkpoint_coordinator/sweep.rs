@@ -9,7 +9,7 @@ use tidemill_model::savepoint::{FINAL_SNAPSHOTS, description};
 use tidemill_model::time::Instant;
 
 use super::cleaning::checkpoint_of;
-use crate::engine::replicated::Checkpoints;
+use crate::engine::replicated::JobCheckpointState;
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FolderSweepState {
@@ -22,7 +22,7 @@ pub(super) enum FolderSweepState {
 
 impl FolderSweepState {
     /// Notes that the job has ended. A job that retains nothing needs no sweep: its whole folder is deleted.
-    pub(super) fn begin(&mut self, replicated: &Checkpoints) {
+    pub(super) fn begin(&mut self, replicated: &JobCheckpointState) {
         if *self == Self::JobActive {
             *self = if replicated.completed.is_empty() { Self::Done } else { Self::First };
         }
@@ -51,7 +51,7 @@ impl FolderSweepState {
 ///
 /// Selects nothing if the folder has the metadata of a newer checkpoint. A cluster that was restored from a backup may
 /// not know that checkpoint, and it may need any file.
-pub(super) fn leftovers(replicated: &Checkpoints, mut paths: Vec<String>) -> Vec<String> {
+pub(super) fn leftovers(replicated: &JobCheckpointState, mut paths: Vec<String>) -> Vec<String> {
     let is_newer = |path: &String| {
         checkpoint_of(path).is_some_and(|id| Some(id) > replicated.latest() && *path == description(id))
     };

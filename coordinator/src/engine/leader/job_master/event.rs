@@ -10,7 +10,7 @@ use tidemill_model::protocol::{ExecutorProcess, FinalizationReport, Progress, Ta
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Timestamp;
 
-use super::folders::MarkerFiles;
+use super::folders::SharedFolderMarkers;
 use crate::engine::leader::checkpoint_coordinator::SavepointLease;
 use crate::engine::leader::message::JobReport;
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
@@ -127,7 +127,7 @@ pub enum JobMasterAction {
         checkpoint: CheckpointId,
         states: BTreeMap<ExecutionVertexId, SubtaskState>,
         /// Files that must exist in the folder.
-        marks: MarkerFiles,
+        marks: SharedFolderMarkers,
     },
     /// Record a checkpoint transition before any task manager is notified.
     Note(CheckpointTransition),

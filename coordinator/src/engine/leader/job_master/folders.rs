@@ -12,7 +12,7 @@ type Process = (TaskManagerId, AttemptNumber);
 
 /// Files by which the leader verifies that it shares the executors' folder.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct MarkerFiles {
+pub struct SharedFolderMarkers {
     /// One file from each unverified task manager. File names have a random part.
     pub unseen: BTreeMap<TaskManagerName, String>,
     /// Whether this leader has already seen an executor's files.
@@ -35,7 +35,7 @@ impl SharedFolderCheck {
         schedule: &Schedule,
         checkpoint: CheckpointId,
         states: &BTreeMap<ExecutionVertexId, SubtaskState>,
-    ) -> MarkerFiles {
+    ) -> SharedFolderMarkers {
         let own = format!("{checkpoint}/");
         let mut processes = BTreeSet::new();
         let mut unseen = BTreeMap::new();
@@ -54,7 +54,7 @@ impl SharedFolderCheck {
             }
         }
         self.seen.retain(|process| processes.contains(process));
-        MarkerFiles { unseen, others_seen: !self.seen.is_empty() }
+        SharedFolderMarkers { unseen, others_seen: !self.seen.is_empty() }
     }
 
     /// Records whether the storage found all files from `look_for`.

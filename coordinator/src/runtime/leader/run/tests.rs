@@ -16,7 +16,7 @@ use crate::engine::fixture::{finished, schedule, spec, task_manager};
 use crate::engine::replicated::{Garbage, TerminalJobStatus};
 use crate::runtime::leader::Error;
 use crate::runtime::memory_log::MemoryLog;
-use crate::runtime::replicated_log::{self, SharedState};
+use crate::runtime::replicated_log::{self, SharedClusterState};
 
 /// Generous timeout for every wait.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -41,7 +41,7 @@ impl ReplicatedLog for ResponseDroppingLog {
         self.log.linearize()
     }
 
-    fn state(&self) -> &SharedState {
+    fn state(&self) -> &SharedClusterState {
         self.log.state()
     }
 

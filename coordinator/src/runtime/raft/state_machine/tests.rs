@@ -14,7 +14,7 @@ struct TestStoreBuilder;
 fn open(dir: &TempDir) -> (LogStore, StateMachine) {
     let storage = Storage::create(dir.path(), ClusterId(Uuid::nil()), NodeId(1)).expect("a fresh folder");
     let witness = CommandRecorder { node: NodeId(1), events: EventLog::off(), audit: AuditTrail::default() };
-    let machine = StateMachine::load(storage.clone(), SharedState::default(), witness).expect("nothing to load");
+    let machine = StateMachine::load(storage.clone(), SharedClusterState::default(), witness).expect("nothing to load");
     (LogStore::new(storage), machine)
 }
 

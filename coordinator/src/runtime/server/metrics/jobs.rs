@@ -16,7 +16,7 @@ use crate::runtime::server::node::Replica;
 /// Time for which a failed job is exported. Other ended jobs are omitted, to bound the number of time series.
 const FAILED_SHOWN: Duration = Duration::from_secs(3600);
 
-struct Job {
+struct JobMetrics {
     id: JobId,
     name: String,
     status: &'static str,
@@ -24,10 +24,10 @@ struct Job {
     /// Time since the last start; `None` unless the job is running.
     uptime: Option<Duration>,
     /// `None` if checkpointing is disabled or the job has ended.
-    checkpoints: Option<Checkpoints>,
+    checkpoints: Option<CheckpointMetrics>,
 }
 
-struct Checkpoints {
+struct CheckpointMetrics {
     interval: Duration,
     completed: u64,
     failed: u64,
@@ -42,7 +42,7 @@ struct NewestCheckpoint {
     age: Duration,
 }
 
-impl Job {
+impl JobMetrics {
     /// Collects a job's metrics. Returns `None` for an ended job, unless it failed recently.
     fn of(state: &JobState, leader: &LeaderHandle, failed: &FailedCheckpoints) -> Option<Self> {
         let ended = state.status.is_terminal();
@@ -60,7 +60,7 @@ impl Job {
             let age = newest.as_ref().map(|newest| newest.age).or_else(runs);
             let completed = state.checkpoints.completed_count;
             let failed = failed.of(state.spec.id);
-            Checkpoints { interval: settings.interval, completed, failed, newest, age }
+            CheckpointMetrics { interval: settings.interval, completed, failed, newest, age }
         });
         let id = state.spec.id;
         let name = state.spec.name.clone();
@@ -76,9 +76,9 @@ impl Job {
 
 pub(super) fn register(page: &mut MetricsPage, flink: &mut MetricsPage, replica: &Replica, leader: &LeaderHandle) {
     let state = replica.log.state();
-    let job = |job: &JobState| Job::of(job, leader, state.failed_checkpoints());
-    let jobs: Vec<Job> = state.read(|state| state.jobs.values().filter_map(job).collect());
-    let status = |job: &Job| {
+    let job = |job: &JobState| JobMetrics::of(job, leader, state.failed_checkpoints());
+    let jobs: Vec<JobMetrics> = state.read(|state| state.jobs.values().filter_map(job).collect());
+    let status = |job: &JobMetrics| {
         let mut labels = job.labels();
         labels.push(("status", job.status.to_owned()));
         (labels, 1)
@@ -95,8 +95,8 @@ pub(super) fn register(page: &mut MetricsPage, flink: &mut MetricsPage, replica:
     register_flink(flink, &jobs);
 }
 
-fn register_flink(page: &mut MetricsPage, jobs: &[Job]) {
-    type Value = fn(&Job) -> Option<u64>;
+fn register_flink(page: &mut MetricsPage, jobs: &[JobMetrics]) {
+    type Value = fn(&JobMetrics) -> Option<u64>;
     let metrics: [(&str, &str, Value); 6] = [
         ("uptime", "Milliseconds since the last start", |job| Some(job.uptime.map_or(0, millis))),
         ("numRestarts", "Restarts of the job or a part of it", |job| Some(job.restarts)),
@@ -114,7 +114,7 @@ fn register_flink(page: &mut MetricsPage, jobs: &[Job]) {
     }
 }
 
-fn register_checkpoints(page: &mut MetricsPage, jobs: &[Job]) {
+fn register_checkpoints(page: &mut MetricsPage, jobs: &[JobMetrics]) {
     let taking = || jobs.iter().filter_map(|job| Some((job.labels(), job.checkpoints.as_ref()?)));
     let newest = || taking().filter_map(|(labels, checkpoints)| Some((labels, checkpoints.newest.as_ref()?)));
     let completed = taking().map(|(labels, checkpoints)| (labels, checkpoints.completed));
@@ -133,8 +133,8 @@ fn register_checkpoints(page: &mut MetricsPage, jobs: &[Job]) {
 }
 
 /// Adds the deprecated metrics, which lack the job name, use milliseconds, and export totals as gauges.
-fn register_deprecated(page: &mut MetricsPage, jobs: &[Job]) {
-    type Value = fn(&Checkpoints) -> Option<u64>;
+fn register_deprecated(page: &mut MetricsPage, jobs: &[JobMetrics]) {
+    type Value = fn(&CheckpointMetrics) -> Option<u64>;
     let metrics: [(&str, &str, Value); 5] = [
         ("completed", "job_checkpoints_completed_total", |checkpoints| Some(checkpoints.completed)),
         ("failed", "job_checkpoints_failed_total", |checkpoints| Some(checkpoints.failed)),

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::context::{Answer, Context, job_id, not_found, ok, parse, segments, unsupported, with_status};
 use super::flink::throwable;
-use crate::engine::replicated::{JobState, OperationCommand, OperationKind, Outcome};
+use crate::engine::replicated::{JobState, OperationCommand, OperationKind, OperationOutcome};
 use crate::runtime::codec;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::refusal::user;
@@ -206,12 +206,14 @@ pub(super) fn poll(context: &Context<'_>, job: Option<JobId>, id: &str) -> Answe
         return ok(json!({ "status": { "id": "IN_PROGRESS" }, "operation": Value::Null }));
     };
     let result = match (outcome, operation.kind) {
-        (Outcome::Checkpoint(id), _) => json!({ "checkpointId": id.0 }),
-        (Outcome::Savepoint(_, folder), _) => json!({ "location": folder }),
-        (Outcome::Done, OperationKind::Drain(_)) => json!({ "location": DRAINED }),
-        (Outcome::Done, _) => json!({}),
-        (Outcome::Failed(reason), OperationKind::Checkpoint(_)) => json!({ "failureCause": throwable(&reason) }),
-        (Outcome::Failed(reason), _) => json!({ "failure-cause": throwable(&reason) }),
+        (OperationOutcome::Checkpoint(id), _) => json!({ "checkpointId": id.0 }),
+        (OperationOutcome::Savepoint(_, folder), _) => json!({ "location": folder }),
+        (OperationOutcome::Done, OperationKind::Drain(_)) => json!({ "location": DRAINED }),
+        (OperationOutcome::Done, _) => json!({}),
+        (OperationOutcome::Failed(reason), OperationKind::Checkpoint(_)) => {
+            json!({ "failureCause": throwable(&reason) })
+        }
+        (OperationOutcome::Failed(reason), _) => json!({ "failure-cause": throwable(&reason) }),
     };
     ok(json!({ "status": { "id": "COMPLETED" }, "operation": result }))
 }

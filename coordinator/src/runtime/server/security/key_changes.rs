@@ -9,7 +9,7 @@ use tidemill_security::Keyring;
 use tonic::Status;
 
 use super::key_store::{TICK, WarnOnceLogger};
-use crate::engine::replicated::{KeyChange, RequestOrigin, SecurityCommand};
+use crate::engine::replicated::{ClusterKeyChange, RequestOrigin, SecurityCommand};
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::server::Node;
@@ -49,7 +49,12 @@ impl Node {
     }
 
     /// Proposes `keys` as the successor of the version that they name.
-    pub(super) async fn change_keys(&self, handle: &LeaderHandle, change: KeyChange, keys: Keys) -> Result<(), Status> {
+    pub(super) async fn change_keys(
+        &self,
+        handle: &LeaderHandle,
+        change: ClusterKeyChange,
+        keys: Keys,
+    ) -> Result<(), Status> {
         let keys = Box::new(Keys { version: keys.version + 1, ..keys });
         let first_admin = self.keys().keyring().and_then(|keyring| keyring.first_admin);
         self.propose(handle, "change keys", SecurityCommand::SetKeys { change, keys, first_admin }).await?;
@@ -110,7 +115,7 @@ impl Node {
             None => self.keys().generate().map_err(failed)?.keys,
         };
         let closed = self.keys().guard.is_closed();
-        self.change_keys(handle, KeyChange::Secure, Keys { version, closed, ..keys }).await
+        self.change_keys(handle, ClusterKeyChange::Secure, Keys { version, closed, ..keys }).await
     }
 
     /// Waits until every coordinator has stored the current keys.
@@ -144,7 +149,7 @@ impl Node {
                 plain.join("\n  ")
             )));
         }
-        self.change_keys(handle, KeyChange::Close, Keys { closed: true, ..keys }).await
+        self.change_keys(handle, ClusterKeyChange::Close, Keys { closed: true, ..keys }).await
     }
 
     /// Takes the steps that need no operator: secures a cluster that requires TLS, and ends a rotation.
@@ -159,7 +164,7 @@ impl Node {
                     return Ok(());
                 }
                 keys.trust.authorities.truncate(1);
-                self.change_keys(&handle, KeyChange::RetireAuthority, keys).await
+                self.change_keys(&handle, ClusterKeyChange::RetireAuthority, keys).await
             }
             Some(_) | None => Ok(()),
         }

@@ -11,7 +11,7 @@ use tidemill_security::{MemberRole, Tls, Token, clock};
 use tonic::{Request, Response, Status};
 
 use super::CallerContext;
-use crate::engine::replicated::{JobState, KeyChange, SecurityCommand, User};
+use crate::engine::replicated::{ClusterKeyChange, JobState, SecurityCommand, User};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::Node;
 use crate::runtime::server::refusal::{failed, user};
@@ -153,7 +153,7 @@ impl pb::security_server::Security for SecurityService {
         let keyring = self.node.current_keyring()?;
         if keyring.keys.generation == request.get_ref().generation && !keyring.keys.is_rotating() {
             let keys = keyring.with_new_authority().map_err(failed)?;
-            self.node.change_keys(&handle, KeyChange::RotateAuthority, keys).await?;
+            self.node.change_keys(&handle, ClusterKeyChange::RotateAuthority, keys).await?;
         }
         Ok(Response::new(pb::Nothing {}))
     }
@@ -165,7 +165,7 @@ impl pb::security_server::Security for SecurityService {
         self.check_issuer("create join tokens")?;
         if request.get_ref().rotate {
             let keys = node.current_keyring()?.with_new_join_secret();
-            node.change_keys(&handle, KeyChange::RotateJoinTokens, keys).await?;
+            node.change_keys(&handle, ClusterKeyChange::RotateJoinTokens, keys).await?;
         }
         let keyring = node.current_keyring()?;
         node.note(&handle, "GetJoinTokens", String::new()).await?;
