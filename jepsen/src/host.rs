@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_names_round_trip_and_addresses_differ() {
+    fn host_names_round_trip_and_each_role_has_its_own_ip() {
         let hosts = [Host::coordinator(3), Host::task_manager(3), Host::client()];
         for host in hosts {
             assert_eq!(host.to_string().parse(), Ok(host));

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seed_and_component_select_a_random_stream() {
+    fn random_numbers_depend_on_seed_and_component_name() {
         let numbers = |seed, component| -> Vec<u64> {
             let mut stream = RandomStream::new(seed, component);
             (0..4).map(|_| stream.number()).collect()

@@ -108,7 +108,7 @@ mod tests {
     use crate::schedule::smoke;
 
     #[test]
-    fn shrinking_keeps_only_the_needed_items() {
+    fn shrinking_finds_the_minimal_failing_subset() {
         for needed in [&[0][..], &[39], &[3, 4], &[2, 17, 31]] {
             let fails = |rest: &[u32]| Ok(needed.iter().all(|item| rest.contains(item)));
             assert_eq!(minimise((0..40).collect(), fails).expect("nothing errs"), needed);

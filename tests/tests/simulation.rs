@@ -23,7 +23,7 @@ const DECISIONS: [&str; 16] = [
 ];
 
 #[test]
-fn two_hundred_seeds_hold_every_invariant_and_heal() {
+fn random_simulations_keep_invariants_and_recover() {
     let (totals, failures) = simulate_all(0, 200);
     println!("{totals}");
     let texts: Vec<String> = failures.iter().map(ToString::to_string).collect();

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn only_intentional_damage_is_expected_in_logs() {
+    fn log_check_tolerates_only_injected_corruption() {
         let fault = FaultRecord {
             phase: "damaged".to_owned(),
             fault: Fault::DamageCheckpoint,

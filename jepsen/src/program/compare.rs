@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn output_differences_record_when_they_appeared() {
+    fn output_differences_name_the_preceding_fault() {
         let difference =
             |line: &str, expected, found, stage| vec![Difference { line: line.to_owned(), expected, found, stage }];
         let differences = of("ab cdb fx gh");
@@ -149,12 +149,12 @@ mod tests {
     }
 
     #[test]
-    fn only_lines_from_an_earlier_stage_count_as_replayed() {
+    fn line_recurs_only_if_repeated_in_a_later_output_sample() {
         assert_eq!(["aab cd", "ab abb", ""].map(|stages| lines(stages).recurring()), [0, 3, 0]);
     }
 
     #[test]
-    fn unbounded_output_is_bounded_by_two_reference_runs() {
+    fn endless_jobs_output_must_lie_between_two_reference_runs() {
         let between = |found| Differences::of(&lines("ab"), &lines(found), Some(&lines("abcd"))).is_empty();
         assert_eq!(["abc", "ac", "abcc", "abx"].map(between), [true, false, false, false]);
     }

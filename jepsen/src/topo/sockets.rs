@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_sockets_are_skipped() {
+    fn inode_lookup_skips_closed_sockets() {
         let address = u32::from_ne_bytes([127, 0, 0, 1]);
         let line = |state: &str, inode: u64| {
             format!(

@@ -42,7 +42,7 @@ fn unsnapshotted_closure_state_is_caught() -> anyhow::Result<()> {
 }
 
 #[test]
-fn an_appending_sink_is_caught_by_a_check() -> anyhow::Result<()> {
+fn check_command_exposes_a_non_idempotent_sink() -> anyhow::Result<()> {
     let words = format!("--faults kill-executor,kill-executor,kill-executor {FINITE} sink {{output}}");
     let printed = chaos(&["--check", "cat {output}/lines"], &words, 1)?;
     assert_says(&printed, &["doubled lines, first after fault", "likely cause: a sink is not idempotent"]);

@@ -49,7 +49,7 @@ fn stored_history_format_is_stable_and_round_trips() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_line_that_was_cut_off_is_ignored() -> anyhow::Result<()> {
+fn truncated_last_history_line_is_ignored() -> anyhow::Result<()> {
     let mut bytes = Vec::new();
     jsonl::write(&mut bytes, &history())?;
     bytes.truncate(bytes.len() - 5);

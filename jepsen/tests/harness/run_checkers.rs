@@ -204,7 +204,7 @@ const CASES: [Case; 20] = [
 ];
 
 #[test]
-fn a_good_run_passes() {
+fn checkers_accept_a_correct_run() {
     let run = good();
     for (_, checker, phase, _, _) in CASES {
         assert_eq!(verdict(&run, checker, phase), "valid", "{checker} {phase}");

@@ -189,7 +189,7 @@ const LEFTOVERS: [Case; 7] = [
 ];
 
 #[test]
-fn a_good_run_passes() {
+fn checkers_accept_a_correct_run() {
     for checker in ["X1", "C1", "C2", "C3", "C4", "C5", "Z1", "V1"] {
         assert_eq!(verdict(&good(), checker, PHASE), "valid", "{checker}");
     }
@@ -211,7 +211,7 @@ fn cancelled_job_may_output_a_prefix_of_each_split() {
 }
 
 #[test]
-fn only_a_damaged_checkpoint_may_be_half_committed() {
+fn half_committed_output_is_valid_only_after_checkpoint_damage() {
     let with = |form, counted_file: &str, uncounted_file: &str| {
         let mut run = good();
         let record = &mut run.sequences[0];
@@ -258,7 +258,7 @@ fn damaged_checkpoint_is_the_only_allowed_failure() {
 }
 
 #[test]
-fn a_worker_without_its_mount_is_named_and_completes_no_checkpoint() {
+fn missing_mount_must_be_blamed_on_its_host_and_stop_checkpoints() {
     let mut run = good();
     let told = |words: &str| {
         FaultEvidence::Fired(vec![format!("read file:///run/a: {words}; mount the shared file system there")])

@@ -26,12 +26,12 @@ fn workloads_match_their_reference_implementations() {
 }
 
 #[test]
-fn file_format_workloads_match_plain_loops() {
+fn file_format_workloads_match_reference_results() {
     compare(|name| ["json", "csv", "parquet"].contains(name), 50_000).unwrap();
 }
 
 #[test]
-fn nexmark_queries_agree_with_plain_programs() {
+fn nexmark_queries_match_reference_results() {
     compare(|name| name.starts_with('q'), 25_000).unwrap();
 }
 

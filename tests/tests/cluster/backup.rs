@@ -105,7 +105,7 @@ async fn restored_cluster_is_isolated_from_the_old_one() -> Result<()> {
 
 /// The backup names a checkpoint whose files were deleted when later ones were completed.
 #[tokio::test]
-async fn job_resumes_from_its_newest_checkpoint_after_an_old_backup() -> Result<()> {
+async fn job_restored_from_an_old_backup_uses_its_newest_checkpoint() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let mut orders = OrdersCluster::new(cluster, JOB, 1, 100_000)?;
     let submitted = orders.submit("out", 2, &[]).await?;

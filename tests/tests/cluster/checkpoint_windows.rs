@@ -158,7 +158,7 @@ async fn crashes_at_each_point_of_a_checkpoint_lose_and_repeat_nothing() -> Resu
 }
 
 #[tokio::test]
-async fn killing_workers_with_the_leader_loses_and_repeats_nothing() -> Result<()> {
+async fn killing_leader_and_workers_together_keeps_exactly_once() -> Result<()> {
     let mut windows = CrashPointCluster::start(100_000).await?;
     let submitted = windows.orders.submit("out", 4, &[]).await?;
     let job = submitted.job;

@@ -222,7 +222,7 @@ async fn random_kills_keep_rocksdb_output_exactly_once() -> Result<()> {
 }
 
 #[tokio::test]
-async fn random_kills_keep_parallelism_one_exactly_once() -> Result<()> {
+async fn random_kills_keep_exactly_once_at_parallelism_1() -> Result<()> {
     killed_at_any_moment(1, &[], (KILLS, RESTORES)).await
 }
 
@@ -278,7 +278,7 @@ async fn random_kills_with_full_channels_keep_output_exactly_once() -> Result<()
 }
 
 #[tokio::test]
-async fn kills_with_full_channels_keep_parallelism_one_exactly_once() -> Result<()> {
+async fn kills_with_full_channels_keep_exactly_once_at_parallelism_1() -> Result<()> {
     killed_with_full_channels(1).await
 }
 

@@ -50,7 +50,7 @@ async fn all_agree(cluster: &mut TestCluster) -> Result<()> {
 }
 
 #[tokio::test]
-async fn leader_panic_before_recovery_restarts_harmlessly() -> Result<()> {
+async fn leader_panic_before_recovery_restarts_no_task() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
@@ -72,7 +72,7 @@ async fn leader_panic_before_recovery_restarts_harmlessly() -> Result<()> {
 }
 
 #[tokio::test]
-async fn leader_crash_with_an_unreplicated_entry_leaves_one_job() -> Result<()> {
+async fn leader_crash_before_replicating_a_submission_runs_it_once() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let leader = cluster.leader().await?;
     cluster.set_fail_point(leader, "raft.append.post_sync", "1*abort")?;
@@ -130,7 +130,7 @@ async fn job_ends_despite_a_crash_while_committing_its_output() -> Result<()> {
 }
 
 #[tokio::test]
-async fn failed_registration_is_retried() -> Result<()> {
+async fn task_manager_retries_a_failed_registration() -> Result<()> {
     let mut cluster = TestCluster::start(3, 1, 2, &[]).await?;
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
@@ -145,7 +145,7 @@ async fn failed_registration_is_retried() -> Result<()> {
 }
 
 #[tokio::test]
-async fn job_master_panic_restarts_it_harmlessly() -> Result<()> {
+async fn job_master_panic_restarts_no_task() -> Result<()> {
     let cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
@@ -211,7 +211,7 @@ async fn coordinator_with_a_deleted_raft_folder_acknowledges_no_write() -> Resul
 }
 
 #[tokio::test]
-async fn a_slow_takeover_does_not_hold_cluster_time_back() -> Result<()> {
+async fn cluster_clock_does_not_lag_after_a_slow_takeover() -> Result<()> {
     let cluster = TestCluster::start(3, 0, 1, &[]).await?;
     let leader = cluster.leader().await?;
     let next = ProcessName::Coordinator(if leader == ProcessName::Coordinator(1) { 2 } else { 1 });

@@ -53,7 +53,7 @@ async fn a_killed_executor_restarts_its_job_and_the_result_is_right() -> Result<
 }
 
 #[tokio::test]
-async fn aborting_job_restarts_without_disturbing_its_neighbour() -> Result<()> {
+async fn process_abort_restarts_its_job_and_spares_other_jobs() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 4, &[]).await?;
     let right = cluster.path("right");
     let once = cluster.path("once");

@@ -291,7 +291,7 @@ fn check_sales(folder: &Path) -> Result<()> {
 }
 
 #[test]
-fn expected_output_matches_in_order_with_wildcards() {
+fn tutorial_output_matcher_honours_order_and_wildcards() {
     let shown = |shown: &[&str]| shows("  a 1 b\nc\n", &shown.iter().map(ToString::to_string).collect::<Vec<_>>());
     assert!(shown(&["a 1 b", "c"]) && shown(&["a ... b"]) && shown(&["a ...", "..."]) && shown(&[]));
     assert!(shows("1> c\n", &["2> c".to_owned()]));

@@ -117,7 +117,7 @@ async fn word_count_counts_real_text_on_a_cluster() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_client_names_an_unreachable_coordinator() -> Result<()> {
+async fn client_error_names_the_unreachable_coordinator() -> Result<()> {
     // Binding without listening reserves the port and refuses connections.
     let socket = tokio::net::TcpSocket::new_v4()?;
     socket.bind(([127, 0, 0, 1], 0).into())?;

@@ -38,7 +38,7 @@ fn damage(files: impl IntoIterator<Item = PathBuf>) -> Result<()> {
 }
 
 #[tokio::test]
-async fn local_state_is_used_unless_damaged() -> Result<()> {
+async fn recovery_uses_local_state_unless_damaged() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &["execution.state-recovery.from-local=true"]).await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 100_000)?.at("1000");
     let submitted = orders.submit("out", 2, &["execution.checkpointing.interval=1 s"]).await?;

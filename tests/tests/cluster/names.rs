@@ -58,7 +58,7 @@ async fn newer_task_manager_wins_a_duplicate_name() -> Result<()> {
 }
 
 #[tokio::test]
-async fn init_fails_if_the_join_list_omits_a_given_coordinator() -> Result<()> {
+async fn init_fails_if_a_target_is_missing_from_the_join_list() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let program = Programs::find()?.coordinator;
     let mut servers = Vec::new();

@@ -40,7 +40,7 @@ async fn rescaled_sequence_and_collection_emit_each_number_once() -> Result<()> 
 
 /// The last job publishes the output that the suspended jobs staged.
 #[tokio::test]
-async fn rescaled_staged_files_publish_each_number_once() -> Result<()> {
+async fn staged_output_is_published_once_across_rescaling() -> Result<()> {
     go_on_with_numbers(&["staged"]).await
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn mismatches(existing: &BTreeSet<String>, listed: &[&str]) -> Vec<St
 }
 
 #[test]
-fn a_method_or_route_without_a_role_is_found() {
+fn lint_finds_rpcs_and_routes_without_a_role() {
     let mut existing = methods("package p.v1;\nservice S {\n  // rpc Old(A)\n  rpc Get(A) returns (B);\n}");
     existing.extend(routes("Router::new().route(\n\"/new\", get(page))"));
     let existing: BTreeSet<String> = existing.into_iter().collect();

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_and_strings_are_blanked_line_by_line() {
+    fn stripping_comments_and_strings_keeps_line_numbers() {
         let text = "a // b\n/* c\n */ d \"e \\\" f\" r#\"g \"h\" \"# i '\"' 'x' '\\'' for<'j> \"\" k";
         let code = code_only(text);
         assert_eq!(words(&code).collect::<Vec<_>>(), ["a", "d", "i", "for", "j", "k"]);

@@ -178,7 +178,7 @@ fn a_users_job_builds_without_the_server_crates() {
 }
 
 #[test]
-fn the_top_level_has_the_listed_folders() {
+fn repository_root_has_only_allowed_folders() {
     let folders = entries(root()).into_iter().filter(|path| path.is_dir());
     assert_eq!(folders.collect::<BTreeSet<_>>(), FOLDERS.map(|name| root().join(name)).into());
 }
@@ -272,7 +272,7 @@ fn cargo(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn rule_finds_forbidden_dependencies() {
+fn lint_finds_forbidden_dependencies() {
     let metadata = serde_json::json!({"packages": [
         {"name": "tidemill-model", "dependencies": [{"name": "tidemill-proto", "path": "/p", "features": []}]},
         {"name": "tidemill", "dependencies": [
@@ -293,6 +293,6 @@ fn rule_finds_forbidden_dependencies() {
 }
 
 #[test]
-fn the_rule_finds_server_crates() {
+fn lint_finds_server_crates_in_a_jobs_dependencies() {
     assert_eq!(server_crates("tidemill v0.1.0 (/w)\nrocksdb v0.25.0\nbytes v1.0.0\n"), ["tidemill -> rocksdb"]);
 }

@@ -24,7 +24,7 @@ fn numbers(text: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn rule_finds_unrecorded_figures() {
+fn lint_finds_numbers_without_a_measurement() {
     assert_eq!(unrecorded("7.4 or 729", "17.4 and 7,729").len(), 2);
     assert_eq!(unrecorded("7,729, or 17.4.", "| 17.4 | 7,729 |"), [] as [&str; 0]);
 }

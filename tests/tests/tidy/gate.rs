@@ -21,7 +21,7 @@ fn only_allowlisted_skip_reasons_pass() {
 }
 
 #[test]
-fn a_failed_step_fails_the_run_after_the_other_steps() {
+fn failed_ci_step_fails_the_run_but_lets_other_steps_finish() {
     let run = |first: &str| bash(&format!("source scripts/steps.sh; step one {first} & step two echo ran; finish"));
     let (passed, output) = run("false");
     assert!(!passed && output.contains("\nran\n") && output.ends_with("FAILED: one\n"), "{output}");

@@ -9,7 +9,7 @@ use super::{report, root, sources};
 const PAGE: &str = "docs/guarantees.md";
 
 #[test]
-fn guarantees_are_defined_where_they_are_cited() {
+fn guarantees_cited_in_code_match_the_docs() {
     let page = fs::read_to_string(root().join(PAGE)).expect("the page of guarantees");
     let defined = names(&page);
     let sources = sources();
@@ -61,7 +61,7 @@ fn missing_files(page: &str, exists: impl Fn(&str) -> bool) -> Vec<String> {
 }
 
 #[test]
-fn rule_finds_undefined_guarantees() {
+fn lint_finds_undefined_guarantees() {
     let page = "| name |\n| `no-zombie` | promise | `a/b.rs` |\n";
     assert_eq!(missing_files(page, |_| false), ["a/b.rs does not exist"]);
     let text = "/// Because of `no-zombie`, `no-ghost` and `the-metric`.\nconst M: &str = \"the-metric\"; // `x`\n";

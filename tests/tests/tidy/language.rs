@@ -94,7 +94,7 @@ fn vague(path: &str, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn rule_finds_unclear_wording() {
+fn lint_finds_unclear_wording() {
     for text in ["// Nobody waits.", "fn tells_whoever_asks() {}", "    /// Which."] {
         assert_eq!(vague("x.rs", text).len(), 1, "{text}");
     }

@@ -98,7 +98,7 @@ fn large(root: &str, circles: &[Vec<&str>], files_max: usize) -> Vec<String> {
 }
 
 #[test]
-fn rule_finds_layering_violations() {
+fn lint_finds_layering_violations() {
     let import = |from: &str, defined_in: &str| Import {
         from: from.to_owned(),
         name: "X".to_owned(),

@@ -29,7 +29,7 @@ fn anchor(line: &str) -> Option<String> {
 }
 
 #[test]
-fn rule_finds_broken_links() {
+fn lint_finds_broken_links() {
     let page = root().join("ARCHITECTURE.md");
     assert_eq!(broken(&page, "[a](absent.md) [b](#absent) [c](README.md#absent)").len(), 3);
     assert_eq!(broken(&page, "[a](LICENSE) [b](#one-record) [c](https://example.org)"), [] as [&str; 0]);

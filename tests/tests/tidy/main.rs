@@ -47,7 +47,7 @@ const IMPURE_STD: [&str; 6] = ["fs", "net", "thread", "process", "env", "Instant
 const MAX_LINES: usize = 600;
 
 #[test]
-fn engines_and_the_model_are_pure() {
+fn engines_and_model_use_no_io_or_clock() {
     report(&on_sources(|path, text| if is_pure(path) { impurities(path, text) } else { Vec::new() }));
 }
 
@@ -67,7 +67,7 @@ fn sources_have_no_todo_marks() {
 }
 
 #[test]
-fn every_method_and_route_has_a_role() {
+fn every_rpc_and_route_has_an_access_role() {
     let files = fs::read_dir(root().join("proto/proto/tidemill")).expect("the folder exists");
     let protos = read_all(files.map(|file| file.expect("a readable folder").path()).collect());
     let methods = protos.iter().flat_map(|(_, text)| access::methods(text));
@@ -88,7 +88,7 @@ fn tests_do_not_skip_silently() {
 }
 
 #[test]
-fn every_operator_is_in_the_matrix() {
+fn every_operator_is_in_the_test_matrix() {
     let is_stream = |path: &str| path.starts_with("client/src/stream/") || path == "client/src/environment.rs";
     let methods = on_sources(|path, text| if is_stream(path) { operators::methods(text) } else { Vec::new() });
     let matrix = Path::new(env!("CARGO_BIN_EXE_tidemill-test-job")).with_file_name("tidemill-matrix");
@@ -228,7 +228,7 @@ mod each_rule_finds_a_violation {
     use super::*;
 
     #[test]
-    fn purity_rule_finds_violations() {
+    fn lint_finds_io_in_pure_code() {
         let found = |code: &str| impurities("x.rs", code).len();
         for impure in [
             "use tokio::sync::mpsc;",
@@ -256,7 +256,7 @@ mod each_rule_finds_a_violation {
     }
 
     #[test]
-    fn header_rule_finds_violations() {
+    fn lint_finds_missing_module_comments() {
         assert_eq!(missing_header("x.rs", "//! What the file owns.\n"), [] as [&str; 0]);
         assert!(
             ["", "use std::fmt;\n//! Late.", "//!\n", "//! scaffold"]
@@ -266,26 +266,26 @@ mod each_rule_finds_a_violation {
     }
 
     #[test]
-    fn length_rule_finds_violations() {
+    fn lint_finds_overlong_files() {
         assert_eq!(too_long("x.rs", &"x\n".repeat(MAX_LINES + 1)).len(), 1);
         assert_eq!(too_long("x.rs", &"x\n".repeat(MAX_LINES)), [] as [&str; 0]);
     }
 
     #[test]
-    fn todo_and_ignore_rules_find_violations() {
+    fn lint_finds_todos_and_ignored_tests() {
         let text = concat!("// TO", "DO: later\n#[ig", "nore]\nfn todo_list() {}\n");
         assert_eq!(unfinished("x.rs", text).len(), 2);
     }
 
     #[test]
-    fn skip_rule_finds_violations() {
+    fn lint_finds_silent_test_skips() {
         let hidden = concat!("println!(\"SKIP", "PED: no server\");");
         assert_eq!(hidden_skips("a/tests/x.rs", hidden).len(), 1);
         assert_eq!(hidden_skips("a/tests/x.rs", "skip(\"no server\");"), [] as [&str; 0]);
     }
 
     #[test]
-    fn sleep_rule_finds_violations() {
+    fn lint_finds_sleeps_in_tests() {
         let call = concat!("std::thread::sl", "eep(t);");
         assert_eq!(sleeping_tests("a/tests/x.rs", call).len(), 1);
         assert_eq!(sleeping_tests("a/tests/x.rs", "tokio::time::sleep(t).await;").len(), 1);

@@ -89,7 +89,7 @@ pub(crate) fn untried(methods: &[String], tried: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn macro_generated_methods_are_found() {
+fn api_scan_finds_macro_generated_methods() {
     let text = "
 /// impl Nothing { pub fn of_a_comment() {} }
 impl<P: Pipe<Out = u8>, F> Stream<P, F> where P: Pipe {
@@ -118,7 +118,7 @@ options!(Json);
 }
 
 #[test]
-fn uncovered_and_removed_methods_are_reported() {
+fn lint_finds_untested_and_removed_operators() {
     let mut methods: Vec<String> = NO_OPERATORS.iter().map(|(name, _)| (*name).to_owned()).collect();
     methods.extend(["Stream::map", "Stream::new"].map(str::to_owned));
     let untried = untried(&methods, &["Stream::map", "Stream::old"]);

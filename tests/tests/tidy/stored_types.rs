@@ -6,7 +6,7 @@ use super::code::{code_only, words};
 use super::{report, sources};
 
 #[test]
-fn pinned_types_exist() {
+fn types_named_in_snapshots_still_exist() {
     let sources = sources();
     report(&PINNED.iter().filter_map(|(present, _)| missing(present, &sources)).collect::<Vec<_>>());
 }
@@ -29,7 +29,7 @@ fn defines(text: &str, name: &str) -> bool {
 }
 
 #[test]
-fn the_rule_finds_a_renamed_type() {
+fn lint_finds_a_renamed_stored_type() {
     let sources =
         [("connectors/kafka/src/a.rs".to_owned(), "#[derive(Serialize)]\nstruct New;\n\nstruct Old;".to_owned())];
     assert_eq!(missing("tidemill_kafka::New", &sources), None);

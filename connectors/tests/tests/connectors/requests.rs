@@ -73,7 +73,7 @@ fn http_gets_each_record_in_order_by_key() {
 }
 
 #[test]
-fn http_status_selects_splitting_retrying_or_failing() {
+fn http_status_decides_if_a_batch_splits_retries_or_fails() {
     let nginx = Service::nginx();
     let sink = |path| HttpSink::new(format!("http://{}/{path}", nginx.address), Text).header("Authorization", "mill");
     assert_eq!(send(sink("small").json_array(), once(), &["1", "2", &"3".repeat(30), "4"]).unwrap(), 1);
@@ -95,7 +95,7 @@ fn http_status_selects_splitting_retrying_or_failing() {
 }
 
 #[test]
-fn redis_gets_each_record() {
+fn redis_gets_each_record_despite_a_kill() {
     let redis = Service::redis();
     let read = |redis: &Service| sorted(redis.redis_cli("HVALS numbers").lines().flat_map(str::parse));
     assert_each_at_least_once(&survive_a_kill(&["redis", &format!("redis://:mill@{}", redis.address)], redis, read));

@@ -73,7 +73,7 @@ fn commit_marker_topic_needs_the_outputs_replication_factor() {
 }
 
 #[test]
-fn a_backlog_is_committed_under_a_quota() {
+fn sink_commits_a_backlog_despite_a_producer_quota() {
     let broker = Broker::start();
     let mut tail = ReadCommittedConsumer::of_new_topic(&broker, "throttled", 1);
     broker.tool(

@@ -56,7 +56,7 @@ fn time() -> DateTime<Utc> {
 }
 
 #[test]
-fn times_keep_their_unit() {
+fn timestamps_of_any_unit_are_read_exactly_or_refused() {
     for name in ["ms.parquet", "us.parquet", "ns.parquet", "us.avro"] {
         assert_eq!((theirs::<i64>(name).unwrap(), theirs(name).unwrap()), (vec![TIME_MS], vec![time()]), "{name}");
     }
@@ -74,7 +74,7 @@ fn times_keep_their_unit() {
 }
 
 #[test]
-fn no_format_rounds_a_decimal_or_drops_a_float() {
+fn no_format_silently_alters_a_decimal_or_float() {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
     #[serde(tag = "type")]
     enum InternallyTaggedEnum {
@@ -122,7 +122,7 @@ fn no_format_rounds_a_decimal_or_drops_a_float() {
 }
 
 #[test]
-fn a_missing_field_gets_its_default_and_a_skipped_one_null() {
+fn avro_writes_defaults_for_absent_fields_and_null_for_skipped() {
     #[derive(Clone, Serialize, Deserialize)]
     struct RowWithSkippedField {
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -240,7 +240,7 @@ fn primitive_parquet_columns_are_read_losslessly_or_refused() {
 }
 
 #[test]
-fn all_rows_are_read_or_the_file_is_refused() {
+fn avro_and_parquet_files_are_read_fully_or_refused() {
     assert_eq!(theirs::<i64>("empty-block.avro").unwrap(), [1, 2]);
     assert_fails(theirs::<i64>("footer.parquet"), &["announces 6 rows, but yields 0"]);
     assert_fails(theirs::<i64>("cut.avro"), &["cut off"]);

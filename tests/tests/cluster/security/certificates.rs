@@ -114,7 +114,7 @@ async fn the_ca_is_rotated_under_a_running_job_across_a_leader_change() -> Resul
 }
 
 #[tokio::test]
-async fn a_restore_keeps_the_ca_and_secrets_only_with_the_cluster_key() -> Result<()> {
+async fn backup_restores_ca_and_secrets_only_with_the_cluster_key() -> Result<()> {
     let mut site = TestDeployment::secured(1, 1, &[]).await?;
     site.set_secret("admin", "db", "sesame-4711")?;
     let backup: Value = serde_json::from_str(&site.run("admin", "admin backup backup --json")?)?;

@@ -63,7 +63,7 @@ async fn rotate(site: &TestDeployment) -> Result<()> {
 }
 
 #[tokio::test]
-async fn fresh_join_token_replaces_outdated_keys() -> Result<()> {
+async fn fresh_join_token_replaces_outdated_credentials() -> Result<()> {
     let mut site = TestDeployment::secured(1, 1, &[]).await?;
     let backup: Value = serde_json::from_str(&site.run("admin", "admin backup backup --json")?)?;
     assert_eq!(fs::metadata(site.path("backup"))?.permissions().mode() & 0o777, 0o600);

@@ -25,7 +25,7 @@ async fn start_open(site: &mut TestDeployment, options: &[&str]) -> Result<Strin
 }
 
 #[tokio::test]
-async fn job_survives_upgrading_the_first_release_and_enabling_tls() -> Result<()> {
+async fn job_survives_upgrade_from_first_release_and_enabling_tls() -> Result<()> {
     let Some((released, old)) = release("840c7fd")? else { return Ok(()) };
     let mut site = TestDeployment::new()?;
     std::os::unix::fs::symlink(released.path().join("tidemill-test-job"), site.path("old-job"))?;

@@ -74,7 +74,7 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
 }
 
 #[tokio::test]
-async fn proxy_follows_a_leader_kill_and_ends_with_its_program() -> Result<()> {
+async fn client_proxy_survives_failover_and_exits_with_its_parent() -> Result<()> {
     let mut site = TestDeployment::secured(3, 2, &[]).await?;
     let mut command = site.command("admin", "run -p 2 JOB -- sequence 2000 100000 sums gate");
     let mut program = tidemill_test_servers::KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);

@@ -39,7 +39,7 @@ pub(super) fn put(folder: &Folder, name: &str, content: impl AsRef<[u8]>) -> Str
 }
 
 #[test]
-fn each_file_is_listed_once() {
+fn listing_skips_duplicate_links_and_refuses_delta_and_iceberg() {
     let folder = Folder::default();
     for (name, number) in [("day/a", "1"), ("batch#2", "2"), ("_day=1/a", "3"), ("_temporary/a", "9"), ("empty", "")] {
         put(&folder, name, number);

@@ -94,7 +94,7 @@ fn a_folder_is_copied_once_despite_a_failure_and_rescaling() {
 }
 
 #[test]
-fn interrupted_commit_is_completed() {
+fn reading_the_mark_finishes_a_half_done_file_commit() {
     let folder = Folder::default();
     let mut sink = FolderSink::new(folder.path(""), Lines::new(Text)).folder(|number: &u64, _| number.to_string());
     let obstacle = folder.write("2", "");
@@ -107,7 +107,7 @@ fn interrupted_commit_is_completed() {
 }
 
 #[test]
-fn every_format_returns_its_records_from_folders_by_date() {
+fn every_format_round_trips_through_date_partitions() {
     let folder = Folder::default();
     macro_rules! check {
         ($name:literal, $format:expr) => {

@@ -16,7 +16,7 @@ fn committed(topic: &str) -> Option<i64> {
 }
 
 #[test]
-fn unwritten_output_survives_cancel_stop_and_restore() {
+fn checkpointed_unsent_output_survives_cancel_and_stop() {
     let (mut tail, mut cluster) = (ReadCommittedConsumer::of_new_topic(&BROKER, "real", 1), Cluster::start(1));
     let (mut scratch, folder) = (ReadCommittedConsumer::of_new_topic(&BROKER, "scratch", 1), cluster.folder.path(""));
     let job = |to| ["kafka-copy-trapped", &BROKER.address, "held", to, &folder];
@@ -60,7 +60,7 @@ fn unwritten_output_survives_cancel_stop_and_restore() {
 }
 
 #[test]
-fn a_stop_and_a_drain_commit_the_last_offsets() {
+fn stop_with_or_without_drain_commits_final_offsets() {
     let mut cluster = Cluster::start(1);
     cluster.settings.push("execution.checkpointing.interval=1 h");
     BROKER.create_topic("ended", 1);

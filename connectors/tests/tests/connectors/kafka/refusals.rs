@@ -68,7 +68,7 @@ fn oversized_message_is_diverted_in_truncated_form() {
 }
 
 #[test]
-fn timestamps_obey_the_topics_timestamp_settings() {
+fn sink_adapts_timestamps_to_the_topics_time_limits() {
     let write_at = |sink: KafkaSink<String, Text>, time: i64| {
         let env = embedded(1);
         let times = WatermarkStrategy::monotonous(move |_: &String| time);
@@ -110,7 +110,7 @@ fn long_linger_ms_does_not_time_out_the_transaction() {
 }
 
 #[test]
-fn each_record_chooses_its_topic() {
+fn topic_by_routes_each_record() {
     let mut tails = ["route-0", "route-1"].map(|topic| ReadCommittedConsumer::of_new_topic(&BROKER, topic, 1));
     let sink = KafkaSink::new(&BROKER.address, "route-0", Text).topic_by(|number: &u8| format!("route-{}", number % 3));
     write(sink.clone(), vec![0, 1, 3, 4]).unwrap();

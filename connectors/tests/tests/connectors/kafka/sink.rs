@@ -38,7 +38,7 @@ fn new_writer_aborts_the_open_transaction_and_finds_the_last_commit() {
 }
 
 #[test]
-fn keys_headers_times_and_tombstones_arrive() {
+fn keys_headers_timestamps_and_tombstones_round_trip() {
     let mut tail = ReadCommittedConsumer::of_new_topic(&BROKER, "whole", 7);
     let headers = || vec![Header { key: "a".into(), value: Some(vec![0]) }, Header { key: "a".into(), value: None }];
     let sink = KafkaSink::new(&BROKER.address, "whole", Text).key_bytes(|_| Some(b"foobar"));

@@ -41,7 +41,7 @@ pub(crate) fn group(name: &str) -> BaseConsumer {
 }
 
 #[test]
-fn reading_begins_at_the_chosen_position() {
+fn source_begins_at_its_starting_offsets() {
     let source = new_topic("starts", 3);
     BROKER.fill("starts", (1..=6).map(|number| (number % 2, number.into(), number)));
     until("the offset is committed", || {

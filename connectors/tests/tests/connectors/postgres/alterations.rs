@@ -100,7 +100,7 @@ fn added_enum_value_is_read_but_a_renamed_one_fails() {
 }
 
 #[test]
-fn tables_that_would_lose_rows_are_refused() {
+fn tables_that_cdc_cannot_fully_capture_are_refused() {
     let refuse = |name, columns, reason| {
         assert_fails(take(&mut open(&new_table::<RowWithNote>(&SERVER, name, columns)), 1), &[reason])
     };

@@ -165,7 +165,7 @@ fn restore_behind_the_replication_slots_position_is_refused() {
 }
 
 #[test]
-fn a_job_logs_each_change_once_despite_crashes_and_rescaling() {
+fn each_change_is_captured_once_despite_crashes_and_rescaling() {
     let (mut server, mut cluster) = (Postgres::start(), Cluster::start(1));
     let _ = new_table::<Account>(&server, "accounts", "id int PRIMARY KEY, value int");
     server.sql(

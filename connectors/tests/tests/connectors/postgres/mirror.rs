@@ -98,7 +98,7 @@ fn partitioning_that_could_reorder_a_keys_changes_fails() {
 }
 
 #[test]
-fn mirror_needs_an_empty_table_without_cascading_deletes() {
+fn change_sink_needs_an_empty_table_without_cascading_deletes() {
     SERVER.sql(
         "CREATE TABLE bosses (id int PRIMARY KEY, boss int REFERENCES bosses ON DELETE CASCADE);
          INSERT INTO bosses VALUES (9, NULL)",
@@ -143,7 +143,7 @@ fn identity_columns_deferrable_keys_and_odd_names_are_written() {
 }
 
 #[test]
-fn a_mirror_on_two_task_managers_follows_deletes() {
+fn parallel_table_copy_applies_deletes_and_truncates() {
     let (server, mut cluster) = (Postgres::start(), Cluster::start(1));
     let _ = new_table::<Value>(&server, "accounts", "id int PRIMARY KEY, value int");
     server.sql(

@@ -125,7 +125,7 @@ fn values_that_the_server_would_alter_are_refused() {
 }
 
 #[test]
-fn an_upsert_needs_no_value_for_other_required_columns() {
+fn upsert_of_an_existing_row_may_omit_not_null_columns() {
     let sink = new_table("partial", "id int PRIMARY KEY, a text NOT NULL, b jsonb");
     SERVER.sql("INSERT INTO partial VALUES (1, 'old')");
     write(sink.upsert(), vec![json!({ "id": 1, "b": 2 })]).unwrap();
@@ -135,7 +135,7 @@ fn an_upsert_needs_no_value_for_other_required_columns() {
 }
 
 #[test]
-fn unlogged_tables_and_missing_row_policies_are_refused() {
+fn unlogged_tables_and_missing_rls_policies_are_refused() {
     SERVER.sql("CREATE UNLOGGED TABLE fleeting (id int)");
     let (sink, row) = (PostgresSink::new(database(&SERVER), "fleeting"), || vec![json!({ "id": 1 })]);
     assert_fails(write(sink.clone(), row()), &["is unlogged"]);
