@@ -15,19 +15,19 @@ pub enum InjectedBug {
     /// Requires servers built with the feature `mutants`.
     Server(Mutant),
     /// Injected by the preloaded library.
-    Disk(DiskBug),
+    Disk(InjectedFsyncBug),
 }
 
 /// A coordinator bug that only power loss exposes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiskBug {
+pub enum InjectedFsyncBug {
     /// Appends to the Raft log are acknowledged without having been synced.
     UnsyncedLog,
     /// The identity file is renamed into place before its content is synced.
     UnsyncedIdentity,
 }
 
-impl DiskBug {
+impl InjectedFsyncBug {
     const ALL: [Self; 2] = [Self::UnsyncedLog, Self::UnsyncedIdentity];
 
     fn name(self) -> &'static str {
@@ -109,7 +109,7 @@ impl FromStr for InjectedBug {
     type Err = <Mutant as FromStr>::Err;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match DiskBug::ALL.into_iter().find(|bug| bug.name() == text) {
+        match InjectedFsyncBug::ALL.into_iter().find(|bug| bug.name() == text) {
             Some(bug) => Ok(Self::Disk(bug)),
             None => text.parse().map(Self::Server),
         }

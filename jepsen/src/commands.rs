@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::binaries::Binaries;
 use crate::bug::InjectedBug;
-use crate::check::verdict::{Totals, Verdict};
+use crate::check::verdict::{Verdict, VerdictCounts};
 use crate::clean;
 use crate::cluster::{AuthenticationMode, ClusterSpec, ProcessTrackingMode};
 use crate::lock::Lock;
@@ -298,7 +298,7 @@ fn environment(schedule: &Schedule, path: &Path, net: &str, containment: Process
 fn judge(folder: &RunDir) -> anyhow::Result<Verdicts> {
     let run = folder.load()?;
     let findings = check::all(&run);
-    let totals = Totals::of(&findings);
+    let totals = VerdictCounts::of(&findings);
     let figures = figures::of(&run);
     let verdicts = Verdicts { totals, findings, figures };
     folder.write("result.json", &verdicts)?;

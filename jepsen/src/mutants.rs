@@ -3,8 +3,8 @@
 use anyhow::bail;
 use tidemill_model::mutant::Mutant;
 
-use crate::bug::{DiskBug, InjectedBug};
-use crate::check::verdict::{Finding, Totals, Verdict};
+use crate::bug::{InjectedBug, InjectedFsyncBug};
+use crate::check::verdict::{Finding, Verdict, VerdictCounts};
 use crate::commands::{RunLocationArguments, run_schedule};
 use crate::schedule::{self, Schedule, sequence};
 
@@ -21,15 +21,18 @@ struct MutantCase {
 }
 
 /// The negative control of every smoke run.
-const UNSYNCED_LOG: MutantCase =
-    MutantCase { bug: InjectedBug::Disk(DiskBug::UnsyncedLog), schedule: schedule::lose_power_of_all, checker: "K3" };
+const UNSYNCED_LOG: MutantCase = MutantCase {
+    bug: InjectedBug::Disk(InjectedFsyncBug::UnsyncedLog),
+    schedule: schedule::lose_power_of_all,
+    checker: "K3",
+};
 
 const MATRIX: [MutantCase; 9] = [
     MutantCase { bug: InjectedBug::Server(Mutant::RestartsAtTakeover), schedule: schedule::kill_once, checker: "D1" },
     MutantCase { bug: InjectedBug::Server(Mutant::ReadsWithoutQuorum), schedule: schedule::pause_often, checker: "K1" },
     UNSYNCED_LOG,
     MutantCase {
-        bug: InjectedBug::Disk(DiskBug::UnsyncedIdentity),
+        bug: InjectedBug::Disk(InjectedFsyncBug::UnsyncedIdentity),
         schedule: schedule::lose_power_of_follower,
         checker: "P1",
     },
@@ -94,7 +97,7 @@ pub(crate) fn hunt(only: &[String], seed: u64, placement: &RunLocationArguments)
 
 /// Runs the negative control, adds its result to a suite's totals, and returns the combined exit code.
 pub(crate) fn with_negative_control(
-    mut totals: Totals,
+    mut totals: VerdictCounts,
     seed: u64,
     placement: &RunLocationArguments,
 ) -> anyhow::Result<u8> {

@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::host::{Host, Role};
 use crate::process::procfs;
 use crate::record::{ExecutorsSample, JobSample, LoadSample, Run, StatusSample};
-use crate::workload::WorkloadControl;
+use crate::workload::PhaseAndStopSignal;
 
 const STATUS_PACE: Duration = Duration::from_millis(150);
 const JOB_PACE: Duration = Duration::from_millis(300);
@@ -50,7 +50,7 @@ impl SampleCollector {
 }
 
 /// Spawns tasks that sample the coordinators and the job until the stage is over.
-pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &WorkloadControl, seen: &SampleCollector) {
+pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &PhaseAndStopSignal, seen: &SampleCollector) {
     for (host, address) in cluster.addresses() {
         let stage = stage.clone();
         let seen = seen.clone();

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
-use crate::process::procfs::ProcessKey;
+use crate::process::procfs::PidAndStartTime;
 use crate::schedule::{Fault, MinimumEventCounts, PhaseJobKind};
-use crate::sequence::record::SequenceRecord;
+use crate::sequence::record::SequencePhaseData;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PhaseTimes {
@@ -75,8 +75,8 @@ pub struct ExecutorsSample {
     pub at: u64,
     pub host: Host,
     /// `None`: the task manager was dead.
-    pub task_manager: Option<ProcessKey>,
-    pub executors: Vec<ProcessKey>,
+    pub task_manager: Option<PidAndStartTime>,
+    pub executors: Vec<PidAndStartTime>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,7 +131,7 @@ pub struct Run {
     /// Output of the streaming job.
     pub output: SinkRecordCounts,
     /// Jobs whose output is checked record by record.
-    pub sequences: Vec<SequenceRecord>,
+    pub sequences: Vec<SequencePhaseData>,
     /// Log lines that indicate a defect, unexpected exits, and coordinators that did not catch up.
     pub complaints: Vec<String>,
     /// Resources that remained after the cluster stopped.
@@ -144,7 +144,7 @@ impl Run {
     }
 
     /// Returns the record of a phase's sequence jobs, or `None` if the phase has none.
-    pub fn sequence(&self, phase: &str) -> Option<&SequenceRecord> {
+    pub fn sequence(&self, phase: &str) -> Option<&SequencePhaseData> {
         self.sequences.iter().find(|sequence| sequence.phase == phase)
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use tidemill_model::id::JobId;
 
-use crate::bug::DiskBug;
+use crate::bug::InjectedFsyncBug;
 use crate::client::{Client, CoordinatorSelectionMode, HistoryRecorder, Request};
 use crate::clock;
 use crate::cluster::{Cluster, ClusterSpec, Folders, SLOTS};
@@ -20,7 +20,7 @@ use crate::record::{PhaseTimes, Run};
 use crate::schedule::{ExpectedJobOutcome, Fault, Phase, PhaseJobKind, Schedule};
 use crate::seed::RandomStream;
 use crate::sequence::conduct::SequenceDriver;
-use crate::workload::{WorkloadControl, metadata, registers};
+use crate::workload::{PhaseAndStopSignal, metadata, registers};
 
 /// Rate of the streaming job in records per second.
 const STREAM_RATE: u64 = 50_000;
@@ -40,7 +40,7 @@ const END_LIMIT: Duration = Duration::from_secs(20);
 pub struct RunSetup {
     pub plan: ClusterSpec,
     /// Bug that the preloaded library injects; `None`: no bug.
-    pub bug: Option<DiskBug>,
+    pub bug: Option<InjectedFsyncBug>,
     pub folder: PathBuf,
 }
 
@@ -78,11 +78,11 @@ pub fn carry_out(setup: RunSetup, schedule: &Schedule, run: &mut Run) -> anyhow:
 
 /// State shared by the phases of a run.
 struct PhaseRunner {
-    bug: Option<DiskBug>,
+    bug: Option<InjectedFsyncBug>,
     folder: PathBuf,
     /// The streaming job; `None` after its cancellation.
     stream: Option<JobId>,
-    stage: WorkloadControl,
+    stage: PhaseAndStopSignal,
     recorder: HistoryRecorder,
     seen: SampleCollector,
     workers: Vec<tokio::task::JoinHandle<()>>,
@@ -91,15 +91,15 @@ struct PhaseRunner {
 }
 
 impl PhaseRunner {
-    fn new(cluster: &Cluster, job: JobId, bug: Option<DiskBug>, (folder, seed): (PathBuf, u64)) -> Self {
-        let stage = WorkloadControl::new();
+    fn new(cluster: &Cluster, job: JobId, bug: Option<InjectedFsyncBug>, (folder, seed): (PathBuf, u64)) -> Self {
+        let stage = PhaseAndStopSignal::new();
         let recorder = HistoryRecorder::default();
         let seen = SampleCollector::default();
         observe::watch_cluster(cluster, job, &stage, &seen);
         let watch = ProcessSampler::start(cluster, &seen);
         let client = |preference| Client::new(recorder.clone(), cluster, preference);
         let chance = |worker: &str, number: u64| RandomStream::new(seed.wrapping_add(number), worker);
-        let keys = registers::SharedCurrentKey::default();
+        let keys = registers::SharedRegisterKey::default();
         let jobs = metadata::SharedCurrentJob::default();
         let mut workers = Vec::new();
         for number in 0..REGISTER_WORKERS {

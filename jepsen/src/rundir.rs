@@ -9,11 +9,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tidemill_model::event::EventRecord;
 
-use crate::check::verdict::{Finding, Totals};
+use crate::check::verdict::{Finding, VerdictCounts};
 use crate::export::{edn, jsonl};
 use crate::record::Run;
 use crate::schedule::Schedule;
-use crate::sequence::record::SequenceRecord;
+use crate::sequence::record::SequencePhaseData;
 
 /// `env.json`: the machine and settings of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub struct Environment {
 /// `result.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdicts {
-    pub totals: Totals,
+    pub totals: VerdictCounts,
     pub findings: Vec<Finding>,
     /// Named measurements.
     pub figures: Vec<(String, f64)>,
@@ -98,8 +98,8 @@ impl RunDir {
         })
     }
 
-    fn sequences(&self) -> anyhow::Result<Vec<SequenceRecord>> {
-        let mut sequences: Vec<SequenceRecord> = self.read_lines("sequences.jsonl")?;
+    fn sequences(&self) -> anyhow::Result<Vec<SequencePhaseData>> {
+        let mut sequences: Vec<SequencePhaseData> = self.read_lines("sequences.jsonl")?;
         sequences.iter_mut().try_for_each(|sequence| sequence.read_output(&self.path))?;
         Ok(sequences)
     }

@@ -37,7 +37,7 @@ pub enum Target {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct ScheduledFault {
     /// Milliseconds after the phase began.
     pub at_ms: u64,
     pub fault: Fault,
@@ -52,7 +52,7 @@ pub struct Entry {
     pub during: Option<Fault>,
 }
 
-impl Entry {
+impl ScheduledFault {
     pub fn new(at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> Self {
         Self { at_ms, fault, target, for_ms, amount: 0, during: None }
     }
@@ -108,7 +108,7 @@ pub struct Phase {
     /// Duration in milliseconds, excluding the wait for a sequence job to end.
     pub time_ms: u64,
     /// Non-overlapping faults in time order.
-    pub faults: Vec<Entry>,
+    pub faults: Vec<ScheduledFault>,
     pub minimum: MinimumEventCounts,
     #[serde(default)]
     pub work: PhaseJobKind,
@@ -151,11 +151,11 @@ impl Schedule {
 /// Range of the seeded delay added to each fault, so that runs interrupt different code.
 const JITTER_MS: u64 = 800;
 
-fn fault(chance: &mut RandomStream, at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> Entry {
-    Entry::new(at_ms + chance.below(JITTER_MS), fault, target, for_ms)
+fn fault(chance: &mut RandomStream, at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> ScheduledFault {
+    ScheduledFault::new(at_ms + chance.below(JITTER_MS), fault, target, for_ms)
 }
 
-fn phase(name: &str, time_ms: u64, leader_changes: u32, faults: Vec<Entry>) -> Phase {
+fn phase(name: &str, time_ms: u64, leader_changes: u32, faults: Vec<ScheduledFault>) -> Phase {
     let minimum = MinimumEventCounts { leader_changes, ..MinimumEventCounts::default() };
     Phase { name: name.to_owned(), time_ms, faults, minimum, work: PhaseJobKind::Stream }
 }

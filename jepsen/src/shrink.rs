@@ -9,7 +9,7 @@ use crate::check::plane::BASELINE;
 use crate::check::verdict::Verdict;
 use crate::commands::{RunLocationArguments, run_schedule};
 use crate::rundir::{RunDir, Verdicts};
-use crate::schedule::{Entry, MinimumEventCounts, Phase, Schedule};
+use crate::schedule::{MinimumEventCounts, Phase, Schedule, ScheduledFault};
 
 /// Limit on the idle time before and after a remaining fault.
 const GAP_MS: u64 = 4_000;
@@ -25,12 +25,12 @@ pub(crate) fn shrink(
     let schedule: Schedule = folder.read("schedule.json")?;
     let checker = violated(&folder.read("result.json")?).next().map(str::to_owned);
     let checker = checker.with_context(|| format!("shrink {}: the run has no violation", run.display()))?;
-    let all: Vec<(usize, Entry)> = (0..)
+    let all: Vec<(usize, ScheduledFault)> = (0..)
         .zip(&schedule.phases)
         .flat_map(|(index, phase)| phase.faults.iter().map(move |entry| (index, *entry)))
         .collect();
     let (mut runs, mut returned) = (0, false);
-    let mut fails = |faults: &[(usize, Entry)]| {
+    let mut fails = |faults: &[(usize, ScheduledFault)]| {
         let candidate = with_faults(&schedule, faults);
         for _ in 0..tries {
             runs += 1;
@@ -83,13 +83,13 @@ fn minimise<T: Clone>(
 }
 
 /// Keeps only these faults, each with its phase's index, and closes the gaps. Drops the phases that have none left.
-fn with_faults(schedule: &Schedule, kept: &[(usize, Entry)]) -> Schedule {
+fn with_faults(schedule: &Schedule, kept: &[(usize, ScheduledFault)]) -> Schedule {
     let shrink = |(index, phase): (usize, &Phase)| {
         let (mut faults, mut old_end, mut new_end) = (Vec::new(), 0, 0);
         for (_, entry) in kept.iter().filter(|(of, _)| *of == index) {
             let at_ms = new_end + entry.at_ms.saturating_sub(old_end).min(GAP_MS);
             (old_end, new_end) = (entry.at_ms + entry.for_ms, at_ms + entry.for_ms);
-            faults.push(Entry { at_ms, ..*entry });
+            faults.push(ScheduledFault { at_ms, ..*entry });
         }
         let is_needed = !faults.is_empty() || phase.name == BASELINE;
         is_needed.then(|| Phase {
@@ -122,6 +122,6 @@ mod tests {
         let shrunk = with_faults(&schedule, &[(1, kills[2])]);
         let phases: Vec<_> = shrunk.phases.iter().map(|phase| (phase.name.as_str(), phase.time_ms)).collect();
         assert_eq!(phases, [("baseline", 4_000), ("kill-leader", 10_000)]);
-        assert_eq!(shrunk.phases[1].faults, [Entry { at_ms: 4_000, ..kills[2] }]);
+        assert_eq!(shrunk.phases[1].faults, [ScheduledFault { at_ms: 4_000, ..kills[2] }]);
     }
 }

@@ -20,7 +20,7 @@ use tidemill::{Boundedness, Data, Discovery, Source, SplitEnumerator, StateUpgra
 
 use self::position::{CapturePosition, Position};
 use self::reader::ChangeReader;
-use self::value::RowType;
+use self::value::RowDecoder;
 use self::worker::CaptureOptions;
 use crate::{Change, Database};
 
@@ -66,7 +66,7 @@ impl<E: Data> PostgresTables<E> {
         name: impl Into<String>,
         wrap: impl Fn(Change<T>) -> E + Send + Sync + 'static,
     ) -> Self {
-        self.options.tables.push((name.into(), RowType::new(wrap)));
+        self.options.tables.push((name.into(), RowDecoder::new(wrap)));
         self
     }
 

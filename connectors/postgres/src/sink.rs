@@ -13,7 +13,7 @@ use tidemill::{Data, MarkedSink, SinkStart, Spread, UserError, permanent};
 use tidemill_types::Shape;
 
 pub use self::changes::ChangeSink;
-use self::rows::RecordMapping;
+use self::rows::RowWriteOptions;
 use self::staged::RowAction;
 use self::writer::{Writer, read_mark};
 use crate::Database;
@@ -36,7 +36,7 @@ impl Clone for LazyWriter {
 struct Options {
     database: Database,
     table: String,
-    mapping: RecordMapping,
+    mapping: RowWriteOptions,
     /// `None`: a refused row fails the job.
     rejects: Option<String>,
     spread: Spread,
@@ -83,7 +83,7 @@ pub struct PostgresSink<T> {
 impl<T: Data> PostgresSink<T> {
     /// Inserts each record into an existing table, named as in SQL.
     pub fn new(database: impl Into<Database>, table: impl Into<String>) -> Self {
-        let mapping = RecordMapping { shape: Shape::of::<T>(), upserts: false, is_exact: true, ignored: Vec::new() };
+        let mapping = RowWriteOptions { shape: Shape::of::<T>(), upserts: false, is_exact: true, ignored: Vec::new() };
         let options = Options {
             database: database.into(),
             table: table.into(),

@@ -14,7 +14,7 @@ use tidemill::{
 };
 use tidemill_jepsen::clock;
 use tidemill_jepsen::record::BUCKET;
-use tidemill_jepsen::sequence::source::{EndCondition, Sequence};
+use tidemill_jepsen::sequence::source::{EarlyFinishGuard, Sequence};
 use tidemill_jepsen::sequence::{COUNTS, ChecksummedNumber, KeyCount, NUMBERS, key_of};
 use tidemill_model::mutant::Mutant;
 
@@ -87,7 +87,7 @@ fn main() -> anyhow::Result<()> {
         Job::Stream { rate, folder } => stream(&env, rate, folder),
         Job::Sequence { folder, output, records, splits, per_second } => sequence(
             &env,
-            Sequence { records, splits, per_second, folder, hold: EndCondition::LastTenth, forgetful: false },
+            Sequence { records, splits, per_second, folder, hold: EarlyFinishGuard::LastTenth, forgetful: false },
             &output,
         ),
         Job::Planted { mistake, output, records } => planted(&env, mistake, records, output),
@@ -137,7 +137,7 @@ fn planted(env: &Environment, mistake: InjectedJobBug, records: Option<u64>, out
             splits: 3,
             per_second: 200,
             folder,
-            hold: EndCondition::PerCheckpoint(40),
+            hold: EarlyFinishGuard::PerCheckpoint(40),
             forgetful,
         })
         .uid("numbers");

@@ -7,10 +7,10 @@ use tidemill_model::event::EventRecord;
 
 use super::timeline::Timeline;
 use super::verdict::Verdict;
-use crate::sequence::record::{CheckpointSample, SequenceRecord};
+use crate::sequence::record::{CheckpointSample, SequencePhaseData};
 
 /// C1: completed ids increase in log order, and each id identifies one checkpoint.
-pub fn ids(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
+pub fn ids(record: &SequencePhaseData, events: &[EventRecord]) -> Verdict {
     let mut completed = 0;
     for job in &record.jobs {
         let timeline = Timeline::of(events, job.job);
@@ -58,7 +58,7 @@ fn twice(timeline: &Timeline<'_>) -> Option<(String, (u64, u64))> {
 }
 
 /// C2: a later query never reports an older checkpoint as the newest.
-pub fn newest(record: &SequenceRecord) -> Verdict {
+pub fn newest(record: &SequencePhaseData) -> Verdict {
     let mut looks = 0;
     for job in &record.jobs {
         let of_job: Vec<&CheckpointSample> =
@@ -79,14 +79,14 @@ pub fn newest(record: &SequenceRecord) -> Verdict {
 
 /// C3: every attempt restores the acknowledged state of the checkpoint that was newest when it was scheduled. An
 /// attempt starts empty only if no checkpoint existed.
-pub fn restores(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
+pub fn restores(record: &SequencePhaseData, events: &[EventRecord]) -> Verdict {
     let mut restored = 0;
     for job in &record.jobs {
         let timeline = Timeline::of(events, job.job);
         let wrong = wrong_base(&timeline).or_else(|| wrong_part(&timeline)).or_else(|| empty(&timeline));
         match wrong {
-            Some(Violations::Unknown(why)) => return Verdict::unknown(format!("job {}: {why}", job.job)),
-            Some(Violations::Invalid(why, at)) => {
+            Some(RestoreCheckFailure::Unknown(why)) => return Verdict::unknown(format!("job {}: {why}", job.job)),
+            Some(RestoreCheckFailure::Invalid(why, at)) => {
                 return Verdict::invalid(format!("job {}: {why}", job.job), Vec::new(), (at, at));
             }
             None => restored += timeline.restored.len(),
@@ -98,16 +98,18 @@ pub fn restores(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     }
 }
 
-enum Violations {
+enum RestoreCheckFailure {
     Unknown(String),
     Invalid(String, u64),
 }
 
-fn wrong_base(timeline: &Timeline<'_>) -> Option<Violations> {
+fn wrong_base(timeline: &Timeline<'_>) -> Option<RestoreCheckFailure> {
     for restored in &timeline.restored {
         let number = restored.attempt.attempt.0;
         let Some(base) = timeline.base(number) else {
-            return Some(Violations::Unknown(format!("no coordinator logged when attempt {number} was scheduled")));
+            return Some(RestoreCheckFailure::Unknown(format!(
+                "no coordinator logged when attempt {number} was scheduled"
+            )));
         };
         if base.map(|base| base.id) != Some(restored.checkpoint) {
             let newest = base.map_or_else(|| "none".to_owned(), |base| base.id.to_string());
@@ -115,7 +117,7 @@ fn wrong_base(timeline: &Timeline<'_>) -> Option<Violations> {
                 "{:?} started from checkpoint {}, the newest completed one was {newest}",
                 restored.attempt, restored.checkpoint
             );
-            return Some(Violations::Invalid(why, restored.at));
+            return Some(RestoreCheckFailure::Invalid(why, restored.at));
         }
     }
     None
@@ -123,7 +125,7 @@ fn wrong_base(timeline: &Timeline<'_>) -> Option<Violations> {
 
 /// Finds restored state that differs from the subtask's acknowledged state. Tolerates a missing acknowledgement, which
 /// a killed process may not have logged.
-fn wrong_part(timeline: &Timeline<'_>) -> Option<Violations> {
+fn wrong_part(timeline: &Timeline<'_>) -> Option<RestoreCheckFailure> {
     for restored in &timeline.restored {
         let place = (restored.attempt.vertex, restored.attempt.subtask);
         let mut parts = timeline
@@ -136,18 +138,18 @@ fn wrong_part(timeline: &Timeline<'_>) -> Option<Violations> {
             && !parts.any(|part| part == sha)
         {
             let why = format!("{:?} started from {sha}, which no attempt acknowledged", restored.attempt);
-            return Some(Violations::Invalid(why, restored.at));
+            return Some(RestoreCheckFailure::Invalid(why, restored.at));
         }
     }
     None
 }
 
-fn empty(timeline: &Timeline<'_>) -> Option<Violations> {
+fn empty(timeline: &Timeline<'_>) -> Option<RestoreCheckFailure> {
     for started in &timeline.started {
         let Some(Some(base)) = timeline.base(started.attempt.0) else { continue };
         if !timeline.restored.iter().any(|restored| restored.attempt == *started) {
             let why = format!("{started:?} started from nothing, although checkpoint {} was completed", base.id);
-            return Some(Violations::Invalid(why, base.at));
+            return Some(RestoreCheckFailure::Invalid(why, base.at));
         }
     }
     None

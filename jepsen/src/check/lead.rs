@@ -17,7 +17,7 @@ const LEASE: std::time::Duration = std::time::Duration::from_millis(1000);
 
 /// A leadership, as logged by its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Leadership {
+pub struct LeaderStartEvent {
     /// Time at which `LeaderStarted` was applied.
     pub at: u64,
     pub epoch: u64,
@@ -26,13 +26,13 @@ pub struct Leadership {
 }
 
 /// Returns all leaderships, sorted by start time.
-pub fn leaderships(events: &[EventRecord]) -> Vec<Leadership> {
+pub fn leaderships(events: &[EventRecord]) -> Vec<LeaderStartEvent> {
     let start = |record: &EventRecord| {
         let Event::LeaderStart { term, raft_term, .. } = &record.event else { return None };
         let name = record.process.name.clone();
-        Some(Leadership { at: record.mono_ns, epoch: term.0, raft_term: *raft_term, name })
+        Some(LeaderStartEvent { at: record.mono_ns, epoch: term.0, raft_term: *raft_term, name })
     };
-    let mut found: Vec<Leadership> = events.iter().filter_map(start).collect();
+    let mut found: Vec<LeaderStartEvent> = events.iter().filter_map(start).collect();
     found.sort_by_key(|leadership| leadership.at);
     found
 }

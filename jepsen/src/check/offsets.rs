@@ -5,7 +5,7 @@ use tidemill_model::event::EventRecord;
 use super::timeline::{CheckpointCompletion, Timeline};
 use super::verdict::Verdict;
 use crate::sequence::note::{ReaderEventKind, ReaderLogLine};
-use crate::sequence::record::SequenceRecord;
+use crate::sequence::record::SequencePhaseData;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SplitPosition {
@@ -22,7 +22,7 @@ struct JobReadHistory<'a> {
 }
 
 /// Checks that each reader opened after a restore began at its split's checkpointed position.
-pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
+pub fn check(record: &SequencePhaseData, events: &[EventRecord]) -> Verdict {
     let jobs: Vec<JobReadHistory<'_>> = jobs(record, events);
     let mut compared = 0;
     for (number, job) in jobs.iter().enumerate() {
@@ -52,7 +52,7 @@ pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
 }
 
 /// Assigns notes to jobs by time. The jobs of a phase run sequentially.
-fn jobs<'a>(record: &'a SequenceRecord, events: &'a [EventRecord]) -> Vec<JobReadHistory<'a>> {
+fn jobs<'a>(record: &'a SequencePhaseData, events: &'a [EventRecord]) -> Vec<JobReadHistory<'a>> {
     let timelines: Vec<Timeline<'a>> = record.jobs.iter().map(|job| Timeline::of(events, job.job)).collect();
     let began: Vec<u64> =
         timelines.iter().map(|timeline| timeline.deployed.values().copied().min().unwrap_or(u64::MAX)).collect();

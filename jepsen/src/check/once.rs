@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::verdict::Verdict;
 use crate::schedule::ExpectedJobOutcome;
-use crate::sequence::record::SequenceRecord;
+use crate::sequence::record::SequencePhaseData;
 use crate::sequence::{ChecksummedNumber, KeyCount, id_of, place_of};
 
 /// Number of examples shown per kind of violation.
 const SHOWN: usize = 5;
 
 /// Checks that the jobs ended as expected, and that their committed output is exact and never changed.
-pub fn check(record: &SequenceRecord) -> Verdict {
+pub fn check(record: &SequencePhaseData) -> Verdict {
     let between =
         (record.output_looks.first().map_or(0, |look| look.at), record.output_looks.last().map_or(0, |look| look.at));
     let found = ends(record).or_else(|| content(record)).or_else(|| stays(record));
@@ -28,8 +28,8 @@ pub fn check(record: &SequenceRecord) -> Verdict {
 
 type Findings = (String, Vec<String>);
 
-fn ends(record: &SequenceRecord) -> Option<Findings> {
-    let well = |job: &crate::sequence::record::JobRecord| {
+fn ends(record: &SequencePhaseData) -> Option<Findings> {
+    let well = |job: &crate::sequence::record::JobOutcome| {
         let finished = job.wanted != "FINISHED" || job.words.contains("program: exit code 0");
         job.ended.as_deref() == Some(job.wanted.as_str()) && finished
     };
@@ -45,7 +45,7 @@ fn ends(record: &SequenceRecord) -> Option<Findings> {
 
 /// Finds a committed file that changed or vanished. Power loss makes files unreadable, and can undo a rename before the
 /// folder is synced. Such files must reappear unchanged.
-fn stays(record: &SequenceRecord) -> Option<Findings> {
+fn stays(record: &SequencePhaseData) -> Option<Findings> {
     let mut known = BTreeMap::new();
     let mut gone = BTreeMap::new();
     for look in &record.output_looks {
@@ -71,7 +71,7 @@ fn stays(record: &SequenceRecord) -> Option<Findings> {
     Some((format!("committed file {name} vanished at {at}, with the power, and did not come back"), Vec::new()))
 }
 
-fn content(record: &SequenceRecord) -> Option<Findings> {
+fn content(record: &SequencePhaseData) -> Option<Findings> {
     let mut numbers: BTreeMap<u64, u32> = BTreeMap::new();
     for (name, line) in lines(&record.numbers) {
         match ChecksummedNumber::parse(line) {
@@ -91,7 +91,7 @@ fn content(record: &SequenceRecord) -> Option<Findings> {
 
 /// Returns the numbers that only one sink may have. No sink can finish an interrupted commit from a damaged checkpoint,
 /// so they are those in each subtask's newest file.
-fn half_committed(record: &SequenceRecord) -> BTreeSet<u64> {
+fn half_committed(record: &SequencePhaseData) -> BTreeSet<u64> {
     if record.form != ExpectedJobOutcome::Damaged {
         return BTreeSet::new();
     }
@@ -115,7 +115,7 @@ fn lines(files: &BTreeMap<String, String>) -> impl Iterator<Item = (&String, &st
 }
 
 /// Checks that each number appears once. An unfinished job must have committed a prefix of each split.
-fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Option<Findings> {
+fn exact_numbers(record: &SequencePhaseData, numbers: &BTreeMap<u64, u32>) -> Option<Findings> {
     let twice = numbers.iter().filter(|(_, times)| **times > 1).map(|(id, times)| format!("{id} {times} times"));
     let phantoms = numbers.keys().filter(|id| **id >= record.records).map(u64::to_string);
     let mut ends: BTreeMap<u64, u64> = BTreeMap::new();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::fence;
 use super::verdict::Verdict;
 use crate::clock::{nanos, seconds};
-use crate::process::procfs::ProcessKey;
+use crate::process::procfs::PidAndStartTime;
 use crate::record::{BUCKET, ExecutorsSample, JobSample, PhaseTimes, Run};
 
 /// Lowest bound on output gaps; any machine may pause this long.
@@ -52,7 +52,7 @@ fn processes(run: &Run, phase: &PhaseTimes) -> Verdict {
         let of_host: Vec<ExecutorsSample> = run.executors.iter().filter(|look| look.host == host).cloned().collect();
         let looks = during(&of_host, phase, |look| look.at);
         let Some(first) = looks.first() else { return Verdict::unknown(format!("no process of {host} was looked at")) };
-        let known = |look: &ExecutorsSample| -> (Option<ProcessKey>, BTreeSet<ProcessKey>) {
+        let known = |look: &ExecutorsSample| -> (Option<PidAndStartTime>, BTreeSet<PidAndStartTime>) {
             (look.task_manager, look.executors.iter().copied().collect())
         };
         count += first.executors.len();

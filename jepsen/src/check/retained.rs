@@ -11,13 +11,13 @@ use super::timeline::Timeline;
 use super::verdict::Verdict;
 use crate::clock::nanos;
 use crate::schedule::ExpectedJobOutcome;
-use crate::sequence::record::{CheckpointSample, SequenceRecord};
+use crate::sequence::record::{CheckpointSample, SequencePhaseData};
 
 /// Maximum lifetime of an unreferenced checkpoint file while the job runs under one leader.
 const GARBAGE_LIMIT: Duration = Duration::from_secs(20);
 
 /// C5: in every sample, each file of each retained checkpoint exists and is long enough.
-pub fn complete(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
+pub fn complete(record: &SequencePhaseData, events: &[EventRecord]) -> Verdict {
     let mut compared = 0;
     for look in &record.checkpoint_looks {
         let Some(files) = &look.files else { continue };
@@ -46,7 +46,7 @@ pub fn complete(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
 
 /// C5 for a damaged newest checkpoint: the job must fail and name a damaged file, rather than restore another
 /// checkpoint.
-pub fn loud(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
+pub fn loud(record: &SequencePhaseData, events: &[EventRecord]) -> Verdict {
     let Some(job) = record.jobs.first() else { return Verdict::unknown("no job ran") };
     let timeline = Timeline::of(events, job.job);
     let Some(damaged) = timeline.completed.values().next_back().map(|newest| newest.id) else {
@@ -80,7 +80,7 @@ fn needed(events: &[EventRecord], of: JobId) -> BTreeMap<u64, &[LoggedFile]> {
 }
 
 /// Z1: the retention limit holds, unreferenced files are deleted promptly, and nothing remains after the jobs end.
-pub fn nothing_left(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
+pub fn nothing_left(record: &SequencePhaseData, events: &[EventRecord]) -> Verdict {
     if let Some(first) = record.left.first() {
         let why = format!("{} things were left: {first}", record.left.len());
         return Verdict::invalid(why, record.left.clone(), (0, 0));
@@ -98,7 +98,7 @@ pub fn nothing_left(record: &SequenceRecord, events: &[EventRecord]) -> Verdict 
 }
 
 /// Finds a file of an old checkpoint that stayed unreferenced for too long.
-fn garbage(record: &SequenceRecord, events: &[EventRecord], job: JobId) -> Option<(String, (u64, u64))> {
+fn garbage(record: &SequencePhaseData, events: &[EventRecord], job: JobId) -> Option<(String, (u64, u64))> {
     let needed = needed(events, job);
     let leaderships = lead::leaderships(events);
     let mut since: BTreeMap<&str, u64> = BTreeMap::new();

@@ -84,7 +84,7 @@ pub struct Finding {
 
 /// Counts of findings and the resulting exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Totals {
+pub struct VerdictCounts {
     pub passed: usize,
     /// Number of invalid and unknown verdicts.
     pub failed: usize,
@@ -93,7 +93,7 @@ pub struct Totals {
     pub exit_code: u8,
 }
 
-impl Totals {
+impl VerdictCounts {
     pub fn of(findings: &[Finding]) -> Self {
         let count = |name: &str| findings.iter().filter(|finding| finding.verdict.name() == name).count();
         let invalid = count("invalid");
@@ -126,12 +126,12 @@ mod tests {
 
     #[test]
     fn inconclusive_run_is_not_a_success() {
-        assert_eq!(Totals::of(&[]).exit_code, 2);
-        assert_eq!(Totals::of(&[finding(Verdict::skipped("no root"))]).exit_code, 2);
+        assert_eq!(VerdictCounts::of(&[]).exit_code, 2);
+        assert_eq!(VerdictCounts::of(&[finding(Verdict::skipped("no root"))]).exit_code, 2);
         let valid = finding(Verdict::valid("x"));
-        assert_eq!(Totals::of(&[valid.clone(), finding(Verdict::skipped("no root"))]).exit_code, 0);
-        assert_eq!(Totals::of(&[valid.clone(), finding(Verdict::unknown("slow"))]).exit_code, 2);
-        let totals = Totals::of(&[valid, finding(Verdict::invalid("lost", vec![], (0, 0)))]);
+        assert_eq!(VerdictCounts::of(&[valid.clone(), finding(Verdict::skipped("no root"))]).exit_code, 0);
+        assert_eq!(VerdictCounts::of(&[valid.clone(), finding(Verdict::unknown("slow"))]).exit_code, 2);
+        let totals = VerdictCounts::of(&[valid, finding(Verdict::invalid("lost", vec![], (0, 0)))]);
         assert_eq!((totals.passed, totals.failed, totals.skipped, totals.exit_code), (1, 1, 0, 1));
     }
 }

@@ -9,7 +9,7 @@ use tidemill_model::id::JobId;
 use super::Cluster;
 use crate::host::{Host, Role};
 use crate::process::Program;
-use crate::process::procfs::{self, ProcessKey};
+use crate::process::procfs::{self, PidAndStartTime};
 
 impl Cluster {
     /// Starts the streaming job on every slot and waits until it is accepted.
@@ -77,7 +77,7 @@ impl Cluster {
     }
 
     /// Waits for a host's executors. A killed executor may not have been replaced yet.
-    pub fn executors(&mut self, host: Host) -> anyhow::Result<Vec<ProcessKey>> {
+    pub fn executors(&mut self, host: Host) -> anyhow::Result<Vec<PidAndStartTime>> {
         let agent = self.process(host).with_context(|| format!("find the executors on {host}"))?.id;
         self.until(&format!("an executor runs on {host}"), |cluster| match procfs::children(agent) {
             executors if !executors.is_empty() => Ok(Some(executors)),

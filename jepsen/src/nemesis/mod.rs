@@ -26,7 +26,7 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::host::{Host, Role};
 use crate::record::{FaultEvidence, FaultRecord};
-use crate::schedule::{Entry, Fault, Target};
+use crate::schedule::{Fault, ScheduledFault, Target};
 use crate::seed::RandomStream;
 use crate::topo::shape::LinkImpairment;
 
@@ -70,7 +70,7 @@ fn nemesis(fault: Fault, amount: i64) -> Box<dyn Nemesis> {
 pub fn fire(
     cluster: &mut Cluster,
     phase: &str,
-    entry: &Entry,
+    entry: &ScheduledFault,
     chance: &mut RandomStream,
 ) -> anyhow::Result<Vec<FaultRecord>> {
     let targets = match resolve(cluster, entry.target, chance) {
@@ -84,7 +84,7 @@ pub fn fire(
     let Some(fault) = entry.during else { return Ok(vec![inject(cluster, phase, entry, targets)?]) };
     let member = chance.pick(&cluster.hosts(Role::Coordinator)).copied().into_iter().collect();
     let mut inner = None;
-    let change = around(cluster, phase, &Entry { fault, ..*entry }, member, |cluster| {
+    let change = around(cluster, phase, &ScheduledFault { fault, ..*entry }, member, |cluster| {
         clock::pause(Duration::from_millis(chance.below(HEAD_START_MS)));
         inner = Some(inject(cluster, phase, entry, targets)?);
         Ok(())
@@ -93,7 +93,12 @@ pub fn fire(
 }
 
 /// Injects a fault, waits for its duration, undoes it, and returns its record.
-pub fn inject(cluster: &mut Cluster, phase: &str, entry: &Entry, targets: Vec<Host>) -> anyhow::Result<FaultRecord> {
+pub fn inject(
+    cluster: &mut Cluster,
+    phase: &str,
+    entry: &ScheduledFault,
+    targets: Vec<Host>,
+) -> anyhow::Result<FaultRecord> {
     around(cluster, phase, entry, targets, |_| {
         clock::pause(entry.lasts());
         Ok(())
@@ -104,7 +109,7 @@ pub fn inject(cluster: &mut Cluster, phase: &str, entry: &Entry, targets: Vec<Ho
 fn around(
     cluster: &mut Cluster,
     phase: &str,
-    entry: &Entry,
+    entry: &ScheduledFault,
     targets: Vec<Host>,
     meanwhile: impl FnOnce(&mut Cluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<FaultRecord> {
@@ -135,7 +140,7 @@ fn around(
 }
 
 /// Records a fault that has no target or is unsupported. The phase continues but is inconclusive.
-fn not_fired(phase: &str, entry: &Entry, proof: FaultEvidence) -> FaultRecord {
+fn not_fired(phase: &str, entry: &ScheduledFault, proof: FaultEvidence) -> FaultRecord {
     let phase = phase.to_owned();
     let targets = Vec::new();
     let at = clock::now();

@@ -6,12 +6,12 @@ use rustix::process::Signal;
 use super::injector::Nemesis;
 use crate::cluster::Cluster;
 use crate::host::Host;
-use crate::process::procfs::{self, ProcessKey, Stat};
+use crate::process::procfs::{self, PidAndStartTime, Stat};
 use crate::schedule::Fault;
 
 pub(super) struct PauseNemesis {
     fault: Fault,
-    paused: Vec<ProcessKey>,
+    paused: Vec<PidAndStartTime>,
 }
 
 impl PauseNemesis {
@@ -19,7 +19,7 @@ impl PauseNemesis {
         Self { fault, paused: Vec::new() }
     }
 
-    fn pause(&mut self, host: Host, process: ProcessKey) -> anyhow::Result<String> {
+    fn pause(&mut self, host: Host, process: PidAndStartTime) -> anyhow::Result<String> {
         self.paused.push(process);
         process.signal(Signal::STOP);
         process.until_state(Some('T')).map(|()| format!("{host} (process {}) in state T", process.id))

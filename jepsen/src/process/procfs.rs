@@ -14,13 +14,13 @@ const SIGNAL_LIMIT: Duration = Duration::from_secs(10);
 
 /// A process identity that is safe against pid reuse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ProcessKey {
+pub struct PidAndStartTime {
     pub id: u32,
     /// Start time in clock ticks since boot.
     pub started: u64,
 }
 
-impl ProcessKey {
+impl PidAndStartTime {
     /// Returns the process's state, or `None` if it has exited.
     fn state(self) -> Option<char> {
         Stat::read(self.id).filter(|stat| stat.key == self && stat.state != 'Z').map(|stat| stat.state)
@@ -54,7 +54,7 @@ impl ProcessKey {
 /// A line of `/proc/<id>/stat`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stat {
-    pub key: ProcessKey,
+    pub key: PidAndStartTime,
     /// `R`, `S`, `T`, `Z` and so on.
     pub state: char,
     pub parent: u32,
@@ -72,7 +72,7 @@ impl Stat {
         let (_, rest) = rest.rsplit_once(") ")?;
         let fields: Vec<&str> = rest.split_whitespace().collect();
         let started = fields.get(19)?.parse().ok()?;
-        let key = ProcessKey { id: id.parse().ok()?, started };
+        let key = PidAndStartTime { id: id.parse().ok()?, started };
         Some(Self { key, state: fields.first()?.chars().next()?, parent: fields.get(1)?.parse().ok()? })
     }
 }
@@ -91,12 +91,12 @@ pub fn runnable() -> Option<u32> {
 }
 
 /// Returns the live children of a process.
-pub fn children(parent: u32) -> Vec<ProcessKey> {
+pub fn children(parent: u32) -> Vec<PidAndStartTime> {
     living().into_values().filter(|stat| stat.parent == parent).map(|stat| stat.key).collect()
 }
 
 /// Returns the other live processes whose command line contains `text`.
-pub fn mentioning(text: &str) -> Vec<ProcessKey> {
+pub fn mentioning(text: &str) -> Vec<PidAndStartTime> {
     let own = std::process::id();
     let mentions = |stat: &Stat| {
         let line = fs::read(format!("/proc/{}/cmdline", stat.key.id)).unwrap_or_default();

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use tidemill_model::config::{Configuration, EXECUTION_CHECKPOINTING_INTERVAL, Scope, parse_duration};
 
-use super::disturbance::ProgramFault;
+use super::disturbance::ChaosFaultKind;
 
 /// Placeholder for a run's empty output folder.
 const OUTPUT: &str = "{output}";
@@ -49,8 +49,8 @@ pub struct Arguments {
     pub(super) time: Duration,
     /// The faults, which come in a seeded order [default: each once].
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',', ignore_case = true, hide_default_value = true,
-          default_values_t = ProgramFault::value_variants().to_vec())]
-    pub(super) faults: Vec<ProgramFault>,
+          default_values_t = ChaosFaultKind::value_variants().to_vec())]
+    pub(super) faults: Vec<ChaosFaultKind>,
     /// The seed of the faults [default: random].
     #[arg(long)]
     pub(super) seed: Option<u64>,
@@ -122,7 +122,7 @@ impl Arguments {
         option("-p", self.parallelism.to_string());
         let (seconds, millis) = (self.time.as_secs(), self.time.as_millis());
         option("--time", if self.time.subsec_millis() == 0 { format!("{seconds}s") } else { format!("{millis}ms") });
-        if self.faults != ProgramFault::value_variants() {
+        if self.faults != ChaosFaultKind::value_variants() {
             option("--faults", self.faults.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
         }
         self.settings.iter().for_each(|setting| option("-D", setting.clone()));

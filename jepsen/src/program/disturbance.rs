@@ -4,7 +4,7 @@ use std::fmt;
 
 use clap::ValueEnum;
 
-use crate::schedule::{Entry, Fault, Target};
+use crate::schedule::{Fault, ScheduledFault, Target};
 
 /// Long enough for another leader to take over.
 const TAKEOVER_MS: u64 = 3_000;
@@ -12,7 +12,7 @@ const TAKEOVER_MS: u64 = 3_000;
 const REPLACEMENT_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum ProgramFault {
+pub(super) enum ChaosFaultKind {
     /// Kill the leader.
     KillLeader,
     /// Pause the leader until another has taken over.
@@ -31,14 +31,14 @@ pub(super) enum ProgramFault {
     Rescale,
 }
 
-impl ProgramFault {
+impl ChaosFaultKind {
     /// Returns whether subtasks go back to a checkpoint.
     pub(super) fn restarts(self) -> bool {
         !matches!(self, Self::KillLeader | Self::PauseLeader | Self::PauseExecutor)
     }
 
     /// Returns the harness's fault, or `None` for a rescale.
-    pub(super) fn entry(self) -> Option<Entry> {
+    pub(super) fn entry(self) -> Option<ScheduledFault> {
         let (fault, target, for_ms) = match self {
             Self::KillLeader => (Fault::Kill, Target::Leader, TAKEOVER_MS),
             Self::PauseLeader => (Fault::Pause, Target::Leader, TAKEOVER_MS),
@@ -49,11 +49,11 @@ impl ProgramFault {
             Self::CutLink => (Fault::CutCoordinators, Target::Worker, REPLACEMENT_MS),
             Self::Rescale => return None,
         };
-        Some(Entry::new(0, fault, target, for_ms))
+        Some(ScheduledFault::new(0, fault, target, for_ms))
     }
 }
 
-impl fmt::Display for ProgramFault {
+impl fmt::Display for ChaosFaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
     }

@@ -21,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 pub use arguments::Arguments;
 use compare::Differences;
-use disturbance::ProgramFault;
+use disturbance::ChaosFaultKind;
 use lines::StagesByOutputLine;
 use outcome::{Outcome, RunExitStatus};
 use runner::Runner;
@@ -166,10 +166,10 @@ fn judge(
     if let Some(why) = unusable(&runs[0], arguments) {
         return Ok(FaultToleranceVerdict::Inconclusive(why));
     }
-    let mut faults: VecDeque<ProgramFault> = RandomStream::new(seed, "faults").shuffled(&arguments.faults).into();
-    if runs[0].checkpoints.is_none() && faults.contains(&ProgramFault::Rescale) {
+    let mut faults: VecDeque<ChaosFaultKind> = RandomStream::new(seed, "faults").shuffled(&arguments.faults).into();
+    if runs[0].checkpoints.is_none() && faults.contains(&ChaosFaultKind::Rescale) {
         println!("a batch job has no savepoints, so rescale is left out");
-        faults.retain(|fault| *fault != ProgramFault::Rescale);
+        faults.retain(|fault| *fault != ChaosFaultKind::Rescale);
     }
     // Each disturbed run's index, with that of the undisturbed run whose lines it must have.
     let (mut pairs, mut reference, mut time, mut misses) = (Vec::new(), 0, arguments.time, 0);

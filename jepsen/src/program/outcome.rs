@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::compare::Differences;
-use super::disturbance::ProgramFault;
+use super::disturbance::ChaosFaultKind;
 use super::lines::StagesByOutputLine;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub(super) enum RunExitStatus {
 /// A fault that has fired, with times in seconds since the run began.
 #[derive(Debug, Clone)]
 pub(super) struct FiredFault {
-    pub(super) fault: ProgramFault,
+    pub(super) fault: ChaosFaultKind,
     pub(super) from: f64,
     pub(super) to: f64,
     /// The hosts, or the change of parallelism.

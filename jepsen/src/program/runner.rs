@@ -43,7 +43,7 @@ pub(super) struct Runner<'a> {
     submitted: usize,
 }
 
-struct Run {
+struct ProgramRun {
     outcome: Outcome,
     /// The value of `{output}`.
     output: PathBuf,
@@ -101,7 +101,7 @@ impl<'a> Runner<'a> {
     }
 
     /// With `first`, counts its lines that are there already.
-    fn begin(&mut self, kind: &str, parallelism: Option<u32>, first: Option<&Outcome>) -> anyhow::Result<Run> {
+    fn begin(&mut self, kind: &str, parallelism: Option<u32>, first: Option<&Outcome>) -> anyhow::Result<ProgramRun> {
         self.runs += 1;
         let name = format!("run {}, {kind}", self.runs);
         println!("{name}");
@@ -142,7 +142,7 @@ impl<'a> Runner<'a> {
             inherited,
         };
         let began = clock::now();
-        Ok(Run {
+        Ok(ProgramRun {
             outcome,
             output,
             id,
@@ -171,7 +171,7 @@ impl<'a> Runner<'a> {
     /// Waits for a finite job's end. An endless job runs until it has written `wanted`, or comes no closer.
     fn catch_up(
         &mut self,
-        run: &mut Run,
+        run: &mut ProgramRun,
         first: &Outcome,
         wanted: &StagesByOutputLine,
     ) -> anyhow::Result<RunContinuation> {
@@ -194,7 +194,7 @@ impl<'a> Runner<'a> {
     /// Follows the job and its output until `enough` holds, or the job ends or is stuck.
     fn follow(
         &mut self,
-        run: &mut Run,
+        run: &mut ProgramRun,
         mut enough: impl FnMut(&Outcome, &JobDetails) -> bool,
     ) -> anyhow::Result<RunContinuation> {
         let (mut progress, mut since, mut restarts) = (0, clock::now(), None);
@@ -246,7 +246,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Reads the output. Returns how `--check` failed, which matters only after the run.
-    fn look(&mut self, run: &mut Run, tail: PartialLinePolicy) -> anyhow::Result<Option<String>> {
+    fn look(&mut self, run: &mut ProgramRun, tail: PartialLinePolicy) -> anyhow::Result<Option<String>> {
         let from = clock::now();
         let counts = match &self.arguments.check {
             Some(check) => {
@@ -269,7 +269,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Cancels the job unless it has ended, and reads the final output.
-    fn end(&mut self, mut run: Run, going: RunContinuation) -> anyhow::Result<Outcome> {
+    fn end(&mut self, mut run: ProgramRun, going: RunContinuation) -> anyhow::Result<Outcome> {
         let (client, job) = (self.cluster.client(STUCK), run.job);
         let status = self.cluster.clients.run(async move {
             // A job that has ended refuses the cancellation.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Entry, ExpectedJobOutcome, Fault, JITTER_MS, MinimumEventCounts, Schedule, Target, phase, sequence};
+use super::{
+    ExpectedJobOutcome, Fault, JITTER_MS, MinimumEventCounts, Schedule, ScheduledFault, Target, phase, sequence,
+};
 use crate::seed::RandomStream;
 
 /// Time without faults at the end of the streaming job's phase.
@@ -53,8 +55,9 @@ pub fn random(seed: u64, time: Duration, secured: bool) -> Schedule {
     cards.extend([Fault::Kill, Fault::PowerLoss].map(|fault| (fault, Target::AllCoordinators)));
     let stream_ms = total_ms / 3;
     let faults = dealer.deal(&cards, stream_ms);
-    let deposes =
-        |entry: &Entry| entry.target == Target::Leader && matches!(entry.fault, Fault::Kill | Fault::PowerLoss);
+    let deposes = |entry: &ScheduledFault| {
+        entry.target == Target::Leader && matches!(entry.fault, Fault::Kill | Fault::PowerLoss)
+    };
     let changes = u32::from(faults.iter().any(deposes));
     let mut phases =
         vec![phase("baseline", 8_000, 0, Vec::new()), phase("random", stream_ms + RECOVERY_MS, changes, faults)];
@@ -66,7 +69,7 @@ pub fn random(seed: u64, time: Duration, secured: bool) -> Schedule {
         let time_ms = (total_ms - stream_ms) / count;
         let minimum = MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores: 1 };
         // Without a restore, the checkers of restores would prove nothing.
-        let mut faults = vec![Entry::new(0, Fault::KillExecutor, Target::Worker, 0)];
+        let mut faults = vec![ScheduledFault::new(0, Fault::KillExecutor, Target::Worker, 0)];
         faults.extend(dealer.deal(&cards, time_ms));
         phases.push(sequence::phase(
             &format!("sequence-{number}"),
@@ -102,7 +105,7 @@ struct FaultShuffler {
 
 impl FaultShuffler {
     /// Returns faults that end within `time_ms`.
-    fn deal(&mut self, cards: &[(Fault, Target)], time_ms: u64) -> Vec<Entry> {
+    fn deal(&mut self, cards: &[(Fault, Target)], time_ms: u64) -> Vec<ScheduledFault> {
         let mut entries = Vec::new();
         let mut at_ms = 1 + self.chance.below(JITTER_MS);
         loop {
@@ -118,7 +121,7 @@ impl FaultShuffler {
             }
             self.deck.pop();
             let (amount, during) = (self.amount(fault), self.change());
-            entries.push(Entry { amount, during, ..Entry::new(at_ms, fault, target, for_ms) });
+            entries.push(ScheduledFault { amount, during, ..ScheduledFault::new(at_ms, fault, target, for_ms) });
             at_ms += for_ms + self.chance.pause_ms();
         }
     }
@@ -152,7 +155,7 @@ impl FaultShuffler {
 mod tests {
     use super::*;
 
-    fn entries(secured: bool) -> Vec<Entry> {
+    fn entries(secured: bool) -> Vec<ScheduledFault> {
         random(1, Duration::from_secs(600), secured).phases.into_iter().flat_map(|phase| phase.faults).collect()
     }
 

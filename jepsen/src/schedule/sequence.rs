@@ -1,6 +1,8 @@
 //! Phases in which sequence jobs lose executors, task managers and leaders.
 
-use super::{Entry, ExpectedJobOutcome, Fault, MinimumEventCounts, Phase, PhaseJobKind, Schedule, Target, fault};
+use super::{
+    ExpectedJobOutcome, Fault, MinimumEventCounts, Phase, PhaseJobKind, Schedule, ScheduledFault, Target, fault,
+};
 use crate::seed::RandomStream;
 
 /// Builds the exactly-once phases of the smoke suite. They cover process kills, suspension with rescaling,
@@ -73,7 +75,7 @@ pub fn lose_power_of_store(seed: u64) -> Schedule {
     alone(seed, 18_500, (0..3).map(loss).collect(), 0)
 }
 
-fn alone(seed: u64, time_ms: u64, faults: Vec<Entry>, leader_changes: u32) -> Schedule {
+fn alone(seed: u64, time_ms: u64, faults: Vec<ScheduledFault>, leader_changes: u32) -> Schedule {
     let minimum = MinimumEventCounts { leader_changes, checkpoints: 2, restores: 1 };
     let phases = vec![phase("exactly-once", time_ms, faults, minimum, ExpectedJobOutcome::Finished)];
     Schedule::new("directed", seed, phases)
@@ -82,7 +84,7 @@ fn alone(seed: u64, time_ms: u64, faults: Vec<Entry>, leader_changes: u32) -> Sc
 pub(super) fn phase(
     name: &str,
     time_ms: u64,
-    faults: Vec<Entry>,
+    faults: Vec<ScheduledFault>,
     minimum: MinimumEventCounts,
     form: ExpectedJobOutcome,
 ) -> Phase {

@@ -9,7 +9,7 @@ use tidemill::job_client::JobDetails;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
-use super::record::{JobRecord, SequenceRecord, names, read_files};
+use super::record::{JobOutcome, SequencePhaseData, names, read_files};
 use super::watch::{SamplerTasks, SequenceSamples};
 use super::{COUNTS, NUMBERS, RELEASE};
 use crate::clock;
@@ -38,7 +38,7 @@ const LEFT_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 
 pub struct SequenceDriver {
-    record: SequenceRecord,
+    record: SequencePhaseData,
     watch: SamplerTasks,
     /// The phase's subfolder of the run's folder, which holds the readers' notes.
     folder: PathBuf,
@@ -50,12 +50,12 @@ pub struct SequenceDriver {
 impl SequenceDriver {
     /// Starts watching the output, without submitting a job.
     pub fn new(cluster: &Cluster, run: &Path, phase: &Phase, form: ExpectedJobOutcome) -> anyhow::Result<Self> {
-        let folder = SequenceRecord::folder(run, &phase.name);
+        let folder = SequencePhaseData::folder(run, &phase.name);
         let output = cluster.stored(&phase.name);
         for path in [&folder, &output, &cluster.checkpoints()] {
             fs::create_dir_all(path).with_context(|| format!("make {}", path.display()))?;
         }
-        let record = SequenceRecord {
+        let record = SequencePhaseData {
             phase: phase.name.clone(),
             form,
             store_loses_power: phase.faults.iter().any(|entry| entry.fault == Fault::StorePowerLoss),
@@ -115,7 +115,7 @@ impl SequenceDriver {
     }
 
     /// Copies the output into the run's folder for the checkers. Returns the record and the result of the copy.
-    pub fn into_record(self) -> (SequenceRecord, anyhow::Result<()>) {
+    pub fn into_record(self) -> (SequencePhaseData, anyhow::Result<()>) {
         let SequenceSamples { output, checkpoints, .. } = self.watch.end();
         let kept = [NUMBERS, COUNTS].into_iter().try_for_each(|sink| {
             let target = self.folder.join(sink);
@@ -125,7 +125,7 @@ impl SequenceDriver {
             }
             Ok(())
         });
-        (SequenceRecord { output_looks: output, checkpoint_looks: checkpoints, ..self.record }, kept)
+        (SequencePhaseData { output_looks: output, checkpoint_looks: checkpoints, ..self.record }, kept)
     }
 
     fn submit(
@@ -154,7 +154,7 @@ impl SequenceDriver {
         ];
         arguments.extend(records.map(|records| format!("--records={records}")));
         let job = cluster.submit(parallelism, &settings, &arguments)?;
-        self.record.jobs.push(JobRecord { job, wanted: wanted.to_owned(), ended: None, words: String::new() });
+        self.record.jobs.push(JobOutcome { job, wanted: wanted.to_owned(), ended: None, words: String::new() });
         self.watch.job(cluster, job, &self.checkpoints);
         Ok(job)
     }

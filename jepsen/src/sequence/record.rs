@@ -16,7 +16,7 @@ use crate::schedule::ExpectedJobOutcome;
 
 /// One phase's jobs. Each later job resumes from its predecessor's savepoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SequenceRecord {
+pub struct SequencePhaseData {
     pub phase: String,
     /// Expected end of the first job.
     pub form: ExpectedJobOutcome,
@@ -28,7 +28,7 @@ pub struct SequenceRecord {
     pub splits: u64,
     pub retained_max: usize,
     /// Jobs in submission order.
-    pub jobs: Vec<JobRecord>,
+    pub jobs: Vec<JobOutcome>,
     /// Output samples in time order, including changes up to the end of the phase.
     pub output_looks: Vec<OutputSample>,
     /// Checkpoint samples in time order.
@@ -47,7 +47,7 @@ pub struct SequenceRecord {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobRecord {
+pub struct JobOutcome {
     pub job: JobId,
     /// Expected terminal status.
     pub wanted: String,
@@ -87,7 +87,7 @@ pub struct CheckpointSample {
     pub files: Option<Vec<LoggedFile>>,
 }
 
-impl SequenceRecord {
+impl SequencePhaseData {
     /// Returns the phase's subfolder of a run's folder.
     pub fn folder(run: &Path, phase: &str) -> PathBuf {
         run.join("sequence").join(phase)

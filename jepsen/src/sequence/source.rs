@@ -26,14 +26,14 @@ pub struct Sequence {
     pub per_second: u64,
     /// Folder for the notes and the release file.
     pub folder: PathBuf,
-    pub hold: EndCondition,
+    pub hold: EarlyFinishGuard,
     /// Whether readers make a user's mistake: they store no offset.
     pub forgetful: bool,
 }
 
 /// What keeps a job from ending before its faults, however slow the machine is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EndCondition {
+pub enum EarlyFinishGuard {
     /// Each split's last tenth waits for the release file.
     LastTenth,
     /// Each split has at most this many records between two checkpoints.
@@ -126,8 +126,8 @@ impl SequenceReader {
         let (time, offset) = self.began;
         let passed = u128::from(clock::now().saturating_sub(time)) * u128::from(self.source.per_second);
         let end = match self.source.hold {
-            EndCondition::LastTenth => self.end - self.end / 10,
-            EndCondition::PerCheckpoint(records) => self.end.min(self.stored.get() + records),
+            EarlyFinishGuard::LastTenth => self.end - self.end / 10,
+            EarlyFinishGuard::PerCheckpoint(records) => self.end.min(self.stored.get() + records),
         };
         end.min(offset.saturating_add(u64::try_from(passed / 1_000_000_000).unwrap_or(u64::MAX)))
     }

@@ -8,7 +8,7 @@ use tidemill_model::job::{JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{JobGraph, JobVertex, OperatorDescriptor, SlotSharingGroup};
 use uuid::Uuid;
 
-use super::WorkloadControl;
+use super::PhaseAndStopSignal;
 use crate::client::{Client, Request};
 use crate::seed::RandomStream;
 
@@ -48,7 +48,7 @@ impl SharedCurrentJob {
 /// Runs one worker until the stage is over, pausing about `pace` between operations.
 pub async fn run(
     mut client: Client,
-    stage: WorkloadControl,
+    stage: PhaseAndStopSignal,
     jobs: SharedCurrentJob,
     mut chance: RandomStream,
     pace: Duration,

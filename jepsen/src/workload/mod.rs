@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The current phase and the stop signal, shared by all workers of a run.
 #[derive(Debug, Clone)]
-pub struct WorkloadControl {
+pub struct PhaseAndStopSignal {
     phase: Arc<Mutex<String>>,
     over: tokio::sync::watch::Sender<bool>,
 }
 
-impl WorkloadControl {
+impl PhaseAndStopSignal {
     /// Creates a stage in the phase `boot`.
     pub fn new() -> Self {
         Self { phase: Arc::new(Mutex::new("boot".to_owned())), over: tokio::sync::watch::Sender::new(false) }
@@ -36,7 +36,7 @@ impl WorkloadControl {
     }
 }
 
-impl Default for WorkloadControl {
+impl Default for PhaseAndStopSignal {
     fn default() -> Self {
         Self::new()
     }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::WorkloadControl;
+use super::PhaseAndStopSignal;
 use crate::client::{Client, Request};
 use crate::history::CallKind;
 use crate::seed::RandomStream;
@@ -13,7 +13,7 @@ const OPS_PER_KEY: u32 = 100;
 
 /// The current key, shared so that the workers' operations conflict.
 #[derive(Debug, Clone, Default)]
-pub struct SharedCurrentKey {
+pub struct SharedRegisterKey {
     current: Arc<Mutex<ActiveRegisterKey>>,
 }
 
@@ -33,7 +33,7 @@ struct RegisterWrite {
     last: Option<i64>,
 }
 
-impl SharedCurrentKey {
+impl SharedRegisterKey {
     /// Returns the key for the next operation and a unique value.
     fn take(&self, phase: &str) -> RegisterWrite {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
@@ -59,8 +59,8 @@ impl SharedCurrentKey {
 /// Runs one worker until the stage is over, pausing about `pace` between operations.
 pub async fn run(
     mut client: Client,
-    stage: WorkloadControl,
-    keys: SharedCurrentKey,
+    stage: PhaseAndStopSignal,
+    keys: SharedRegisterKey,
     mut chance: RandomStream,
     pace: Duration,
 ) {

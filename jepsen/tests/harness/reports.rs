@@ -1,7 +1,7 @@
 //! Tests that charts are well-formed XML for any names and messages, and that a stored run loads unchanged.
 
 use tidemill_jepsen::check;
-use tidemill_jepsen::check::verdict::{Finding, Totals, Verdict};
+use tidemill_jepsen::check::verdict::{Finding, Verdict, VerdictCounts};
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
 use tidemill_jepsen::record::{BUCKET, FaultEvidence, FaultRecord, PhaseTimes, Run, SinkRecordCounts};
@@ -101,7 +101,7 @@ fn report_shows_verdicts_evidence_and_the_reproduction_command() {
     let run = run();
     let why = Verdict::invalid(HOSTILE, vec![HOSTILE.to_owned()], (SECOND, u64::MAX));
     let findings = vec![Finding { checker: "K1".to_owned(), phase: "kill-leader".to_owned(), verdict: why }];
-    let verdicts = Verdicts { totals: Totals::of(&findings), findings, figures: figures::of(&run) };
+    let verdicts = Verdicts { totals: VerdictCounts::of(&findings), findings, figures: figures::of(&run) };
     let html = html(&run, &verdicts, &environment());
     for expected in
         ["0 passed, 1 failed, 0 skipped", "<td class=\"invalid\"", "a &lt;b&gt; &amp; &quot;c&quot;", "again 7"]

@@ -3,7 +3,7 @@
 
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
-use tidemill_jepsen::process::procfs::ProcessKey;
+use tidemill_jepsen::process::procfs::PidAndStartTime;
 use tidemill_jepsen::record::{
     BUCKET, ExecutorsSample, FaultEvidence, FaultRecord, JobSample, LoadSample, PhaseTimes, Run, SinkRecordCounts,
     StatusSample,
@@ -39,8 +39,8 @@ fn good() -> Run {
     for bucket in 0..20 * SECOND / BUCKET {
         output.read("0-50", &format!("{bucket} 5000\n"));
     }
-    let executors = vec![ProcessKey { id: 50, started: 9 }];
-    let task_manager = Some(ProcessKey { id: 40, started: 5 });
+    let executors = vec![PidAndStartTime { id: 50, started: 9 }];
+    let task_manager = Some(PidAndStartTime { id: 40, started: 5 });
     let status = |at: u64, node: u8, applied: u64| StatusSample {
         at,
         node: Host::coordinator(node),
@@ -160,7 +160,7 @@ const CASES: [Case; 20] = [
     ("an executor that was replaced", "D1", "isolate", "invalid", |run| {
         let mut other = run.executors[0].clone();
         other.at = 13 * SECOND;
-        other.executors = vec![ProcessKey { id: 50, started: 10 }];
+        other.executors = vec![PidAndStartTime { id: 50, started: 10 }];
         run.executors.push(other);
     }),
     ("a takeover that restarted a task", "D1", "isolate", "invalid", |run| {

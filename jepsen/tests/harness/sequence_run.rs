@@ -7,7 +7,7 @@ use tidemill_jepsen::host::Host;
 use tidemill_jepsen::record::{FaultEvidence, FaultRecord, PhaseTimes, Run};
 use tidemill_jepsen::schedule::{ExpectedJobOutcome, Fault, MinimumEventCounts, PhaseJobKind};
 use tidemill_jepsen::sequence::note::{ReaderEventKind, ReaderLogLine};
-use tidemill_jepsen::sequence::record::{CheckpointSample, FileSample, JobRecord, OutputSample, SequenceRecord};
+use tidemill_jepsen::sequence::record::{CheckpointSample, FileSample, JobOutcome, OutputSample, SequencePhaseData};
 use tidemill_jepsen::sequence::{ChecksummedNumber, KeyCount, key_of};
 use tidemill_model::event::{EventRecord, LoggedFile};
 use tidemill_model::id::{CheckpointId, JobId};
@@ -151,7 +151,7 @@ fn answer(number: u64) -> Op {
     }
 }
 
-fn record() -> SequenceRecord {
+fn record() -> SequencePhaseData {
     let mut numbers: BTreeMap<String, String> = BTreeMap::new();
     let mut counts: BTreeMap<String, String> = BTreeMap::new();
     let mut seen: BTreeMap<u64, u64> = BTreeMap::new();
@@ -164,14 +164,14 @@ fn record() -> SequenceRecord {
     }
     let file = |bytes| Some(FileSample { bytes, hash: bytes * 7 });
     let output = |at: u64, name: &str, file| OutputSample { at, changed: [(name.to_owned(), file)].into() };
-    SequenceRecord {
+    SequencePhaseData {
         phase: PHASE.to_owned(),
         form: ExpectedJobOutcome::Finished,
         store_loses_power: false,
         records: RECORDS,
         splits: SPLITS,
         retained_max: 2,
-        jobs: vec![JobRecord {
+        jobs: vec![JobOutcome {
             job: job(),
             wanted: "FINISHED".to_owned(),
             ended: Some("FINISHED".to_owned()),

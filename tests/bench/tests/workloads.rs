@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::Command;
 
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
-use tidemill_benchmarks::throughput::{Bench, WORKLOADS};
+use tidemill_benchmarks::throughput::{ThroughputBench, WORKLOADS};
 
 fn compare(is_chosen: fn(&&str) -> bool, events: u64) -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
-    let bench = Bench {
+    let bench = ThroughputBench {
         dir: folder.path().to_owned(),
         bin_dir: Path::new(env!("CARGO_BIN_EXE_tidemill-bench")).with_file_name(""),
         workloads: WORKLOADS.split(',').filter(is_chosen).map(str::to_owned).collect(),

@@ -12,13 +12,13 @@ const NAME_WIDTH: usize = 32;
 
 /// Outcomes of the combinations, by row.
 pub(crate) struct Report {
-    rows: BTreeMap<&'static str, Tally>,
+    rows: BTreeMap<&'static str, PassFailCounts>,
     failed: usize,
     passed: usize,
 }
 
 #[derive(Default)]
-struct Tally {
+struct PassFailCounts {
     left: usize,
     passed: usize,
     failures: Vec<(RunConfiguration, Error)>,
@@ -26,7 +26,7 @@ struct Tally {
 
 impl Report {
     pub(crate) fn new(combinations: &[(&'static Row, RunConfiguration)]) -> Self {
-        let mut rows = BTreeMap::<&'static str, Tally>::new();
+        let mut rows = BTreeMap::<&'static str, PassFailCounts>::new();
         combinations.iter().for_each(|(row, _)| rows.entry(row.name).or_default().left += 1);
         Self { rows, failed: 0, passed: 0 }
     }

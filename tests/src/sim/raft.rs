@@ -41,12 +41,11 @@ pub(crate) enum Message {
     RequestVote { term: u64, last_term: u64, last_index: u64 },
     Vote { term: u64 },
     Append { term: u64, sent: Time, previous_term: u64, previous_index: u64, entries: Vec<Entry>, commit: u64 },
-    Appended { term: u64, sent: Time, outcome: Outcome },
+    Appended { term: u64, sent: Time, outcome: AppendResult },
 }
 
-/// The result of an `Append`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Outcome {
+pub(crate) enum AppendResult {
     /// The logs agree up to this index.
     Matched(u64),
     /// The logs differ at the previous index; the leader should retry after `last_index`.
@@ -55,9 +54,8 @@ pub(crate) enum Outcome {
     Behind,
 }
 
-/// A follower's replication progress.
 #[derive(Debug, Clone, Copy)]
-struct Peer {
+struct FollowerProgress {
     next: u64,
     matched: u64,
     /// Send time of the newest acknowledged message, if any.
@@ -68,7 +66,7 @@ struct Peer {
 enum Role {
     Follower,
     Candidate { votes: BTreeSet<Node> },
-    Leader { peers: BTreeMap<Node, Peer>, next_heartbeat: Time },
+    Leader { peers: BTreeMap<Node, FollowerProgress>, next_heartbeat: Time },
 }
 
 #[derive(Debug)]
@@ -174,7 +172,7 @@ impl Replica {
             Message::Vote { term } if term == self.term => self.count_vote(now, from, out),
             Message::Vote { .. } => {}
             Message::Append { term, sent, .. } if term < self.term => {
-                out.push((from, Message::Appended { term: self.term, sent, outcome: Outcome::Behind }));
+                out.push((from, Message::Appended { term: self.term, sent, outcome: AppendResult::Behind }));
             }
             Message::Append { term, sent, previous_term, previous_index, entries, commit } => {
                 self.follow(now, term, Some(from));
@@ -251,7 +249,8 @@ impl Replica {
             return;
         }
         let next = self.last_index() + 1;
-        let peers = self.others().map(|other| (other, Peer { next, matched: 0, acknowledged: None })).collect();
+        let peers =
+            self.others().map(|other| (other, FollowerProgress { next, matched: 0, acknowledged: None })).collect();
         self.leader = Some(self.me);
         self.role = Role::Leader { peers, next_heartbeat: now + HEARTBEAT };
         self.log.push(Entry { term: self.term, command: None, proposal: None });
@@ -273,10 +272,10 @@ impl Replica {
     }
 
     /// Appends the leader's entries and truncates conflicting ones.
-    fn take(&mut self, previous_term: u64, previous_index: u64, entries: Vec<Entry>, commit: u64) -> Outcome {
+    fn take(&mut self, previous_term: u64, previous_index: u64, entries: Vec<Entry>, commit: u64) -> AppendResult {
         let last_index = self.last_index();
         if previous_index > last_index || self.term_at(previous_index) != previous_term {
-            return Outcome::Differs { last_index: last_index.min(previous_index.saturating_sub(1)) };
+            return AppendResult::Differs { last_index: last_index.min(previous_index.saturating_sub(1)) };
         }
         let mut index = previous_index;
         for entry in entries {
@@ -291,15 +290,15 @@ impl Replica {
             self.log.push(entry);
         }
         self.commit = self.commit.max(commit.min(index));
-        Outcome::Matched(index)
+        AppendResult::Matched(index)
     }
 
-    fn acknowledged(&mut self, from: Node, sent: Time, outcome: Outcome) {
+    fn acknowledged(&mut self, from: Node, sent: Time, outcome: AppendResult) {
         let Role::Leader { peers, .. } = &mut self.role else { return };
         let Some(peer) = peers.get_mut(&from) else { return };
         peer.acknowledged = peer.acknowledged.max(Some(sent));
         match outcome {
-            Outcome::Matched(index) => {
+            AppendResult::Matched(index) => {
                 peer.matched = peer.matched.max(index);
                 peer.next = peer.next.max(peer.matched + 1);
                 let behind = peer.next <= self.log.len() as u64;
@@ -308,11 +307,11 @@ impl Replica {
                     self.hurry();
                 }
             }
-            Outcome::Differs { last_index } => {
+            AppendResult::Differs { last_index } => {
                 peer.next = (last_index + 1).max(peer.matched + 1).min(peer.next);
                 self.hurry();
             }
-            Outcome::Behind => {}
+            AppendResult::Behind => {}
         }
     }
 

@@ -21,13 +21,12 @@ fn placements(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {
     details.attempts.iter().map(|attempt| (attempt.report.attempt, attempt.process_id)).collect()
 }
 
-/// A running job with its initial details, for comparison at the end.
-struct JobWithBaseline {
+struct JobWithInitialDetails {
     job: ManuallyEndedJob,
     before: JobDetails,
 }
 
-impl JobWithBaseline {
+impl JobWithInitialDetails {
     async fn start(cluster: &TestCluster) -> Result<Self> {
         let job = cluster.submit_held(Path::new(JOB), "sums", NUMBERS).await?;
         let before = cluster.until_flowing(job.job, 1_000).await?;
@@ -93,7 +92,7 @@ async fn until_equal(client: &JobClient, count: usize) -> Result<()> {
 #[tokio::test]
 async fn a_cluster_grows_from_one_to_five_and_back_while_a_job_runs() -> Result<()> {
     let mut cluster = TestCluster::start(1, 2, 2, &[]).await?;
-    let undisturbed = JobWithBaseline::start(&cluster).await?;
+    let undisturbed = JobWithInitialDetails::start(&cluster).await?;
     let load = JobLoadGenerator::start(cluster.client());
     for _ in 0..4 {
         let name = cluster.processes.start_another_coordinator().await?;
@@ -121,7 +120,7 @@ async fn a_cluster_grows_from_one_to_five_and_back_while_a_job_runs() -> Result<
 #[tokio::test]
 async fn a_rolling_restart_of_all_coordinators_leaves_a_job_untouched() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
-    let undisturbed = JobWithBaseline::start(&cluster).await?;
+    let undisturbed = JobWithInitialDetails::start(&cluster).await?;
     let load = JobLoadGenerator::start(cluster.client());
     let mut led = 0;
     for name in (1..=3).map(ProcessName::Coordinator) {
@@ -162,7 +161,7 @@ async fn a_new_member_gets_a_snapshot_while_writes_go_on() -> Result<()> {
 #[tokio::test]
 async fn wiped_coordinator_is_replaced_under_a_new_node_id() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
-    let undisturbed = JobWithBaseline::start(&cluster).await?;
+    let undisturbed = JobWithInitialDetails::start(&cluster).await?;
     let leader = cluster.leader().await?;
     let wiped = (1..=3).map(ProcessName::Coordinator).find(|name| *name != leader).context("a follower")?;
     let number = |members: &[tidemill::job_client::MemberStatus]| {

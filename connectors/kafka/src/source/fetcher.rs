@@ -21,7 +21,7 @@ const BUDGET_BYTES: usize = 16 * 1024 * 1024;
 /// The time without a turn after which a partition counts as paused, by watermark alignment.
 const PAUSED_AFTER: Duration = Duration::from_millis(100);
 
-pub(super) struct Partition {
+pub(super) struct PartitionFetchState {
     topic: String,
     number: i32,
     pub(super) buffer: Buffer,
@@ -36,7 +36,7 @@ pub(super) struct Fetcher {
     pub(super) queue: FetchQueue,
     pub(super) client: Arc<BaseConsumer<ClientCallbacks>>,
     pub(super) watcher: TopicWatcher,
-    pub(super) partitions: Vec<Partition>,
+    pub(super) partitions: Vec<PartitionFetchState>,
     places: HashMap<(Vec<u8>, i32), usize>,
     /// The sum of the buffers' sizes, as of the end of the last turn.
     size: usize,
@@ -71,7 +71,7 @@ impl Fetcher {
             .include(&topic, number)
             .ok_or("librdkafka has no queue for the partition; check the topic's name")?;
         self.places.insert((topic.clone().into_bytes(), number), self.partitions.len());
-        self.partitions.push(Partition {
+        self.partitions.push(PartitionFetchState {
             topic,
             number,
             buffer: Buffer::default(),
@@ -83,7 +83,7 @@ impl Fetcher {
     }
 
     fn list(&self, place: usize, offset: i64) -> Result<rdkafka::TopicPartitionList, KafkaError> {
-        let Partition { topic, number, .. } = &self.partitions[place];
+        let PartitionFetchState { topic, number, .. } = &self.partitions[place];
         consumer::list(&Offsets::from([((topic.clone(), *number), offset)]))
     }
 
@@ -123,7 +123,8 @@ impl Fetcher {
         let (previous, _) = std::mem::replace(&mut self.partitions[place].turn, (self.turns, Instant::now()));
         if self.size >= BUDGET_BYTES && self.partitions[place].buffer.count == 0 {
             // A paused partition would block the others, for which it waits. It is fetched again when it resumes.
-            let is_paused = |other: &Partition| other.turn.0 < previous && other.turn.1.elapsed() > PAUSED_AFTER;
+            let is_paused =
+                |other: &PartitionFetchState| other.turn.0 < previous && other.turn.1.elapsed() > PAUSED_AFTER;
             let paused =
                 self.partitions.iter().enumerate().filter(|(_, other)| other.buffer.size > 0 && is_paused(other));
             if let Some((largest, _)) = paused.max_by_key(|(_, other)| other.buffer.size) {
@@ -136,12 +137,12 @@ impl Fetcher {
         let mut target = place;
         while self.size < BUDGET_BYTES && self.partitions[place].buffer.count < wanted {
             let Some(fetched) = self.queue.poll() else { break };
-            let Partition { topic, number, .. } = &self.partitions[target];
+            let PartitionFetchState { topic, number, .. } = &self.partitions[target];
             if (fetched.topic(), fetched.partition()) != (topic.as_bytes(), *number) {
                 let Some(&other) = self.places.get(&(fetched.topic().to_vec(), fetched.partition())) else { continue };
                 target = other;
             }
-            if let Partition { buffer, is_assigned: true, .. } = &mut self.partitions[target] {
+            if let PartitionFetchState { buffer, is_assigned: true, .. } = &mut self.partitions[target] {
                 let before = buffer.size;
                 buffer.push(&fetched);
                 self.size += buffer.size - before;

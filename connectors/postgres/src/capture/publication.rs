@@ -27,7 +27,7 @@ const SCHEMAS: &str = "SELECT n.oid::text, age(n.xmin) FROM pg_publication_names
         AND c.oid = ANY ($2::oid || ARRAY(SELECT relid::oid FROM pg_partition_ancestors($2))) ORDER BY n.oid";
 
 /// How a publication publishes a table.
-pub(super) struct PublicationMode {
+pub(super) struct PublishedTable {
     /// Changes with each alteration that could have held changes back.
     pub(super) by: String,
     /// The age, in transactions, of the table's membership.
@@ -40,7 +40,7 @@ pub(super) struct PublicationMode {
 pub(super) enum PublicationMembership {
     NoPublication,
     NoMember,
-    Member(PublicationMode),
+    Member(PublishedTable),
 }
 
 fn refusal<E>(worker: &CaptureWorker<E>, table: &Table, problem: &str) -> UserError {
@@ -84,7 +84,7 @@ pub(super) fn find<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<Pu
         None => column.generated.is_none_or(|kind| kind == 's' && publication.get(5)),
     };
     let by = entries().fold(publication.get(1), |by: String, row| by + " " + row.get(0));
-    Ok(PublicationMembership::Member(PublicationMode {
+    Ok(PublicationMembership::Member(PublishedTable {
         by,
         age,
         is_listed: !listed.is_empty() && table.kind != "p",
@@ -96,7 +96,7 @@ pub(super) fn find<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<Pu
 pub(super) fn check_harmless<E>(
     worker: &CaptureWorker<E>,
     table: &Table,
-    published: Option<&PublicationMode>,
+    published: Option<&PublishedTable>,
 ) -> Result<(), UserError> {
     let is_left_out = |column: &&Column| match published {
         Some(published) => column.generated.is_some() && published.columns.iter().all(|own| own.name != column.name),
@@ -157,7 +157,7 @@ pub(super) fn prepare<E>(worker: &mut CaptureWorker<E>, tables: &[Table], has_sl
 }
 
 /// Returns how the table is published, which it must be.
-pub(super) fn require<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<PublicationMode, UserError> {
+pub(super) fn require<E>(worker: &mut CaptureWorker<E>, table: &Table) -> Result<PublishedTable, UserError> {
     let PublicationMembership::Member(published) = find(worker, table)? else {
         return Err(refusal(
             worker,

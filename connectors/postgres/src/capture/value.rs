@@ -41,12 +41,12 @@ pub(super) struct RowDecodingContext<'a> {
 type Decode<E> = dyn Fn(&RowDecodingContext<'_>, Change<&[Option<&str>]>) -> Result<E, UserError> + Send + Sync;
 
 #[derive(Clone)]
-pub(super) struct RowType<E> {
+pub(super) struct RowDecoder<E> {
     shape: Shape,
     decode: Arc<Decode<E>>,
 }
 
-impl<E> RowType<E> {
+impl<E> RowDecoder<E> {
     pub(super) fn new<T: Data>(wrap: impl Fn(Change<T>) -> E + Send + Sync + 'static) -> Self {
         let decode = move |source: &RowDecodingContext<'_>, change: Change<&[Option<&str>]>| {
             Ok(wrap(match change {

@@ -11,7 +11,7 @@ use tidemill::{SplitStatus, UserError, permanent};
 
 use super::position::{CapturePosition, Key, PositionUpdate};
 use super::premises;
-use super::value::{RowDecodingContext, RowLayout, RowType};
+use super::value::{RowDecoder, RowDecodingContext, RowLayout};
 use crate::Change;
 use crate::database::{ConnectedHost, Database};
 use crate::table::Table;
@@ -53,7 +53,7 @@ const ENDED: &str = "the task has ended";
 #[derive(Clone)]
 pub(super) struct CaptureOptions<E> {
     pub(super) database: Database,
-    pub(super) tables: Vec<(String, RowType<E>)>,
+    pub(super) tables: Vec<(String, RowDecoder<E>)>,
     pub(super) slot: String,
     pub(super) publication: String,
     pub(super) copies: bool,

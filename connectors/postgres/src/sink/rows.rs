@@ -29,7 +29,7 @@ pub(super) struct Row<'a> {
 }
 
 #[derive(Clone)]
-pub(super) struct RecordMapping {
+pub(super) struct RowWriteOptions {
     pub(super) shape: Shape,
     pub(super) upserts: bool,
     /// Whether values that the server would alter are refused.
@@ -52,7 +52,7 @@ pub(super) fn is_given_as_text(kind: &ColumnKind) -> bool {
     }
 }
 
-impl RecordMapping {
+impl RowWriteOptions {
     pub(super) fn rows<'a>(&self, staged: &'a [u8], table: &Table) -> Result<Vec<Row<'a>>, UserError> {
         let mut rows: Vec<Row<'a>> = Vec::new();
         for (action, json) in staged::rows(staged)? {

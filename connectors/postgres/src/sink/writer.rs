@@ -8,7 +8,7 @@ use tidemill::{Spread, UserError, permanent};
 
 use super::Options;
 use super::exact::cut_interval;
-use super::rows::{RecordMapping, Row};
+use super::rows::{Row, RowWriteOptions};
 use super::staged::RowAction;
 use super::statements::statements;
 use crate::error::{ErrorClass, causes};
@@ -117,7 +117,7 @@ impl Writer {
 struct BatchApplier<'a, 'b> {
     transaction: &'a mut Transaction<'b>,
     table: &'a Table,
-    mapping: &'a RecordMapping,
+    mapping: &'a RowWriteOptions,
     /// `None`: a refused row fails the job.
     rejects: Option<Table>,
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::Context;
 use tidemill::job_client::SavepointError;
 
-use super::{Run, RunContinuation, Runner, STUCK, has_started};
+use super::{ProgramRun, RunContinuation, Runner, STUCK, has_started};
 use crate::cluster::runs;
-use crate::program::disturbance::ProgramFault;
+use crate::program::disturbance::ChaosFaultKind;
 use crate::program::outcome::{FiredFault, Outcome, RunExitStatus};
 use crate::program::output::PartialLinePolicy;
 use crate::record::FaultEvidence;
@@ -22,7 +22,7 @@ impl Runner<'_> {
     pub(in crate::program) fn disturbed(
         &mut self,
         first: &Outcome,
-        faults: &mut VecDeque<ProgramFault>,
+        faults: &mut VecDeque<ChaosFaultKind>,
         hurry: bool,
     ) -> anyhow::Result<Outcome> {
         let mut run = self.begin("disturbed", None, Some(first))?;
@@ -50,7 +50,7 @@ impl Runner<'_> {
     }
 
     /// Waits for the moment of the next fault. `count` faults share the job's length; `None` waits as little as possible.
-    fn pace(&mut self, run: &mut Run, first: &Outcome, count: Option<usize>) -> anyhow::Result<RunContinuation> {
+    fn pace(&mut self, run: &mut ProgramRun, first: &Outcome, count: Option<usize>) -> anyhow::Result<RunContinuation> {
         let share = count.map_or(0.0, |count| (0.5 + self.chance.unit()) / (3 * count) as f64);
         #[expect(clippy::cast_possible_truncation, reason = "a share of a count")]
         let checkpoints = (first.checkpoints.unwrap_or(0) as f64 * share) as u64;
@@ -70,7 +70,7 @@ impl Runner<'_> {
     }
 
     /// Waits until the job runs and, unless it is a batch job, has completed further checkpoints.
-    fn recover(&mut self, run: &mut Run, checkpoints: u64) -> anyhow::Result<RunContinuation> {
+    fn recover(&mut self, run: &mut ProgramRun, checkpoints: u64) -> anyhow::Result<RunContinuation> {
         let mut before = None;
         self.follow(run, |_, details| {
             let completed = details.checkpoints_completed;
@@ -80,7 +80,7 @@ impl Runner<'_> {
     }
 
     /// Fires a fault and records it, unless the job ends first.
-    fn fire(&mut self, run: &mut Run, fault: ProgramFault) -> anyhow::Result<RunContinuation> {
+    fn fire(&mut self, run: &mut ProgramRun, fault: ChaosFaultKind) -> anyhow::Result<RunContinuation> {
         let from = clock::seconds(run.began, clock::now());
         let (fired, going) = match fault.entry() {
             None => self.rescale(run)?,
@@ -99,14 +99,14 @@ impl Runner<'_> {
         if let Some((target, evidence)) = fired {
             println!("  {from:5.1} s  fault {}: {fault} {target}", run.outcome.fired.len() + 1);
             let to = clock::seconds(run.began, clock::now());
-            let parallelism = (fault == ProgramFault::Rescale).then_some(run.parallelism);
+            let parallelism = (fault == ChaosFaultKind::Rescale).then_some(run.parallelism);
             run.outcome.fired.push(FiredFault { fault, from, to, target, evidence, parallelism });
         }
         Ok(going)
     }
 
     /// Returns the change and the savepoint, unless the job ends first.
-    fn rescale(&mut self, run: &mut Run) -> anyhow::Result<(Option<(String, String)>, RunContinuation)> {
+    fn rescale(&mut self, run: &mut ProgramRun) -> anyhow::Result<(Option<(String, String)>, RunContinuation)> {
         let (old, usual) = (run.parallelism, self.arguments.parallelism);
         let others: Vec<u32> = (usual.max(2) - 1..=usual + 1).filter(|other| *other != old).collect();
         let new = self.chance.pick(&others).copied().context("choose another parallelism")?;

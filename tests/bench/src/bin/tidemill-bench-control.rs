@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Parser;
-use tidemill_benchmarks::control::{BenchScenario, ControlBench};
+use tidemill_benchmarks::control::{BenchScenario, ControlPlaneBench};
 
 /// Measures leader failover, job submission and the takeover of many jobs on simulated task managers. Submissions are
 /// compared with puts to a three-member etcd on the same disk. The last line is a summary.
@@ -41,7 +41,7 @@ struct Arguments {
 #[tokio::main]
 async fn main() -> Result<()> {
     let Arguments { dir, bin_dir, repetitions, parts, jobs, seconds, tls, settings } = Arguments::parse();
-    let summary = ControlBench { dir, bin_dir, repetitions, parts, settings, jobs, seconds, tls }.run().await?;
+    let summary = ControlPlaneBench { dir, bin_dir, repetitions, parts, settings, jobs, seconds, tls }.run().await?;
     println!("bench-control: {summary}");
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Parser;
-use tidemill_benchmarks::throughput::{Bench, WORKLOADS};
+use tidemill_benchmarks::throughput::{ThroughputBench, WORKLOADS};
 
 /// Runs the workloads in one process and on a local cluster of two task managers. Compares results and resource usage
 /// with their peers.
@@ -36,5 +36,5 @@ struct Arguments {
 #[tokio::main]
 async fn main() -> Result<()> {
     let Arguments { dir, bin_dir, workloads, small, bytes, seconds, repetitions } = Arguments::parse();
-    Bench { dir, bin_dir, workloads, small, bytes, seconds, repetitions }.run().await
+    ThroughputBench { dir, bin_dir, workloads, small, bytes, seconds, repetitions }.run().await
 }

@@ -32,19 +32,19 @@ pub(super) struct CommandCounts {
     pub(super) stopped: AtomicU64,
 }
 
-/// Running agents, aborted on drop.
-pub(super) struct AgentTasks {
+/// Aborts their tasks on drop.
+pub(super) struct FakeTaskManagers {
     pub(super) counts: Arc<CommandCounts>,
     _tasks: JoinSet<()>,
 }
 
-impl AgentTasks {
+impl FakeTaskManagers {
     /// Starts agents that look for the leader among the coordinators.
     pub(super) fn start(count: u32, slots: u32, coordinators: &[String]) -> Self {
         let counts = Arc::new(CommandCounts::default());
         let mut tasks = JoinSet::new();
         for number in 0..count {
-            let agent = Agent {
+            let agent = FakeTaskManager {
                 hello: pb::Hello {
                     task_manager_id: convert::uuid_bytes(uuid::Uuid::new_v4()),
                     name: format!("agent-{number}"),
@@ -64,13 +64,13 @@ impl AgentTasks {
     }
 }
 
-struct Agent {
+struct FakeTaskManager {
     hello: pb::Hello,
     attempts: BTreeMap<JobId, Vec<ExecutionAttemptId>>,
     counts: Arc<CommandCounts>,
 }
 
-impl Agent {
+impl FakeTaskManager {
     /// Reconnects forever, trying each coordinator in turn to find the leader.
     async fn run(mut self, coordinators: Vec<String>) {
         loop {

@@ -9,7 +9,7 @@ use tidemill_model::id::{BlobId, JobId};
 use tidemill_proto::pb;
 use tidemill_test_servers::{KillOnDrop, poll};
 
-use super::ControlBench;
+use super::ControlPlaneBench;
 use super::figures::SortedSamples;
 use super::jobs::{self, Stub};
 use tidemill_demo::observe::now;
@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// The running job's subtasks: two vertices of parallelism four.
 const TASKS: u32 = 8;
 
-pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
+pub(super) async fn measure(bench: &ControlPlaneBench) -> Result<String> {
     let mut cluster = bench.cluster("failover", 2, &[]).await?;
     let artifact = jobs::artifact(&cluster).await?;
     let (_program, job) = start_job(bench, &cluster).await?;
@@ -62,7 +62,7 @@ fn ms(time: Duration) -> f64 {
 }
 
 /// Starts a job that emits some numbers and then blocks forever on a missing gate file.
-async fn start_job(bench: &ControlBench, cluster: &LocalCluster) -> Result<(KillOnDrop, JobId)> {
+async fn start_job(bench: &ControlPlaneBench, cluster: &LocalCluster) -> Result<(KillOnDrop, JobId)> {
     let mut command = Command::new(bench.bin_dir.join("tidemill-test-job"));
     command.args(["sequence", "200000", "20000"]).arg(bench.dir.join("failover/sums")).arg(bench.dir.join("no-gate"));
     command.args(["-p", "4", "--coordinators", &cluster.addresses().join(",")]);

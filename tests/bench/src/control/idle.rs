@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::Result;
 use tidemill_demo::observe::now;
 
-use super::ControlBench;
+use super::ControlPlaneBench;
 use super::figures::SortedSamples;
 use crate::usage::processor_time;
 
 const SAMPLE: Duration = Duration::from_secs(1);
 
-pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
+pub(super) async fn measure(bench: &ControlPlaneBench) -> Result<String> {
     let mut cluster = bench.cluster("idle", 2, &[]).await?;
     let servers = cluster.layout().running();
     let used = || servers.iter().map(|(_, process)| processor_time(*process)).sum::<Result<Duration>>();

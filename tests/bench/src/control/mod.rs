@@ -33,7 +33,7 @@ pub enum BenchScenario {
 
 /// Settings of a benchmark run.
 #[derive(Debug, Clone)]
-pub struct ControlBench {
+pub struct ControlPlaneBench {
     /// Folder for cluster data, on the disk to measure.
     pub dir: PathBuf,
     /// The folder of the built binaries.
@@ -51,7 +51,7 @@ pub struct ControlBench {
     pub tls: bool,
 }
 
-impl ControlBench {
+impl ControlPlaneBench {
     /// Runs the selected parts, prints their results and returns a one-line summary.
     pub async fn run(&self) -> Result<String> {
         std::fs::create_dir_all(&self.dir).with_context(|| format!("make {}", self.dir.display()))?;

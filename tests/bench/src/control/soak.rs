@@ -7,13 +7,13 @@ use anyhow::{Context, Result, ensure};
 use tidemill_model::event::Event;
 use tidemill_test_servers::{KillOnDrop, poll};
 
-use super::ControlBench;
+use super::ControlPlaneBench;
 use super::events::EventFileTailer;
 use super::jobs;
 
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
-pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
+pub(super) async fn measure(bench: &ControlPlaneBench) -> Result<String> {
     let dir = bench.fresh("soak-events")?;
     let mut cluster = bench.cluster("soak", 2, &[format!("events.dir={}", dir.display())]).await?;
     let mut events = EventFileTailer::of(dir);

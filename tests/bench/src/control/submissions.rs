@@ -8,7 +8,7 @@ use tidemill_model::id::BlobId;
 use tidemill_proto::pb;
 use tokio::task::JoinSet;
 
-use super::ControlBench;
+use super::ControlPlaneBench;
 use super::etcd::Etcd;
 use super::figures::SortedSamples;
 use super::jobs;
@@ -43,7 +43,7 @@ impl LoadMeasurements {
     }
 }
 
-pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
+pub(super) async fn measure(bench: &ControlPlaneBench) -> Result<String> {
     let mut cluster = bench.cluster("submissions", 0, &[]).await?;
     let etcd = Etcd::start(&bench.fresh("etcd")?).await?;
     if etcd.is_none() {

@@ -10,8 +10,8 @@ use tidemill_model::event::Event;
 use tidemill_model::id::JobId;
 use tidemill_test_servers::poll;
 
-use super::ControlBench;
-use super::agents::AgentTasks;
+use super::ControlPlaneBench;
+use super::agents::FakeTaskManagers;
 use super::events::{EventFileTailer, monotonic_ns};
 use super::figures::SortedSamples;
 use super::jobs;
@@ -25,11 +25,11 @@ const CLIENTS: usize = 32;
 /// Timeout, far longer than any takeover.
 const LIMIT: Duration = Duration::from_secs(120);
 
-pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
+pub(super) async fn measure(bench: &ControlPlaneBench) -> Result<String> {
     let dir = bench.fresh("takeover-events")?;
     let mut cluster = bench.cluster("takeover", 0, &[format!("events.dir={}", dir.display())]).await?;
     let slots = (bench.jobs * PARALLELISM).div_ceil(AGENTS) + PARALLELISM;
-    let agents = AgentTasks::start(AGENTS, slots, &cluster.addresses());
+    let agents = FakeTaskManagers::start(AGENTS, slots, &cluster.addresses());
     let tasks = u64::from(bench.jobs * PARALLELISM * 2);
     start_jobs(bench, &cluster).await?;
     poll("every task is deployed", || async {
@@ -63,7 +63,7 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     Ok(format!("{jobs} jobs {tasks} tasks adopted {figures} ms, 0 restarted"))
 }
 
-async fn start_jobs(bench: &ControlBench, cluster: &tidemill::cli::local_cluster::LocalCluster) -> Result<()> {
+async fn start_jobs(bench: &ControlPlaneBench, cluster: &tidemill::cli::local_cluster::LocalCluster) -> Result<()> {
     let artifact = jobs::artifact(cluster).await?;
     let addresses = cluster.addresses();
     let stub = jobs::stub(&addresses[jobs::leader(&addresses).await?.0])?;

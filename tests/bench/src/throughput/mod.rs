@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 
-use run::{ClusterCpu, Run};
+use run::{ClusterCpu, RunMeasurements};
 pub use workload::WORKLOADS;
 use workload::{RunMode, Workload};
 
@@ -23,7 +23,7 @@ const RUN_ONCE: [RunMode; 4] = [RunMode::Cluster, RunMode::TlsCluster, RunMode::
 
 /// Settings of a benchmark run.
 #[derive(Debug, Clone)]
-pub struct Bench {
+pub struct ThroughputBench {
     /// Folder for input, output and cluster data. Later runs reuse the input. `peers/` holds the foreign programs.
     pub dir: PathBuf,
     /// The folder of the built binaries and `examples/`.
@@ -39,7 +39,7 @@ pub struct Bench {
     pub repetitions: usize,
 }
 
-impl Bench {
+impl ThroughputBench {
     /// Runs everything, and prints each run's line of JSON and the table.
     pub async fn run(&self) -> Result<()> {
         std::fs::create_dir_all(&self.dir)?;
@@ -57,7 +57,7 @@ impl Bench {
                         Some(task_managers) => self.on_a_cluster(workload, form, task_managers).await?,
                         None => self.alone(workload, form)?,
                     };
-                    self.keep(&mut all, Run { workload: name.clone(), ..run })?;
+                    self.keep(&mut all, RunMeasurements { workload: name.clone(), ..run })?;
                 }
             }
             runs.extend(all.iter().take(workload.forms.len()).map(|first| first.median_among(&all)));
@@ -87,8 +87,8 @@ impl Bench {
         Ok(())
     }
 
-    fn alone(&self, workload: Workload<'_>, form: RunMode) -> Result<Run> {
-        Run::alone(form.engine(), self.command(workload, form)?)
+    fn alone(&self, workload: Workload<'_>, form: RunMode) -> Result<RunMeasurements> {
+        RunMeasurements::alone(form.engine(), self.command(workload, form)?)
     }
 
     /// Measures peak memory per result, with a short run as baseline. All results stay in memory until the end.
@@ -96,7 +96,7 @@ impl Bench {
         let measure = |events: u64| -> Result<(f64, f64)> {
             let mut command = self.command(Workload { events, ..workload }, form)?;
             command.args(["--within", "3600000"]);
-            let run = Run::alone(form.engine(), command)?;
+            let run = RunMeasurements::alone(form.engine(), command)?;
             Ok((run.memory_mb * 1_024_000.0, run.count.context("the count of results")? as f64))
         };
         let (short_bytes, short_count) = measure(1_000)?;
@@ -105,7 +105,7 @@ impl Bench {
     }
 
     /// Checks a run against the earlier ones of its workload, and adds it to them.
-    fn keep(&self, runs: &mut Vec<Run>, mut run: Run) -> Result<()> {
+    fn keep(&self, runs: &mut Vec<RunMeasurements>, mut run: RunMeasurements) -> Result<()> {
         if run.workload == "w1" {
             run.digest = Some(self.counts_digest()?);
         }
@@ -208,7 +208,7 @@ impl Bench {
     }
 
     /// Runs the workload on three coordinators, and task managers that have just enough slots.
-    async fn on_a_cluster(&self, workload: Workload<'_>, form: RunMode, task_managers: u32) -> Result<Run> {
+    async fn on_a_cluster(&self, workload: Workload<'_>, form: RunMode, task_managers: u32) -> Result<RunMeasurements> {
         let dir = self.dir.join("cluster");
         remove(&dir)?;
         let spec = LocalClusterSpec {
@@ -231,7 +231,7 @@ impl Bench {
         let cpu = ClusterCpu::of(&cluster);
         let mut command = self.command(workload, form)?;
         command.arg("--coordinators").arg(cluster.addresses().join(","));
-        let run = Run::on_cluster(form.engine(), command, &cpu);
+        let run = RunMeasurements::on_cluster(form.engine(), command, &cpu);
         cluster.stop().await?;
         run
     }

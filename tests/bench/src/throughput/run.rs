@@ -12,9 +12,8 @@ use tidemill::cli::local_cluster::{LocalCluster, ProcessName};
 /// Polling interval for executor memory. The kernel tracks the peak, which must be read before the executor exits.
 const MEMORY_POLL: Duration = Duration::from_millis(50);
 
-/// Measurements of one run.
 #[derive(Debug, Clone)]
-pub(super) struct Run {
+pub(super) struct RunMeasurements {
     pub(super) workload: String,
     /// Engine name from `Form::engine`.
     pub(super) form: &'static str,
@@ -30,7 +29,7 @@ pub(super) struct Run {
     pub(super) latencies: Option<[f64; 4]>,
 }
 
-impl Run {
+impl RunMeasurements {
     /// Runs a single process that reports its own CPU time and memory.
     pub(super) fn alone(form: &'static str, command: Command) -> Result<Self> {
         let run = Self::parse(form, &output(command)?)?;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::run::Run;
+use super::run::RunMeasurements;
 
 /// Returns the expected count and digest; `None` if they are not recorded for this workload and size.
 pub(super) fn expected(workload: &str, events: u64) -> Option<(u64, &'static str)> {
@@ -16,7 +16,7 @@ pub(super) fn expected(workload: &str, events: u64) -> Option<(u64, &'static str
 }
 
 /// Formats the runs as Markdown for the documentation.
-pub(super) fn table(runs: &[Run]) -> String {
+pub(super) fn table(runs: &[RunMeasurements]) -> String {
     let mut text = String::new();
     let mut row = |cells: &[&str]| {
         let _ = writeln!(text, "| {} |", cells.join(" | "));

@@ -12,27 +12,27 @@ use tidemill_workloads::digest::{Digest, text_field};
 use tidemill_workloads::events;
 use tidemill_workloads::options::Options;
 use tidemill_workloads::orders::{MINUTE, Order};
-use tidemill_workloads::plain::{self, EPOCH_MS, Operator, OperatorDriver, Results};
+use tidemill_workloads::plain::{self, EPOCH_MS, Operator, OperatorDriver, ThreadOutput};
 use tidemill_workloads::report::{Report, exit_code};
 
-struct HandWrittenDriver {
+struct SingleThreadDriver {
     events: u64,
 }
 
-impl OperatorDriver for HandWrittenDriver {
+impl OperatorDriver for SingleThreadDriver {
     fn drive<O: Operator>(
         self,
         event: impl Fn(u64) -> O::Event + Copy,
         _route: impl Fn(&O::Event) -> u64,
         mut operator: O,
     ) -> Digest {
-        let mut results = Results::default();
+        let mut results = ThreadOutput::default();
         for (epoch, numbers) in plain::epochs(self.events) {
             operator.add(epoch, numbers.map(event), &mut results);
             operator.advance(epoch + EPOCH_MS, &mut results);
         }
         operator.advance(u64::MAX, &mut results);
-        Results::combine([results])
+        ThreadOutput::combine([results])
     }
 }
 
@@ -74,7 +74,7 @@ fn run() -> Result<(), Box<dyn Error>> {
     let digest = match options.workload.as_str() {
         "json" | "csv" => sum_orders(&options)?,
         "w5" => stateless_chain(options.n),
-        _ => plain::run(&options, HandWrittenDriver { events: options.n })?,
+        _ => plain::run(&options, SingleThreadDriver { events: options.n })?,
     };
     report.print_peer("loop", 1, options.n, digest);
     Ok(())

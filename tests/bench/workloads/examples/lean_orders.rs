@@ -19,9 +19,9 @@ struct Order {
     time: i64,
 }
 
-struct LeanOrdersJob;
+struct TunedOrdersJob;
 
-impl OrdersJob for LeanOrdersJob {
+impl OrdersJob for TunedOrdersJob {
     type Order = Order;
 
     fn build(env: &Environment, orders: DataStream<impl Pipe<Out = Order>>) {
@@ -40,5 +40,5 @@ impl OrdersJob for LeanOrdersJob {
 }
 
 fn main() -> ExitCode {
-    exit_code(orders::run::<LeanOrdersJob>())
+    exit_code(orders::run::<TunedOrdersJob>())
 }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use tidemill_workloads::digest::Digest;
 use tidemill_workloads::options::Options;
-use tidemill_workloads::plain::{self, EPOCH_MS, Operator, OperatorDriver, Results};
+use tidemill_workloads::plain::{self, EPOCH_MS, Operator, OperatorDriver, ThreadOutput};
 use tidemill_workloads::report::{Report, exit_code};
 use timely::container::CapacityContainerBuilder;
 use timely::dataflow::channels::pact::Exchange;
@@ -30,7 +30,7 @@ struct TimelyDriver {
 struct EpochBufferedOperator<O: Operator> {
     operator: O,
     waiting: BTreeMap<u64, Vec<O::Event>>,
-    results: Results,
+    results: ThreadOutput,
 }
 
 impl<O: Operator> EpochBufferedOperator<O> {
@@ -64,7 +64,7 @@ impl OperatorDriver for TimelyDriver {
             let hosted = EpochBufferedOperator {
                 operator: operator.clone(),
                 waiting: BTreeMap::new(),
-                results: Results::default(),
+                results: ThreadOutput::default(),
             };
             let hosted = Rc::new(RefCell::new(hosted));
             let mut input = InputHandle::<u64, Batches<O::Event>>::new();
@@ -97,7 +97,7 @@ impl OperatorDriver for TimelyDriver {
             std::mem::take(&mut hosted.results)
         });
         let results = workers.expect("timely starts its threads").join();
-        Results::combine(results.into_iter().map(|results| results.expect("no worker panics")))
+        ThreadOutput::combine(results.into_iter().map(|results| results.expect("no worker panics")))
     }
 }
 

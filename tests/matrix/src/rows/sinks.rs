@@ -103,7 +103,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             fs::create_dir_all(job.output())?;
             job.events("events")
-                .sink_with_marks(MarkFileSink { folder: job.output(), writer: String::new() })
+                .sink_with_marks(FilePerMarkSink { folder: job.output(), writer: String::new() })
                 .uid("output");
             job.run().map(drop)
         },
@@ -235,12 +235,12 @@ impl BatchSink<Event> for AppendFileSink {
 
 /// A file for each mark. A late writer can only replace a file with the same text, so it need not be shut out.
 #[derive(Clone)]
-struct MarkFileSink {
+struct FilePerMarkSink {
     folder: PathBuf,
     writer: String,
 }
 
-impl MarkedSink<Event> for MarkFileSink {
+impl MarkedSink<Event> for FilePerMarkSink {
     fn stage(&mut self, event: Event, _time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
         Ok(writeln!(staged, "{}", csv(&event))?)
     }

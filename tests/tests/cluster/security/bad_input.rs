@@ -9,7 +9,7 @@ use tidemill_security::Tls;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use super::probes::TestCaller;
+use super::probes::CallerCredentials;
 use super::site::TestDeployment;
 
 const PORTS: [(&str, &str); 5] = [("c1", "client"), ("c1", "raft"), ("c1", "http"), ("w1", "data"), ("w1", "http")];
@@ -55,10 +55,11 @@ async fn bad_connections_are_closed_without_disturbing_the_cluster() -> Result<(
     let idle_count = descriptors.map_or(10_000, |limit| (limit / 2).min(10_000));
     let site = &TestDeployment::secured(1, 2, &[]).await?;
     let job = site.start_orders("admin", "JOB", "").await?;
-    let worker = TestCaller::worker(site, "w9").await?;
+    let worker = CallerCredentials::worker(site, "w9").await?;
     let before = peak_megabytes(site, "c1")? + peak_megabytes(site, "w1")?;
 
-    let strangers = [TestCaller::default(), TestCaller::with(Tls::without_certificate(site.token("admin")?.trust))];
+    let strangers =
+        [CallerCredentials::default(), CallerCredentials::with(Tls::without_certificate(site.token("admin")?.trust))];
     let inputs = inputs();
     let mut exchanges = Vec::new();
     for (server, port) in PORTS {
@@ -70,7 +71,7 @@ async fn bad_connections_are_closed_without_disturbing_the_cluster() -> Result<(
         }
     }
     try_join_all(exchanges).await?;
-    let long = TestCaller::default().header("x", &"y".repeat(40_000));
+    let long = CallerCredentials::default().header("x", &"y".repeat(40_000));
     assert_eq!(long.get(site, "c1", "/health").await?, 431);
     assert!(worker.enroll(site, "w9", &[0; 5000]).await.is_err_and(|error| error.to_string().contains("4096")));
 

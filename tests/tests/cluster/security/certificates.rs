@@ -9,7 +9,7 @@ use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill_security::Token;
 use tidemill_test_servers::poll;
 
-use super::probes::TestCaller;
+use super::probes::CallerCredentials;
 use super::site::{REMOTE, TestDeployment};
 
 const BRIEF: &str = "-Dsecurity.certificate-lifetime=5s";
@@ -61,7 +61,7 @@ async fn a_local_cluster_with_tls_needs_no_login_and_starts_again() -> Result<()
 async fn certificates_renew_during_a_job_and_after_a_long_outage() -> Result<()> {
     let mut site = TestDeployment::secured(3, 2, &[BRIEF]).await?;
     let job = site.start_orders("admin", "JOB", "-Dstate.backend.type=rocksdb ").await?;
-    let expiring = TestCaller::worker(&site, "w9").await?;
+    let expiring = CallerCredentials::worker(&site, "w9").await?;
     let refused =
         || async { expiring.page(&site, "w1", "/metrics").await.ok().filter(|page| page.contains("expired")) };
     poll("a certificate that is not renewed expires", refused).await?;
@@ -87,7 +87,7 @@ async fn the_ca_is_rotated_under_a_running_job_across_a_leader_change() -> Resul
     site.run("admin", "taskmanager drain w3")?;
     site.kill("w3");
     let job = site.start_orders("admin", "JOB", "").await?;
-    let old = TestCaller::worker(&site, "w9").await?;
+    let old = CallerCredentials::worker(&site, "w9").await?;
     let first_ca = site.run("admin", "security ca")?;
 
     let stopped = site.leader().await?;

@@ -15,12 +15,12 @@ use super::site::TestDeployment;
 
 /// An identity. The default is a plain connection without a token.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct TestCaller {
+pub(crate) struct CallerCredentials {
     pub(crate) guard: SecurityContext,
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
-impl TestCaller {
+impl CallerCredentials {
     pub(crate) fn user(token: &Token) -> Self {
         Self::with(Tls::without_certificate(token.trust.clone()))
             .header("authorization", &format!("Bearer {}", token.reveal()))

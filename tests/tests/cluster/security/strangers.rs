@@ -7,14 +7,14 @@ use anyhow::{Context, Result};
 use rustix::process::Uid;
 use tidemill_model::id::JobId;
 use tidemill_proto::pb;
-use tidemill_security::access::{Access, TABLE};
+use tidemill_security::access::{AccessLevel, TABLE};
 use tidemill_security::{PrivateKey, Tls, Token};
 use tidemill_test_servers::poll;
 use tidemill_tests::skip::is_root_or_skip;
 use tonic::Code;
 use uuid::Uuid;
 
-use super::probes::{TestCaller, data_handshake};
+use super::probes::{CallerCredentials, data_handshake};
 use super::site::{TestDeployment, first_line};
 
 const LIST_JOBS: &str = "/tidemill.v1.Client/ListJobs";
@@ -31,11 +31,11 @@ fn as_second_user(work: impl AsyncFnOnce() -> Result<()> + Send) -> Result<()> {
     std::thread::scope(|scope| scope.spawn(run).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
 }
 
-async fn records_answer(site: &TestDeployment, probe: &TestCaller) -> Result<String> {
+async fn records_answer(site: &TestDeployment, probe: &CallerCredentials) -> Result<String> {
     probe.exchange("w1", &site.address("w1", "data"), &data_handshake(JobId(Uuid::nil()), Uuid::nil())?).await
 }
 
-async fn is_refused_everywhere(site: &TestDeployment, probe: &TestCaller) -> Result<()> {
+async fn is_refused_everywhere(site: &TestDeployment, probe: &CallerCredentials) -> Result<()> {
     for (path, _) in TABLE.iter().filter(|(path, _)| path.starts_with("/tidemill.") && !path.contains(".Join/")) {
         assert_eq!(probe.call(site, "c1", path, ()).await?, Code::Unauthenticated, "{path}");
     }
@@ -59,19 +59,22 @@ async fn other_local_users_and_web_pages_are_refused_on_every_port() -> Result<(
     site.run("own", "cluster init")?;
     site.start("w1", &[&format!("-Dcoordinator.addresses={}", site.address("c1", "client"))]).await?;
     assert_eq!(site.run("own", "run JOB -- collect 3")?, "[0, 1, 4]\n");
-    assert!(records_answer(&site, &TestCaller::default()).await?.contains("protocol version 99"));
+    assert!(records_answer(&site, &CallerCredentials::default()).await?.contains("protocol version 99"));
     for server in ["c1", "w1"] {
-        let own = TestCaller::default().header("host", "localhost:8081");
+        let own = CallerCredentials::default().header("host", "localhost:8081");
         assert_eq!(own.get(&site, server, "/metrics").await?, 200);
         assert_eq!(own.header("origin", "https://site.example").get(&site, server, "/metrics").await?, 403);
-        assert_eq!(TestCaller::default().header("host", "site.example").get(&site, server, "/metrics").await?, 403);
+        assert_eq!(
+            CallerCredentials::default().header("host", "site.example").get(&site, server, "/metrics").await?,
+            403
+        );
     }
-    as_second_user(async || is_refused_everywhere(&site, &TestCaller::default()).await)?;
+    as_second_user(async || is_refused_everywhere(&site, &CallerCredentials::default()).await)?;
 
     // While the cluster is being secured, only its own user's processes get keys without a token.
     site.run("own", "cluster secure")?;
     let trust = Token::parse(&site.run("own", "user add ann --role viewer")?)?.trust;
-    let applicant = TestCaller::with(Tls::applicant(trust, &PrivateKey::generate()?)?);
+    let applicant = CallerCredentials::with(Tls::applicant(trust, &PrivateKey::generate()?)?);
     as_second_user(async || {
         assert_eq!(applicant.call(&site, "c1", "/tidemill.v1.Join/GetKeys", ()).await?, Code::PermissionDenied);
         assert!(applicant.enroll(&site, "w2", &[]).await.is_err());
@@ -97,10 +100,10 @@ async fn secured_cluster_relay_and_proxy_refuse_unauthenticated_callers() -> Res
     let site = TestDeployment::secured(1, 2, &[]).await?;
     let admin = site.token("admin")?;
     for stranger in [
-        TestCaller::default(),
-        TestCaller::with(Tls::without_certificate(admin.trust.clone())).claiming_to_forward(),
-        TestCaller::with(Tls::applicant(admin.trust.clone(), &PrivateKey::generate()?)?),
-        TestCaller::user(&Token::read(&site.path("taskmanager"))?),
+        CallerCredentials::default(),
+        CallerCredentials::with(Tls::without_certificate(admin.trust.clone())).claiming_to_forward(),
+        CallerCredentials::with(Tls::applicant(admin.trust.clone(), &PrivateKey::generate()?)?),
+        CallerCredentials::user(&Token::read(&site.path("taskmanager"))?),
     ] {
         is_refused_everywhere(&site, &stranger).await?;
     }
@@ -112,7 +115,7 @@ async fn secured_cluster_relay_and_proxy_refuse_unauthenticated_callers() -> Res
     let handshake = data_handshake(job, site.client().task_managers().await?[0].id.0)?;
     let (_proxy, line) = first_line(site.command("admin", "proxy")).await?;
     let proxy = line.strip_prefix("TIDEMILL_COORDINATORS=").context("an address")?;
-    let plain = TestCaller::default();
+    let plain = CallerCredentials::default();
     assert!(plain.exchange("w1", &relay, &handshake).await?.contains("protocol version 99"));
     assert_eq!(plain.call_at(proxy, LIST_JOBS, ()).await?, Code::Ok);
     as_second_user(async || {
@@ -133,9 +136,11 @@ async fn secured_cluster_relay_and_proxy_refuse_unauthenticated_callers() -> Res
 #[tokio::test]
 async fn worker_certificate_has_limited_rights_and_can_be_revoked() -> Result<()> {
     let site = TestDeployment::secured(1, 1, &[]).await?;
-    let worker = TestCaller::worker(&site, "w9").await?.claiming_to_forward();
+    let worker = CallerCredentials::worker(&site, "w9").await?.claiming_to_forward();
     let mut admitted: Vec<&str> = Vec::new();
-    for (path, _) in TABLE.iter().filter(|(path, access)| path.starts_with("/tidemill.") && *access != Access::Open) {
+    for (path, _) in
+        TABLE.iter().filter(|(path, access)| path.starts_with("/tidemill.") && *access != AccessLevel::Open)
+    {
         if worker.call(&site, "c1", path, ()).await? != Code::PermissionDenied {
             admitted.extend(path.rsplit('/').next());
         }
@@ -150,7 +155,7 @@ async fn worker_certificate_has_limited_rights_and_can_be_revoked() -> Result<()
     let leave = worker.call(&site, "c1", "/tidemill.v1.TaskManager/Leave", pb::LeaveRequest { task_manager_id });
     assert_eq!(leave.await?, Code::PermissionDenied, "a worker drains only itself");
     assert!(worker.enroll(&site, "w1", &[]).await.is_err());
-    let posing = TestCaller::user(&site.token("admin")?).exchange("c1", &site.address("w1", "http"), b"").await;
+    let posing = CallerCredentials::user(&site.token("admin")?).exchange("c1", &site.address("w1", "http"), b"").await;
     assert!(posing.is_err_and(|error| error.to_string().contains("is taskmanager:w1")), "a client sends it no token");
 
     assert!(records_answer(&site, &worker).await?.contains("protocol version 99"));
@@ -158,7 +163,7 @@ async fn worker_certificate_has_limited_rights_and_can_be_revoked() -> Result<()
     assert!(worker.enroll(&site, "w9", &[]).await.is_err());
     poll("w1 knows", || async { records_answer(&site, &worker).await.ok().filter(String::is_empty) }).await?;
     site.run("admin", "security join-token taskmanager --rotate")?;
-    assert!(TestCaller::worker(&site, "w8").await.is_err());
+    assert!(CallerCredentials::worker(&site, "w8").await.is_err());
     site.run("admin", "security revoke w1")?;
     poll("w1 is out", || async { site.client().task_managers().await.ok().filter(Vec::is_empty) }).await?;
     site.until_logged("w1", "revoked").await

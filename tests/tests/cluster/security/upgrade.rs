@@ -4,7 +4,7 @@ use anyhow::Result;
 use tidemill_model::execution::FailureKind;
 use tidemill_test_servers::poll;
 
-use super::probes::TestCaller;
+use super::probes::CallerCredentials;
 use super::site::{REMOTE, TestDeployment, causes, release};
 
 const OPEN: [&str; 2] = ["--insecure", REMOTE];
@@ -89,12 +89,13 @@ async fn enforcing_tls_ends_plain_connections_without_losing_records() -> Result
     }
     site.until_logged("w1", "received a certificate").await?;
     site.until_logged("w2", "received a certificate").await?;
-    assert_eq!(TestCaller::default().get(&site, "w1", "/metrics").await?, 200);
+    assert_eq!(CallerCredentials::default().get(&site, "w1", "/metrics").await?, 200);
 
     site.run("admin", "cluster secure --close --force")?;
     poll("the job restarts", || async { site.client().get_job(job).await.ok().filter(|job| job.restarts > 0) }).await?;
-    let closed =
-        || async { TestCaller::default().get(&site, "w1", "/metrics").await.ok().filter(|status| *status == 401) };
+    let closed = || async {
+        CallerCredentials::default().get(&site, "w1", "/metrics").await.ok().filter(|status| *status == 401)
+    };
     poll("w1 is closed", closed).await?;
     site.finish_orders(job).await?;
     assert_eq!(watcher.0.wait()?.code(), Some(1), "the plain client has not seen the job's end");

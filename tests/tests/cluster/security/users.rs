@@ -8,12 +8,12 @@ use serde_json::Value;
 use tidemill::job_client::JobClient;
 use tidemill_model::job::JobStatus;
 use tidemill_proto::pb;
-use tidemill_security::access::{Access, TABLE};
+use tidemill_security::access::{AccessLevel, TABLE};
 use tidemill_test_servers::poll;
 use tidemill_tests::skip::is_root_or_skip;
 use tonic::Code;
 
-use super::probes::TestCaller;
+use super::probes::CallerCredentials;
 use super::site::{REMOTE, TestDeployment, is_stored};
 
 #[tokio::test]
@@ -37,12 +37,12 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
     for words in ["user reset admin", "audit", "admin backup b", "taskmanager drain w1", "security join-token worker"] {
         site.refused("ann", words, "needs the role admin")?;
     }
-    let bob = TestCaller::user(&site.token("bob")?).header("tidemill-forward", "1");
-    for (path, _) in TABLE.iter().filter(|(_, access)| *access == Access::JobOwner) {
+    let bob = CallerCredentials::user(&site.token("bob")?).header("tidemill-forward", "1");
+    for (path, _) in TABLE.iter().filter(|(_, access)| *access == AccessLevel::JobOwner) {
         // Each of these requests begins with the job's id.
         assert_eq!(bob.call(&site, "c3", path, pb::JobId::from(job)).await?, Code::PermissionDenied, "{path}");
     }
-    let eve = TestCaller::user(&site.token("eve")?);
+    let eve = CallerCredentials::user(&site.token("eve")?);
     assert_eq!((eve.get(&site, "c2", "/metrics").await?, eve.get(&site, "c2", "/raftlog").await?), (200, 403));
     poll("w1 knows eve", || async { eve.get(&site, "w1", "/metrics").await.ok().filter(|code| *code == 200) }).await?;
 
@@ -109,7 +109,7 @@ async fn secret_reaches_only_its_owners_jobs_and_stays_off_disk() -> Result<()> 
     assert!(is_stored(&site.path("c2/raft"), "shop-db") && !is_stored(&site.path(""), "sesame-4711"));
 
     let job = site.start_orders("ann", "JOB", "").await?;
-    let elsewhere = TestCaller::worker(&site, "w9").await?;
+    let elsewhere = CallerCredentials::worker(&site, "w9").await?;
     let opened =
         elsewhere.call(&site, &site.leader().await?, "/tidemill.v1.Security/OpenSecrets", pb::JobId::from(job)).await;
     assert_eq!(opened?, Code::PermissionDenied);
@@ -161,7 +161,7 @@ async fn job_names_arguments_and_panics_are_escaped_in_every_output() -> Result<
         checkpoints.display()
     );
     let job = super::site::succeeded(site.command("admin", &words).args([TEXT, "gate"]).output()?)?.trim().to_owned();
-    let admin = TestCaller::user(&site.token("admin")?);
+    let admin = CallerCredentials::user(&site.token("admin")?);
     let named = || async { admin.page(&site, "c1", "/metrics").await.ok().filter(|page| page.contains("FORGED")) };
     let page = poll("the job has metrics", named).await?;
     assert!(!page.contains("\nFORGED") && page.contains("<b>\\\"}\\\\") && page.contains("nosniff"), "{page}");

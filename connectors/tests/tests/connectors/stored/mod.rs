@@ -34,12 +34,12 @@ struct Number {
 
 /// The kinds of a job's source and sink, as `src/stored.rs` names them.
 #[derive(Clone, Copy)]
-struct ConnectorPair {
+struct SourceAndSinkKinds {
     source: &'static str,
     sink: &'static str,
 }
 
-impl ConnectorPair {
+impl SourceAndSinkKinds {
     fn name(self) -> String {
         format!("{}-to-{}", self.source, self.sink)
     }
@@ -47,8 +47,8 @@ impl ConnectorPair {
 
 macro_rules! cases {
     ($($test:ident: $source:literal to $sink:literal,)*) => {
-        const CASES: &[ConnectorPair] = &[$(ConnectorPair { source: $source, sink: $sink }),*];
-        $(#[test] fn $test() { restore_releases(ConnectorPair { source: $source, sink: $sink }); })*
+        const CASES: &[SourceAndSinkKinds] = &[$(SourceAndSinkKinds { source: $source, sink: $sink }),*];
+        $(#[test] fn $test() { restore_releases(SourceAndSinkKinds { source: $source, sink: $sink }); })*
     };
 }
 
@@ -64,7 +64,7 @@ cases! {
     nats_sink_restores: "kafka" to "nats",
 }
 
-fn restore_releases(case: ConnectorPair) {
+fn restore_releases(case: SourceAndSinkKinds) {
     let releases = entries(&Path::new(env!("CARGO_MANIFEST_DIR")).join("golden"));
     assert!(!releases.is_empty());
     for release in releases {
@@ -77,7 +77,7 @@ fn restore_releases(case: ConnectorPair) {
 }
 
 /// Restores a job against new servers. The destination must end up with each missing number once.
-fn restore(case: ConnectorPair, stored: &Path, snapshot: &Path, parallelism: u32) {
+fn restore(case: SourceAndSinkKinds, stored: &Path, snapshot: &Path, parallelism: u32) {
     let input = Input::for_restore(case.source, stored);
     let mut destination = SinkDestination::new(case.sink);
     destination.load(&stored.join("destination"));

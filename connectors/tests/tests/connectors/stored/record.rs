@@ -11,7 +11,7 @@ use tidemill_test_servers::{Folder, output, until};
 
 use super::destination::SinkDestination;
 use super::input::Input;
-use super::{CASES, ConnectorPair, EMITTED, WRITTEN, copy, embedded_job, files, newest_checkpoint};
+use super::{CASES, EMITTED, SourceAndSinkKinds, WRITTEN, copy, embedded_job, files, newest_checkpoint};
 use crate::cluster::Cluster;
 use crate::sorted;
 
@@ -40,7 +40,7 @@ fn stored_type_names_are_unchanged() {
     "#]].assert_eq(&names.into_iter().collect::<String>());
 }
 
-fn record(cluster: &mut Cluster, case: ConnectorPair, stored: &Path) {
+fn record(cluster: &mut Cluster, case: SourceAndSinkKinds, stored: &Path) {
     let input = Input::for_recording(case.source, stored);
     let mut destination = SinkDestination::new(case.sink);
     destination.create();

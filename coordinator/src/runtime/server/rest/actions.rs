@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 use tidemill_proto::convert;
-use tidemill_security::access::Access;
+use tidemill_security::access::AccessLevel;
 use tidemill_storage::CheckpointStorage;
 use tonic::Status;
 use uuid::Uuid;
@@ -155,7 +155,7 @@ fn check(context: &Context<'_>, job: JobId, kind: &OperationKind) -> Result<(), 
 }
 
 async fn dispose(context: &Context<'_>) -> Answer {
-    if !Access::Admin.admits(&context.call.caller) {
+    if !AccessLevel::Admin.admits(&context.call.caller) {
         return Err(context
             .node
             .forbid(context.call, "deleting a savepoint needs the role admin; ask an administrator"));

@@ -7,7 +7,7 @@ use axum::http::header::{AUTHORIZATION, USER_AGENT, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Request, Response};
 use tidemill_model::security::{ANONYMOUS, Digest, LOCAL, Role};
 use tidemill_proto::calls::FORWARD_HEADER;
-use tidemill_security::access::{Access, Caller};
+use tidemill_security::access::{AccessLevel, Caller};
 use tidemill_security::{AccessDenied, Accounts, ChannelPool, FORWARDING_AGENT, Member, MemberRole, Peer, PublicKey};
 use tonic::Status;
 use tonic::body::Body;
@@ -222,7 +222,7 @@ impl Node {
             (None, Some(name)) if name == ANONYMOUS && self.keys().guard.is_open() => Caller::Anonymous,
             (None, _) => Caller::Stranger,
         };
-        let is_admitted = Access::of(request.uri().path()).admits(&caller);
+        let is_admitted = AccessLevel::of(request.uri().path()).admits(&caller);
         (caller, (!is_admitted).then_some(AccessDenied::NoProof))
     }
 
@@ -245,9 +245,13 @@ impl Node {
         if !(asked || is_unasked) || call.forwarded_for.is_some() {
             return None;
         }
-        let access = Access::of(call.uri.path());
-        let is_for_task_managers = access == Access::TaskManager || call.uri.path() == ENROLL;
-        let stays = if is_for_task_managers { !by_agent } else { matches!(access, Access::Open | Access::Coordinator) };
+        let access = AccessLevel::of(call.uri.path());
+        let is_for_task_managers = access == AccessLevel::TaskManager || call.uri.path() == ENROLL;
+        let stays = if is_for_task_managers {
+            !by_agent
+        } else {
+            matches!(access, AccessLevel::Open | AccessLevel::Coordinator)
+        };
         if stays {
             return None;
         }

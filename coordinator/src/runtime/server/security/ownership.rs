@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::security::Role;
 use tidemill_proto::convert;
-use tidemill_security::access::{Access, Caller};
+use tidemill_security::access::{AccessLevel, Caller};
 use tidemill_security::{Accounts, Member, MemberRole, REVOKED};
 use tonic::{Request, Status};
 
@@ -47,7 +47,7 @@ impl Node {
     /// Tells whether the caller may control the job and see its records.
     pub(crate) fn may_control(&self, call: &CallerContext, job: JobId) -> bool {
         let owns = |user| self.secured(|state| state.owners.get(&job) == Some(user)) == Some(true);
-        Access::JobOwner.admits(&call.caller) && call.limited_to().is_none_or(owns)
+        AccessLevel::JobOwner.admits(&call.caller) && call.limited_to().is_none_or(owns)
     }
 
     pub(in crate::runtime::server) fn figures_for(&self, call: &CallerContext, job: JobId) -> MetricsDetailLevel {

@@ -17,13 +17,13 @@ struct PeakWithLimit {
     bound: u64,
 }
 
-pub(crate) struct Peaks {
+pub(crate) struct ResourcePeaks {
     dir: PathBuf,
     executable_bytes: u64,
     by_figure: BTreeMap<String, PeakWithLimit>,
 }
 
-impl Peaks {
+impl ResourcePeaks {
     pub(crate) fn new(dir: &Path, executable_bytes: u64) -> Self {
         Self { dir: dir.to_owned(), executable_bytes, by_figure: BTreeMap::new() }
     }

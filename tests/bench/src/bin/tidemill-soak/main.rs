@@ -17,7 +17,7 @@ use tidemill_benchmarks::submitter::Submitter;
 use tidemill_test_servers::{RELAXED_TIMERS, poll};
 use tidemill_tests::counting;
 
-use self::bounds::Peaks;
+use self::bounds::ResourcePeaks;
 
 /// More than one task manager's slots, so that the job cannot settle on the spared one.
 const PARALLELISM: u64 = 4;
@@ -51,7 +51,7 @@ async fn main() -> Result<()> {
     let submitter = Submitter { coordinators: cluster.addresses().join(","), dir };
     let words = format!("counting 500 counts --detached -p {PARALLELISM}");
     let job: JobId = submitter.run(&program, &words)?.trim().parse()?;
-    let mut peaks = Peaks::new(&submitter.dir, std::fs::metadata(&program)?.len());
+    let mut peaks = ResourcePeaks::new(&submitter.dir, std::fs::metadata(&program)?.len());
 
     static IS_OVER: AtomicBool = AtomicBool::new(false);
     let output = submitter.dir.join("counts");

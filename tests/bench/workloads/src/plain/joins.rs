@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-use super::{Operator, Results};
+use super::{Operator, ThreadOutput};
 use crate::events::{self, JOIN_WINDOW_MS};
 
 /// Key, value, time, and whether the event is on the right.
@@ -37,7 +37,7 @@ impl IntervalJoin {
 impl Operator for IntervalJoin {
     type Event = SidedEvent;
 
-    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = SidedEvent>, results: &mut Results) {
+    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = SidedEvent>, results: &mut ThreadOutput) {
         for (key, value, time, is_right) in events {
             let sides = self.waiting.entry(key).or_default();
             for (other_time, other) in &sides[usize::from(!is_right)] {
@@ -49,7 +49,7 @@ impl Operator for IntervalJoin {
         }
     }
 
-    fn advance(&mut self, time: u64, _results: &mut Results) {
+    fn advance(&mut self, time: u64, _results: &mut ThreadOutput) {
         if time - self.swept_at > self.within {
             self.swept_at = time;
             self.waiting.retain(|_, sides| {
@@ -71,7 +71,7 @@ pub(super) struct WindowJoin {
 impl Operator for WindowJoin {
     type Event = SidedEvent;
 
-    fn add(&mut self, epoch: u64, events: impl Iterator<Item = SidedEvent>, _results: &mut Results) {
+    fn add(&mut self, epoch: u64, events: impl Iterator<Item = SidedEvent>, _results: &mut ThreadOutput) {
         let end = (epoch + 1).next_multiple_of(JOIN_WINDOW_MS);
         let window = self.windows.entry(end).or_insert_with(|| std::mem::take(&mut self.spare));
         for (key, value, _, is_right) in events {
@@ -79,7 +79,7 @@ impl Operator for WindowJoin {
         }
     }
 
-    fn advance(&mut self, time: u64, results: &mut Results) {
+    fn advance(&mut self, time: u64, results: &mut ThreadOutput) {
         while let Some(first) = self.windows.first_entry().filter(|first| *first.key() <= time) {
             self.spare = first.remove();
             for (key, [lefts, rights]) in self.spare.drain() {

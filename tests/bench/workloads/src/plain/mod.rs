@@ -35,21 +35,20 @@ pub trait Operator: Clone + Send + Sync + 'static {
     const ORDER: Option<fn(&Self::Event) -> u64> = None;
 
     /// Processes events of the epoch that starts at this time.
-    fn add(&mut self, epoch: u64, events: impl Iterator<Item = Self::Event>, results: &mut Results);
+    fn add(&mut self, epoch: u64, events: impl Iterator<Item = Self::Event>, results: &mut ThreadOutput);
 
     /// Emits and discards what is complete, given that all events before this time have arrived.
-    fn advance(&mut self, _time: u64, _results: &mut Results) {}
+    fn advance(&mut self, _time: u64, _results: &mut ThreadOutput) {}
 }
 
-/// The output of one thread.
 #[derive(Debug, Default)]
-pub struct Results {
+pub struct ThreadOutput {
     digest: Digest,
     /// The thread's best keys of each window, as window end, sum and key.
     ranked: Vec<[u64; 3]>,
 }
 
-impl Results {
+impl ThreadOutput {
     /// Combines the output of all threads.
     pub fn combine(threads: impl IntoIterator<Item = Self>) -> Digest {
         let mut all = Self::default();

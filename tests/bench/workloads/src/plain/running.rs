@@ -2,7 +2,7 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::{Operator, Results};
+use super::{Operator, ThreadOutput};
 
 /// The count and sum of each key, emitted with every event.
 #[derive(Clone, Default)]
@@ -11,7 +11,7 @@ pub(super) struct RunningSums(HashMap<u64, (u64, u64)>);
 impl Operator for RunningSums {
     type Event = (u64, u64);
 
-    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = (u64, u64)>, results: &mut Results) {
+    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = (u64, u64)>, results: &mut ThreadOutput) {
         for (key, value) in events {
             let (count, sum) = self.0.entry(key).or_default();
             *count += 1;
@@ -30,7 +30,7 @@ pub(super) struct Distinct(HashSet<u64>);
 impl Operator for Distinct {
     type Event = (u64, u64);
 
-    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = (u64, u64)>, results: &mut Results) {
+    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = (u64, u64)>, results: &mut ThreadOutput) {
         for (key, _) in events {
             if self.0.insert(key) {
                 results.digest.add([key]);

@@ -2,7 +2,7 @@
 
 use hashbrown::HashMap;
 
-use super::{Operator, Results};
+use super::{Operator, ThreadOutput};
 use crate::events::GAP_MS;
 
 #[derive(Clone, Copy, Default)]
@@ -24,7 +24,7 @@ impl Operator for Sessions {
 
     const ORDER: Option<fn(&Self::Event) -> u64> = Some(|event| event.1);
 
-    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = Self::Event>, results: &mut Results) {
+    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = Self::Event>, results: &mut ThreadOutput) {
         for ((key, value), time) in events {
             let session = self.open.entry(key).or_insert(Session { last: time, count: 0, sum: 0 });
             if time - session.last >= GAP_MS {
@@ -35,7 +35,7 @@ impl Operator for Sessions {
         }
     }
 
-    fn advance(&mut self, time: u64, results: &mut Results) {
+    fn advance(&mut self, time: u64, results: &mut ThreadOutput) {
         if time - self.swept_at >= GAP_MS {
             self.swept_at = time;
             let ended = self.open.extract_if(|_, session| time - session.last >= GAP_MS);

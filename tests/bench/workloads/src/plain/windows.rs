@@ -6,7 +6,7 @@ use std::hash::Hash;
 use hashbrown::HashMap;
 use tidemill::Data;
 
-use super::{Operator, Results};
+use super::{Operator, ThreadOutput};
 use crate::digest::text_field;
 use crate::events::{TOP, WINDOW_MS};
 
@@ -14,7 +14,7 @@ use crate::events::{TOP, WINDOW_MS};
 type Sums<K> = HashMap<K, (u64, u64)>;
 
 /// Drains the window with this end into the results.
-type Emit<K> = fn(u64, &mut Sums<K>, &mut Results);
+type Emit<K> = fn(u64, &mut Sums<K>, &mut ThreadOutput);
 
 #[derive(Clone)]
 pub(super) struct WindowSums<K> {
@@ -37,7 +37,7 @@ impl<K> WindowSums<K> {
 impl<K: Data + Eq + Hash> Operator for WindowSums<K> {
     type Event = (K, u64);
 
-    fn add(&mut self, epoch: u64, events: impl Iterator<Item = (K, u64)>, _results: &mut Results) {
+    fn add(&mut self, epoch: u64, events: impl Iterator<Item = (K, u64)>, _results: &mut ThreadOutput) {
         let pane = self.panes.entry(epoch - epoch % self.slide).or_insert_with(|| std::mem::take(&mut self.spare));
         for (key, value) in events {
             let (count, sum) = pane.entry(key).or_default();
@@ -46,7 +46,7 @@ impl<K: Data + Eq + Hash> Operator for WindowSums<K> {
         }
     }
 
-    fn advance(&mut self, time: u64, results: &mut Results) {
+    fn advance(&mut self, time: u64, results: &mut ThreadOutput) {
         while self.next_end <= time && !self.panes.is_empty() {
             let end = self.next_end;
             let overlaps = self.slide < WINDOW_MS;
@@ -70,15 +70,15 @@ impl<K: Data + Eq + Hash> Operator for WindowSums<K> {
     }
 }
 
-pub(super) fn emit_numbered(_end: u64, window: &mut Sums<u64>, results: &mut Results) {
+pub(super) fn emit_numbered(_end: u64, window: &mut Sums<u64>, results: &mut ThreadOutput) {
     window.drain().for_each(|(key, (count, sum))| results.digest.add([key, count, sum]));
 }
 
-pub(super) fn emit_named(_end: u64, window: &mut Sums<String>, results: &mut Results) {
+pub(super) fn emit_named(_end: u64, window: &mut Sums<String>, results: &mut ThreadOutput) {
     window.drain().for_each(|(key, (count, sum))| results.digest.add([text_field(&key), count, sum]));
 }
 
-pub(super) fn emit_best(end: u64, window: &mut Sums<u64>, results: &mut Results) {
+pub(super) fn emit_best(end: u64, window: &mut Sums<u64>, results: &mut ThreadOutput) {
     let mut ranked: Vec<[u64; 3]> = window.drain().map(|(key, (_, sum))| [end, sum, key]).collect();
     if ranked.len() > TOP {
         ranked.select_nth_unstable_by(TOP, |one, other| other.cmp(one));
