@@ -35,7 +35,7 @@ fn count_words(env: &Environment, input: &str, output: &str, overwrite: bool) ->
     let result = env.execute("word count")?;
     if result.net_runtime().is_zero() {
         // With --detached, `execute` returns before the job ends.
-        eprintln!("job {} goes on", result.job_id());
+        eprintln!("not waiting for job {}", result.job_id());
         return Ok(());
     }
     println!("job {} took {:.3} s", result.job_id(), result.net_runtime().as_secs_f64());

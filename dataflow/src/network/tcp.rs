@@ -112,7 +112,8 @@ impl TcpNetwork {
         let ExecutorIdentity { cluster, job, attempt, task_manager } = self.identity;
         let expected = Handshake { cluster, job, attempt, from: handshake.from, to: task_manager };
         if handshake != expected {
-            return Err(format!("this executor runs attempt {attempt} of job {job} on task manager {task_manager}"));
+            let own = format!("attempt {attempt} of job {job} on task manager {task_manager}");
+            return Err(format!("this executor runs {own}, but the connection is meant for another"));
         }
         let link = self.links.get(&handshake.from).ok_or("the schedule does not name the dialling task manager")?;
         if link.dials() { Err("this side dials".into()) } else { Ok(link) }

@@ -163,7 +163,8 @@ impl LeaderHandle {
             Response::Conflict => refused("the id belongs to a job with different content; use a new id".to_owned()),
             Response::Expired => refused("the id is older than the retained history; use a new id".to_owned()),
             Response::MadeAhead { by } => refused(format!(
-                "the id's time is {} hours ahead of the coordinators' clock; correct the wrong clock, and use a new id",
+                "the client's clock, which the job id records, is {} hours ahead of the coordinators' clock; correct \
+                 the wrong clock, and use a new id",
                 by.as_secs() / 3600
             )),
             Response::BlobMissing(blob) => refused(format!("artifact {blob} has not been uploaded; upload it first")),
