@@ -13,7 +13,7 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use crossbeam_utils::sync::WaitGroup;
 use tidemill_model::checkpoint::CheckpointSettings;
 use tidemill_model::execution::{AttemptReport, ExecutionState, Failure, FailureKind, JobDeployment, TerminalState};
-use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, JobId, TaskManagerId};
+use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, JobId, SubtaskIndex, TaskManagerId};
 use tidemill_model::job::StateBackend;
 use tidemill_model::key_group::KeyGroupRange;
 use tidemill_model::protocol::{CollectedRecords, ExecutorEvent};
@@ -256,6 +256,8 @@ impl Executor {
             local_folder: self.state_folder.clone(),
             restore,
         };
+        let subtask = SubtaskIndex((attempt.vertex.subtask.0 + 1) % vertex.parallelism);
+        let next = deployment.schedule.attempts.get(&ExecutionVertexId { subtask, ..attempt.vertex });
         let environment = TaskEnvironment {
             attempt,
             plan: Arc::clone(self.flow.plan()),
@@ -266,6 +268,7 @@ impl Executor {
             async_pool: Arc::clone(&self.async_pool),
             aligned,
             key_groups: KeyGroupRange::of(attempt.vertex.subtask, vertex.parallelism, vertex.max_parallelism),
+            next_subtask: next.map(|next| (subtask, next.attempt)),
             notices,
             checkpoints,
         };

@@ -72,6 +72,7 @@ fn context(flow: &Arc<Flow>, vertex: &JobVertex) -> TaskContext {
         async_pool: Arc::default(),
         aligned: None,
         key_groups: KeyGroupRange(0..vertex.max_parallelism),
+        next_subtask: None,
         notices: Arc::default(),
         checkpoints: None,
     })

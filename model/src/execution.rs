@@ -33,6 +33,12 @@ impl Failure {
         self.vertex.is_none() && self.kind == FailureKind::Io
     }
 
+    /// Blames an I/O failure on the task manager's machine, so that the job restarts elsewhere if it can.
+    #[must_use]
+    pub fn of_machine(self) -> Self {
+        Self { vertex: None, ..self }
+    }
+
     /// Returns whether the failed task got no answer from the task manager with this name.
     #[must_use]
     pub fn cannot_reach(&self, peer: &TaskManagerName) -> bool {

@@ -3,6 +3,7 @@
 mod staged;
 
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::Location;
 use crate::format::WriteFormat;
 use crate::journal::CommitJournal;
 use crate::listing::refuse_table;
-use crate::location::store_error;
+use crate::location::{Store, store_error};
 use crate::partition::folder_name;
 
 /// Most staged bytes for one write. A file is one upload and one copy, for which S3 allows 5 GB.
@@ -144,6 +145,11 @@ impl<T: Data, F: WriteFormat<T>> MarkedSink<T> for FolderSink<T, F> {
 
     fn destination(&mut self) -> Result<Option<String>, UserError> {
         self.location.open().map(|store| Some(format!("folder {}", store.name())))
+    }
+
+    fn shared_folder(&self) -> Option<PathBuf> {
+        let store = self.location.open().ok().filter(Store::is_local)?;
+        Some(PathBuf::from(store.name()).join("_tidemill/subtasks"))
     }
 
     fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError> {

@@ -27,6 +27,7 @@ use self::recovery::{WriterState, writers};
 use super::Sink;
 use super::transactional::{Committer, OPEN, OpenTransactions, commit_failure_kind};
 use crate::engine::snapshot::StateId;
+use crate::files::sink::shared_folder::SharedFolderCheck;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, TaskStopped, blame, showing};
@@ -119,6 +120,10 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkedSinkAdapter<F> {
         if destination.is_some() {
             blame(&operator, || writing.write(&[], 0)).map_err(failed)?;
         }
+        let folder = writing.shared_folder().filter(|_| context.takes_checkpoints());
+        let prefix = format!("{}-{}-", attempt.job, self.operator.0);
+        let folder_check = folder.map(|folder| SharedFolderCheck::start(&folder, prefix, &operator, setup));
+        let folder_check = folder_check.transpose()?;
         let stored = WriterState { writer, marks: Vec::new(), written: 0, destination, bookmark: writing.bookmark() };
         let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark).map(|()| writing.bookmark()));
         let staging = UntypedSinkWriter {
@@ -127,6 +132,7 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkedSinkAdapter<F> {
             courier: SinkCommitThread::start(write, context.waker()).map_err(failed)?,
             gathering: self.function.gathering(),
             written_at_seal: 0,
+            folder_check,
             stored,
             state,
             operator,
@@ -155,6 +161,8 @@ struct UntypedSinkWriter {
     gathering: Gathering,
     /// The destination's mark when the previous piece was sealed.
     written_at_seal: u64,
+    /// `None` after the first barrier, or if the sink names no folder.
+    folder_check: Option<SharedFolderCheck>,
     /// What snapshots store, without the marks of the pieces.
     stored: WriterState,
     state: StateId,
@@ -222,6 +230,9 @@ impl UntypedSinkWriter {
         self.follow(|_| true)?;
         match control {
             ControlElement::Barrier(checkpoint) if self.context.takes_checkpoints() => {
+                if let Some(check) = self.folder_check.take() {
+                    check.finish(&self.operator, &self.context)?;
+                }
                 self.seal()?;
                 self.backlog.barrier(checkpoint);
                 self.keep();

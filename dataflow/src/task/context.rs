@@ -52,6 +52,8 @@ pub(crate) struct TaskEnvironment {
     /// The source's alignment group, if any. Streaming mode only.
     pub(crate) aligned: Option<WatermarkAlignedSubtask>,
     pub(crate) key_groups: KeyGroupRange,
+    /// The vertex's next subtask, or after the last its first, with the attempt in this deployment's schedule.
+    pub(crate) next_subtask: Option<(SubtaskIndex, AttemptNumber)>,
     /// Checkpoint and drain notifications.
     pub(crate) notices: Arc<CheckpointNotifications>,
     /// `None` if checkpointing is disabled.
@@ -107,6 +109,10 @@ impl TaskContext {
 
     pub(crate) fn subtask(&self) -> SubtaskIndex {
         self.attempt().vertex.subtask
+    }
+
+    pub(crate) fn next_subtask(&self) -> Option<(SubtaskIndex, AttemptNumber)> {
+        self.inner.environment.next_subtask
     }
 
     pub(crate) fn parallelism(&self) -> u32 {

@@ -1,5 +1,5 @@
-//! Full disks. An affected replica stops with an alarm and loses no data, while the other replicas continue. A job with
-//! full checkpoint storage keeps running and reports failed checkpoints.
+//! Full disks and missing mounts. An affected replica stops with an alarm and loses no data, while the other replicas
+//! continue. A job with full checkpoint storage keeps running and reports failed checkpoints.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -9,9 +9,11 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{Consistency, JobClient, JobDetails};
+use tidemill_model::id::JobId;
 use tidemill_model::job::JobSpec;
 use tidemill_test_servers::{http, poll};
 use tidemill_tests::cluster::TestCluster;
+use tidemill_tests::counting;
 use tidemill_tests::load::waiting_job;
 use tidemill_tests::orders_cluster::OrdersCluster;
 use tidemill_tests::skip::{is_root_or_skip, skip};
@@ -220,4 +222,45 @@ async fn error_names_the_task_manager_without_the_checkpoint_mount() -> Result<(
 #[tokio::test]
 async fn error_names_the_coordinator_without_the_checkpoint_mount() -> Result<()> {
     apart(ProcessName::Coordinator(1), "the leader ").await
+}
+
+/// Starts a job with rolling output in the folder that [`TestCluster::start_apart`] hides, and checkpoints in `shared`.
+async fn start_counting(cluster: &TestCluster, parallelism: &str) -> Result<JobId> {
+    let output = cluster.path("checkpoints/out").display().to_string();
+    let folder = format!("-Dexecution.checkpointing.dir={}", cluster.path("shared").display());
+    let delay = "-Drestart-strategy.exponential-delay.max-backoff=1s";
+    let interval = "-Dexecution.checkpointing.interval=100ms";
+    let arguments = ["counting", "100", &output, "-p", parallelism, "--detached", &folder, delay, interval];
+    Ok(cluster.submit(Path::new(JOB), &arguments).await?.job)
+}
+
+fn failed_with(text: &str) -> impl Fn(&JobDetails) -> bool {
+    move |job| job.history.iter().filter_map(|entry| entry.cause.as_ref()).any(|cause| cause.message.contains(text))
+}
+
+#[tokio::test]
+async fn no_checkpoint_completes_while_the_output_folder_is_not_shared() -> Result<()> {
+    let Some(cluster) = TestCluster::start_apart(ProcessName::TaskManager(1), 2, 1).await? else { return Ok(()) };
+    let job = start_counting(&cluster, "2").await?;
+    let repeats = |job: &JobDetails| job.restarts >= 2 && failed_with("see different folders")(job);
+    assert_eq!(cluster.until_job(job, "the job fails again", repeats).await?.checkpoints_completed, 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn job_leaves_a_task_manager_without_the_output_mount() -> Result<()> {
+    let Some(cluster) = TestCluster::start_apart(ProcessName::TaskManager(1), 2, 1).await? else { return Ok(()) };
+    let client = cluster.client();
+    let [unmounted, mounted] = [1, 2].map(|number| ProcessName::TaskManager(number).to_string());
+    client.drain(&unmounted).await?;
+    let job = start_counting(&cluster, "1").await?;
+    cluster.until_job(job, "checkpoints complete", |job| job.checkpoints_completed > 2).await?;
+    client.undrain(&unmounted).await?;
+    client.drain(&mounted).await?;
+    let refused = cluster.until_job(job, "the folder is refused", failed_with("not the folder that the job")).await?;
+    client.undrain(&mounted).await?;
+    cluster.until_job(job, "the job moves back", |job| job.latest_checkpoint > refused.latest_checkpoint).await?;
+    client.drain_job(job).await?;
+    assert!(counting::check(&cluster.path("checkpoints/out"), 1)? > 0);
+    Ok(())
 }

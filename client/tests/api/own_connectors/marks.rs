@@ -1,6 +1,7 @@
 //! `sink_with_marks` against a destination in memory that fails on cue.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ struct InMemoryMarkedSink {
     owns: (String, u32),
     record_bytes: usize,
     gathering: Gathering,
+    /// Each writer names a folder of its own below this one, as on machines without a shared mount.
+    unshared_root: Option<PathBuf>,
 }
 
 impl InMemoryMarkedSink {
@@ -88,6 +91,24 @@ impl MarkedSink<u64> for InMemoryMarkedSink {
     fn gathering(&self) -> Gathering {
         self.gathering
     }
+
+    fn shared_folder(&self) -> Option<PathBuf> {
+        Some(self.unshared_root.as_ref()?.join(&self.owns.0))
+    }
+}
+
+#[test]
+fn subtasks_with_different_folders_write_no_record() {
+    let folder = TempDir::new().unwrap();
+    let unshared_root = Some(folder.path().join("out"));
+    let sink = InMemoryMarkedSink { unshared_root, ..InMemoryMarkedSink::new(FakeSinkDatabase::default()) };
+    let checkpoints = format!("-Dexecution.checkpointing.dir={}", folder.path().join("checkpoints").display());
+    let options = ["-p", "2", &checkpoints, "-Dexecution.checkpointing.interval=10ms", "-Drestart-strategy.type=none"];
+    let env = tidemill::Environment::with_arguments(options).unwrap();
+    env.generate_sequence(0.., Some(100)).uid("numbers").sink_with_marks(sink.clone()).uid("ledger");
+    let error = env.execute("marks").unwrap_err().to_string();
+    assert!(error.contains("see different folders"), "{error}");
+    assert!(sink.destination.lock().unwrap().transactions.is_empty());
 }
 
 #[test]

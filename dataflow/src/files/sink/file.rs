@@ -7,6 +7,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::mutant::{self, Mutant};
 
 use super::rolling::{PartsState, RollingPartWriter};
+use super::shared_folder::SharedFolderCheck;
 use super::staged::{self, StagedPart, StagedPosition};
 use crate::checkpoint::{FilePrefix, RestoredInProgressFile};
 use crate::engine::snapshot::StateId;
@@ -166,6 +167,8 @@ impl<T, F: Clone> Clone for FileSink<T, F> {
 /// The open files of one subtask.
 pub struct FileWriter<T, F> {
     files: SubtaskPartWriter,
+    /// `None` after the first barrier. Staged output is checked when it is published.
+    folder_check: Option<SharedFolderCheck>,
     state: StateId,
     text: Vec<u8>,
     /// Buffer size that triggers a write.
@@ -184,12 +187,21 @@ impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
         let context = setup.context();
         let operator = context.operator_name(self.operator);
         let state = context.operator_uid(self.operator).state(FILES);
-        let opened = context.plan().output(self.output).open(&state, self.format.has_heading(), setup);
+        let output = context.plan().output(self.output);
+        let folder_check = match output {
+            FileOutput::Rolling(output) if context.takes_checkpoints() => {
+                let prefix = format!("{}-subtask-", output.mark_name(context.attempt().job));
+                Some(SharedFolderCheck::start(&output.folder, prefix, &operator, setup)?)
+            }
+            FileOutput::Rolling(_) | FileOutput::Staged(_) => None,
+        };
+        let opened = output.open(&state, self.format.has_heading(), setup);
         let mut files = opened.map_err(|failure| Failure { operator: Some(operator.to_string()), ..failure })?;
         // Buffer at most one part's size, so a part rolls soon after reaching it.
         let part_bytes = files.rolling().and_then(|parts| usize::try_from(parts.bytes()).ok());
         Ok(FileWriter {
             files,
+            folder_check,
             state,
             text: Vec::with_capacity(TEXT_BYTES),
             text_bytes: part_bytes.map_or(TEXT_BYTES, |bytes| bytes.clamp(1, TEXT_BYTES)),
@@ -220,6 +232,9 @@ impl<T, F> FileWriter<T, F> {
 
     #[cold]
     fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), TaskStopped> {
+        if let Some(check) = self.folder_check.take_if(|_| checkpoint.is_some()) {
+            check.finish(&self.operator, &self.context)?;
+        }
         self.write_out()?;
         if let (true, Some(parts)) = (mutant::active(Mutant::SinkAbortsOnCheckpointAbort), self.files.rolling()) {
             parts.forget(self.context.aborted());

@@ -5,6 +5,7 @@ pub(crate) mod file;
 pub(crate) mod output;
 mod owner;
 pub(crate) mod rolling;
+pub(crate) mod shared_folder;
 pub mod staged;
 
 pub(crate) use file::FILES;

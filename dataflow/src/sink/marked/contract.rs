@@ -1,5 +1,6 @@
 //! What a destination must offer for exactly-once output by marks.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::plan::Spread;
@@ -70,6 +71,13 @@ pub trait MarkedSink<T>: Clone + Send + Sync + 'static {
     /// The destination cannot be read.
     fn destination(&mut self) -> Result<Option<String>, UserError> {
         Ok(None)
+    }
+
+    /// Names a folder for a few empty files, if the sink writes to a file system that all task managers must share.
+    ///
+    /// No checkpoint completes unless all subtasks see the same folder there. A missing mount thus fails the job.
+    fn shared_folder(&self) -> Option<PathBuf> {
+        None
     }
 
     /// Returns a position in a log of marks, at or before the mark that this clone wrote last. Snapshots store it.

@@ -273,7 +273,9 @@ impl TaskContext {
 
     #[cold]
     pub(crate) fn restore_failure(&self, error: &Error) -> Failure {
-        self.failure(error.kind(), None, format!("cannot restore from checkpoint: {error}"))
+        let failure = self.failure(error.kind(), None, format!("cannot restore from checkpoint: {error}"));
+        let lacks_mount = matches!(error, Error::Storage(tidemill_storage::Error::OtherFolder { .. }));
+        if lacks_mount { failure.of_machine() } else { failure }
     }
 }
 

@@ -15,6 +15,11 @@ impl TaskSetup {
         self.restored.as_ref().and_then(|restored| restored.other_parallelism(id))
     }
 
+    /// Returns whether an earlier attempt of this job has completed a checkpoint.
+    pub(crate) fn continues_own_checkpoint(&self) -> bool {
+        self.restored.as_ref().is_some_and(|restored| restored.origin() == RestoreSourceKind::Checkpoint)
+    }
+
     /// Returns whether a restored value has the type `T`, by its name.
     pub(crate) fn is_stored_as<T>(&self, id: &StateId) -> bool {
         self.restored.as_ref().is_some_and(|restored| restored.is_stored_as::<T>(id))

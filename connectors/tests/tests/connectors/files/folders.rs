@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidemill::{
-    CsvOptions, CsvWriteOptions, Discovery, Json, JsonOptions, OutputTag, Source, SplitEnumerator, Text, is_permanent,
+    CsvOptions, CsvWriteOptions, Discovery, Json, JsonOptions, MarkedSink, OutputTag, Source, SplitEnumerator, Text,
+    is_permanent,
 };
 use tidemill_contract::{first_splits, take};
 use tidemill_files::{AvroFiles, CsvFiles, FolderSink, FolderSource, Lines, Location, Parquet};
@@ -243,4 +244,10 @@ fn archived_s3_object_fails_the_job_permanently() {
     let reader = source.reader(tidemill_contract::first_splits(&source).remove(0));
     let error = reader.and_then(|mut reader| tidemill_contract::take(&mut reader, 1)).unwrap_err();
     assert!(is_permanent(&error) && error.to_string().contains("InvalidObjectState"), "{error}");
+}
+
+#[test]
+fn sink_names_its_folder_for_the_check_of_mounts() {
+    let sink = FolderSink::new("file:///shared/out", Lines::new(Text));
+    assert_eq!(MarkedSink::<u64>::shared_folder(&sink), Some("/shared/out/_tidemill/subtasks".into()));
 }

@@ -104,7 +104,7 @@ impl RollingOutput {
     }
 
     /// Returns the name of the mark, which distinguishes a job's folder from other folders at the same path.
-    pub(super) fn mark_name(&self, job: JobId) -> String {
+    pub(crate) fn mark_name(&self, job: JobId) -> String {
         format!(".folder.tidemill-{job}-{}", self.output.0)
     }
 
