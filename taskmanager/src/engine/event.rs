@@ -35,6 +35,15 @@ pub struct ExecutorExit {
     pub memory_peak_bytes: u64,
 }
 
+impl ExecutorExit {
+    /// Tells whether the program seems to need a library or an instruction that this machine lacks.
+    pub(super) fn suggests_other_platform(&self) -> bool {
+        const LOADER_ERRORS: [&str; 2] = ["error while loading shared libraries", "' not found (required by "];
+        matches!(self.status, ExitStatus::Signal(signal) if signal_name(signal) == Some("SIGILL"))
+            || LOADER_ERRORS.iter().any(|text| self.last_words.contains(text))
+    }
+}
+
 fn signal_name(signal: i32) -> Option<&'static str> {
     Some(match signal {
         1 => "SIGHUP",

@@ -158,6 +158,8 @@ impl Agent {
         let process = generation.as_ref().and_then(|generation| generation.phase.process_id());
         let process = process.map_or_else(|| "of unknown id".to_owned(), |id| id.to_string());
         let mut message = format!("executor process {process} {status}");
+        let is_starting = generation.as_ref().is_some_and(|it| matches!(it.phase, ExecutorPhase::WaitingReady { .. }));
+        let is_unfit = is_starting && exit.suggests_other_platform();
         let limit = generation.as_ref().and_then(|generation| generation.memory_limit);
         if let Some(blame) = limit.and_then(|limit| limit.blame(*memory_peak_bytes, last_words)) {
             message += &format!(": {blame}");
@@ -171,8 +173,9 @@ impl Agent {
         if !last_words.is_empty() {
             message += &format!("; the end of its standard error: {last_words}");
         }
-        let failure = executor_lost(message);
-        self.ended(executor, &failure, outbox);
+        // The scheduler avoids a task manager after an I/O failure.
+        let kind = if is_unfit { FailureKind::Io } else { FailureKind::ExecutorLost };
+        self.ended(executor, &Failure { kind, ..executor_lost(message) }, outbox);
     }
 
     /// Handles an executor that exited or failed to start.

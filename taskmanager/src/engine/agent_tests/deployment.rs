@@ -86,6 +86,23 @@ fn graph_mismatch_fails_the_attempts_and_kills_the_executor() {
 }
 
 #[test]
+fn missing_library_or_instruction_is_blamed_on_the_machine() {
+    for (status, last_words, kind) in [
+        (ExitStatus::Code(1), "job: libc.so.6: version `GLIBC_2.38' not found (required by job)", FailureKind::Io),
+        (ExitStatus::Code(127), "job: error while loading shared libraries: libssl.so.3", FailureKind::Io),
+        (ExitStatus::Signal(4), "", FailureKind::Io),
+        (ExitStatus::Code(1), "unknown argument", FailureKind::ExecutorLost),
+    ] {
+        let mut bench = AgentFixture::registered();
+        bench.deploy(0, &[0]);
+        bench.step(Event::ArtifactReady { artifact: ARTIFACT });
+        bench.step(Event::ExecutorStarted { executor: ONE, process_id: 1 });
+        let text = bench.die(ONE, status, last_words, 0);
+        assert!(text.starts_with(&format!("tell leader: v0[0]#0 FAILED ({kind}: executor process 1")), "{text}");
+    }
+}
+
+#[test]
 fn program_ending_before_execute_fails_its_attempts() {
     let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
