@@ -10,4 +10,4 @@ pub use failure::report_failure;
 pub use file::{Error, configuration};
 pub use host::advertised_host;
 pub use platform::Platform;
-pub use runtime::server_runtime;
+pub use runtime::{block_on_disk, server_runtime};

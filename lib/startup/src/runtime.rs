@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
@@ -15,4 +15,11 @@ pub fn server_runtime() -> io::Result<Runtime> {
     let runtime = Builder::new_multi_thread().thread_keep_alive(FOREVER).enable_all().build()?;
     runtime.block_on(runtime.spawn_blocking(|| ()))?;
     Ok(runtime)
+}
+
+/// Runs file operations from async code. While they wait, another thread takes over this thread's other tasks.
+/// A hanging disk would otherwise silence the whole server, including its alarms.
+pub fn block_on_disk<T>(work: impl FnOnce() -> T) -> T {
+    let has_workers = Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if has_workers { tokio::task::block_in_place(work) } else { work() }
 }

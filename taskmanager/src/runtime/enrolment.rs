@@ -13,6 +13,7 @@ use tidemill_security::prepare::join_file;
 use tidemill_security::{
     ChannelPool, Error, Member, MemberRole, PrivateKey, REVOKED, SecurityContext, Tls, Token, UNTRUSTED, clock, files,
 };
+use tidemill_startup::block_on_disk;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
@@ -246,7 +247,7 @@ impl EnrolmentClient {
             self.activate().map_err(failed)?;
         }
         if self.unsaved {
-            files::write(&self.path, &files::encode(&self.credentials)).map_err(failed)?;
+            block_on_disk(|| files::write(&self.path, &files::encode(&self.credentials))).map_err(failed)?;
             self.unsaved = false;
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tidemill_event_log::EventLog;
 use tidemill_model::id::{ClusterId, DirectoryId, NodeId};
 use tidemill_security::ChannelPool;
+use tidemill_startup::block_on_disk;
 use tokio::sync::{Mutex, watch};
 
 use super::blob_store::BlobStore;
@@ -197,7 +198,7 @@ impl Node {
     pub async fn plan_cluster(&self, fresh: ClusterId) -> Result<ClusterId, Error> {
         let mut directory = self.directory.lock().await;
         let planned = directory.identity().planned.unwrap_or(fresh);
-        directory.plan(planned)?;
+        block_on_disk(|| directory.plan(planned))?;
         Ok(planned)
     }
 
@@ -230,8 +231,8 @@ impl Node {
             return Ok(());
         }
         // Create the log first. A member without a log refuses to start, because it may have lost votes.
-        let storage = Storage::create(&directory.raft_path(), cluster, id)?;
-        directory.adopt(cluster, id)?;
+        let storage = block_on_disk(|| Storage::create(&directory.raft_path(), cluster, id))?;
+        block_on_disk(|| directory.adopt(cluster, id))?;
         tracing::info!(cluster_id = %cluster, node_id = %id, "adopted");
         self.run(storage, cluster, id).await
     }

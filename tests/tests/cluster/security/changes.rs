@@ -3,14 +3,16 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
 use tidemill::job_client::JobClient;
-use tidemill_test_servers::poll;
+use tidemill_test_servers::{WAIT_LIMIT, pace, poll};
 use tidemill_tests::cluster::is_alive;
 use tidemill_tests::skip::is_root_or_skip;
 
+use super::probes::CallerCredentials;
 use super::site::{REMOTE, TestDeployment, succeeded};
 
 #[tokio::test]
@@ -126,5 +128,21 @@ async fn unmapped_uid_in_a_user_namespace_is_no_administrator() -> Result<()> {
         .stdin(Stdio::null())
         .output()?;
     assert!(String::from_utf8_lossy(&output.stderr).contains("access denied"), "{output:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn coordinator_keeps_answering_while_its_key_file_hangs() -> Result<()> {
+    let mut site = TestDeployment::secured(3, 0, &[]).await?;
+    let follower = if site.leader().await? == "c3" { "c2" } else { "c3" };
+    // Reading a pipe without a writer blocks, as a hanging disk does.
+    let key = site.path(follower).join("cluster.key");
+    fs::remove_file(&key)?;
+    assert!(std::process::Command::new("mkfifo").arg(&key).status()?.success());
+    site.add_user("ann", "viewer")?;
+    pace(Duration::from_secs(2)).await;
+    let probe = CallerCredentials::user(&site.token("admin")?);
+    assert_eq!(tokio::time::timeout(WAIT_LIMIT, probe.get(&site, follower, "/health")).await??, 200);
+    site.kill(follower);
     Ok(())
 }

@@ -8,6 +8,7 @@ use tidemill_proto::pb;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::join_client::JoinClient;
 use tidemill_security::{ChannelPool, SecurityContext, Tls, Token, files};
+use tidemill_startup::block_on_disk;
 use tonic::Status;
 
 use super::key_store::{TICK, WarnOnceLogger, shares_authority};
@@ -36,7 +37,8 @@ impl Node {
     async fn join_once(&self) -> Result<(), Status> {
         let store = self.keys();
         if let Some(token) = store.token.as_ref().filter(|_| store.keyring().is_none()) {
-            files::write(&self.joining_file(), &files::encode(&token.coordinators)).map_err(failed)?;
+            block_on_disk(|| files::write(&self.joining_file(), &files::encode(&token.coordinators)))
+                .map_err(failed)?;
             self.fetch_keys(token).await?;
         }
         // A member that follows a leader has no use for a token, which may be from before a rotation.

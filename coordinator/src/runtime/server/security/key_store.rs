@@ -12,6 +12,7 @@ use tidemill_security::prepare::{JoinFileContent, join_file};
 use tidemill_security::{
     ClusterKey, Error, KEYS_FILE, Keyring, Member, MemberRole, PrivateKey, SecurityContext, Tls, Token, clock, files,
 };
+use tidemill_startup::block_on_disk;
 
 use crate::engine::replicated::SecurityState;
 use crate::runtime::clock::until_next;
@@ -86,14 +87,23 @@ impl KeyStore {
         self.guard.settings().own_certificate.is_some()
     }
 
+    /// Runs one change at a time. Both the change and the wait for it may last as long as the disk hangs.
+    fn change<T>(&self, change: impl FnOnce() -> T) -> T {
+        block_on_disk(|| {
+            let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+            change()
+        })
+    }
+
     /// Stores and uses a keyring, unless the current keyring is as new.
     pub(super) fn adopt(&self, keyring: Keyring) -> Result<(), Error> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.has(&keyring.keys) {
-            return Ok(());
-        }
-        keyring.save(&self.dir)?;
-        self.activate(Arc::new(keyring))
+        self.change(|| {
+            if self.has(&keyring.keys) {
+                return Ok(());
+            }
+            keyring.save(&self.dir)?;
+            self.activate(Arc::new(keyring))
+        })
     }
 
     pub(super) fn has(&self, keys: &Keys) -> bool {
@@ -102,28 +112,31 @@ impl KeyStore {
 
     /// Adopts replicated keys if this directory's `cluster.key` opens them. Otherwise they must come from a peer.
     pub(super) fn follow(&self, keys: Keys) -> Result<(), Error> {
-        let path = self.dir.join(ClusterKey::FILE);
-        if self.has(&keys) || !path.exists() {
+        if self.has(&keys) {
             return Ok(());
         }
-        Keyring::open(ClusterKey::read(&path)?, keys).map_or(Ok(()), |keyring| self.adopt(keyring))
+        let path = self.dir.join(ClusterKey::FILE);
+        let Some(key) = block_on_disk(|| path.exists().then(|| ClusterKey::read(&path))) else { return Ok(()) };
+        Keyring::open(key?, keys).map_or(Ok(()), |keyring| self.adopt(keyring))
     }
 
     /// Creates keys to propose. `cluster.key` is stored first and never replaced, since a proposal may commit late.
     pub(super) fn generate(&self) -> Result<Keyring, Error> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.dir.join(ClusterKey::FILE);
-        if !path.exists() {
-            ClusterKey::generate().write(&path)?;
-        }
-        Keyring::generate(ClusterKey::read(&path)?)
+        self.change(|| {
+            if !path.exists() {
+                ClusterKey::generate().write(&path)?;
+            }
+            Keyring::generate(ClusterKey::read(&path)?)
+        })
     }
 
     fn renew(&self) -> Result<(), Error> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let issued = self.held().issued;
-        let fresh = (issued..issued + self.lifetime / 2).contains(&clock::now());
-        self.keyring().filter(|_| !fresh).map_or(Ok(()), |keyring| self.activate(keyring))
+        if self.keyring().is_none() || (issued..issued + self.lifetime / 2).contains(&clock::now()) {
+            return Ok(());
+        }
+        self.change(|| self.keyring().map_or(Ok(()), |keyring| self.activate(keyring)))
     }
 
     fn activate(&self, keyring: Arc<Keyring>) -> Result<(), Error> {
