@@ -8,26 +8,29 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use tidemill_model::config::bare_host;
 use tidemill_model::execution::ExecutionState;
+use tidemill_model::id::JobId;
 
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
+use super::quorum::{RemainingVoter, lost_quorum};
 use super::roster::ClusterProcesses;
 use super::shared_arguments::ClusterOrDirArguments;
 use super::text::visible_lines;
 use crate::clock;
-use crate::job_client::{self, JobClient, JobDetails, MemberStatus, TaskManagerStatus};
+use crate::job_client::{self, JobClient, JobDetails, MemberStatus, NodeStatus, TaskManagerStatus};
 
 const POLL: Duration = Duration::from_millis(500);
 
 /// A follower counts towards the quorum within these limits.
-const LAG_MAX: u64 = 100;
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A coordinator may stop if the other voters form a quorum that answers and has caught up. A task manager may stop if it \
-is empty. With taskmanager.drain-timeout, it may also stop if its jobs have a checkpoint and free slots elsewhere.
+A coordinator may stop if the other voters form a quorum: they have caught up, reach each other, and their disks \
+work. A task manager may stop if it is empty. With taskmanager.drain-timeout, it may also stop if its jobs have a \
+checkpoint and free slots elsewhere.
 
 Exit code 0 means yes, 1 no, and 3 that the cluster has no leader. The answer reserves nothing: stop one process at a time.
 
@@ -80,19 +83,21 @@ async fn obstacles(client: &JobClient, name: &str) -> Result<Vec<String>, job_cl
     let active = client.list_jobs().await?.into_iter().filter(|job| !job.status.is_terminal());
     let jobs: Vec<JobDetails> =
         stream::iter(active).map(|job| client.get_job(job.id)).buffered(16).try_collect().await?;
+    let committed = await_followers(client).await?;
     let roster = ClusterProcesses::read(client).await?;
-    let is_named = |names: [String; 2], address: &str| {
+    let is_named = |names: [String; 2], address: &str, machine: &str| {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| bare_host(host));
-        names.iter().any(|own| own == name) || address == name || host.eq_ignore_ascii_case(bare_host(name))
+        let is_host = |host: &str| !host.is_empty() && host.eq_ignore_ascii_case(bare_host(name));
+        names.iter().any(|own| own == name) || address == name || is_host(host) || is_host(machine)
     };
-    let (members, other_members): (Vec<_>, Vec<_>) = roster
-        .members
-        .iter()
-        .partition(|MemberStatus { node, .. }| is_named([node.name.clone(), node.id.to_string()], &node.raft_address));
-    let (workers, other_workers): (Vec<_>, Vec<_>) = roster
-        .task_managers
-        .iter()
-        .partition(|one| is_named([one.name.0.clone(), one.id.to_string()], &one.data_address));
+    let (members, other_members): (Vec<_>, Vec<_>) = roster.members.iter().partition(|member| {
+        let MemberStatus { node, .. } = member;
+        is_named([node.name.clone(), node.id.to_string()], &node.raft_address, &roster.health(member).host_name)
+    });
+    let (workers, other_workers): (Vec<_>, Vec<_>) = roster.task_managers.iter().partition(|one| {
+        let machine = roster.installation(one).map_or("", |installation| &installation.host_name);
+        is_named([one.name.0.clone(), one.id.to_string()], &one.data_address, machine)
+    });
 
     let mut reasons: Vec<String> = jobs.iter().filter_map(|job| unregistered_host(&roster, job)).collect();
     if members.is_empty() && workers.is_empty() && reasons.is_empty() {
@@ -100,15 +105,37 @@ async fn obstacles(client: &JobClient, name: &str) -> Result<Vec<String>, job_cl
         return Err(job_client::Error::NotFound(unknown));
     }
     if members.iter().any(|member| member.node.voter) {
-        reasons.extend(lost_quorum(&roster, &other_members));
+        let remaining =
+            other_members.iter().filter(|member| member.node.voter).map(|member| voter(&roster, member, committed));
+        let voters = roster.members.iter().filter(|member| member.node.voter).count();
+        reasons.extend(lost_quorum(voters, &remaining.collect::<Vec<_>>()));
     }
     reasons.extend(workers.iter().flat_map(|worker| lost_work(&roster, worker, &jobs)));
     let used: u32 = workers.iter().map(|worker| worker.slots.saturating_sub(worker.free_slots)).sum();
-    let free: u32 = other_workers.iter().filter(|other| !other.draining).map(|other| other.free_slots).sum();
+    let moved: Vec<JobId> = workers.iter().flat_map(|worker| worker.jobs.clone()).collect();
+    let free = usable_slots(&roster, &other_workers, &moved);
     if used > free {
-        reasons.push(format!("its jobs need {used} slots, and {free} are free elsewhere; add a task manager"));
+        let has_misfits = free < usable_slots(&roster, &other_workers, &[]);
+        let place = if has_misfits { "on machines that can run their programs" } else { "elsewhere" };
+        reasons.push(format!("its jobs need {used} slots, and {free} are free {place}; add a task manager"));
     }
     Ok(reasons)
+}
+
+/// Gives the voters time to store the entries that are committed now, and returns the last such index.
+async fn await_followers(client: &JobClient) -> Result<u64, job_client::Error> {
+    let deadline = clock::now() + CATCH_UP_MAX;
+    let mut status = client.leader_status().await?;
+    let committed = status.committed_index;
+    while status.nodes.iter().any(|node| node.voter && !has_stored(node, committed)) && clock::now() < deadline {
+        tokio::time::sleep(POLL / 5).await;
+        status = client.leader_status().await?;
+    }
+    Ok(committed)
+}
+
+fn has_stored(node: &NodeStatus, index: u64) -> bool {
+    node.leader || node.matched_index >= Some(index)
 }
 
 /// Finds tasks on a task manager that the leader does not list yet. The name in question could stand for it.
@@ -119,17 +146,18 @@ fn unregistered_host(roster: &ClusterProcesses, job: &JobDetails) -> Option<Stri
     Some(format!("job {} has tasks on {host}, which has not reported to the leader", job.id))
 }
 
-fn lost_quorum(roster: &ClusterProcesses, staying: &[&MemberStatus]) -> Option<String> {
-    let is_ready = |member: &MemberStatus| {
-        roster.member_release(member).is_some()
-            && member.lag.is_some_and(|lag| lag <= LAG_MAX)
-            && (member.node.leader || member.node.answered.is_some_and(|ago| ago < SILENCE_MAX))
-    };
-    let (ready, others): (Vec<&MemberStatus>, Vec<_>) =
-        staying.iter().filter(|member| member.node.voter).partition(|member| is_ready(member));
-    let quorum = roster.members.iter().filter(|member| member.node.voter).count() / 2 + 1;
-    let causes: String = others.iter().map(|member| format!("; {} is down or behind", member.node.name)).collect();
-    (ready.len() < quorum).then(|| format!("the quorum is {quorum}, and {} would remain{causes}", ready.len()))
+/// Counts the free slots of the task managers that take new work, and can run all of `jobs`.
+fn usable_slots(roster: &ClusterProcesses, workers: &[&TaskManagerStatus], jobs: &[JobId]) -> u32 {
+    let usable =
+        workers.iter().filter(|worker| !worker.draining && jobs.iter().all(|job| roster.can_run(worker, *job)));
+    usable.map(|worker| worker.free_slots).sum()
+}
+
+fn voter(roster: &ClusterProcesses, member: &MemberStatus, committed: u64) -> RemainingVoter {
+    let is_current = roster.member_release(member).is_some()
+        && has_stored(&member.node, committed)
+        && (member.node.leader || member.node.answered.is_some_and(|ago| ago < SILENCE_MAX));
+    RemainingVoter { name: member.node.name.clone(), is_current, health: roster.health(member) }
 }
 
 fn lost_work(roster: &ClusterProcesses, worker: &TaskManagerStatus, jobs: &[JobDetails]) -> Vec<String> {

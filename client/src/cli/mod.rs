@@ -25,6 +25,7 @@ mod new;
 mod output;
 mod program;
 mod proxy;
+mod quorum;
 mod roster;
 mod savepoints;
 mod secrets;

@@ -1,6 +1,7 @@
 //! A cluster's processes with their releases, for `cluster members` and `cluster may-stop`.
 
-use tidemill_proto::pb;
+use tidemill_model::id::JobId;
+use tidemill_proto::{convert, pb};
 
 use crate::job_client::{Error, JobClient, MemberStatus, TaskManagerStatus};
 
@@ -24,6 +25,17 @@ impl ClusterProcesses {
             Some(processes) => processes.coordinators.get(&member.node.name).map(|release| or_earlier(release)),
             None => member.lag.map(|_| or_earlier("")),
         }
+    }
+
+    /// A release that does not report its health counts as healthy.
+    pub(super) fn health(&self, member: &MemberStatus) -> pb::MemberHealth {
+        self.processes.as_ref().and_then(|all| all.health.get(&member.node.name).cloned()).unwrap_or_default()
+    }
+
+    pub(super) fn can_run(&self, task_manager: &TaskManagerStatus, job: JobId) -> bool {
+        let pair =
+            pb::IncompatibleTaskManager { job_id: convert::uuid_bytes(job.0), name: task_manager.name.0.clone() };
+        self.processes.as_ref().is_none_or(|all| !all.incompatible.contains(&pair))
     }
 
     /// Returns `None` under a leader of an earlier release.

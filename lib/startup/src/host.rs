@@ -7,8 +7,12 @@ use tidemill_model::config::bare_host;
 /// Returns the configured host, else the bind address, else for a wildcard the machine's name.
 /// `None`: other machines could not dial the result.
 pub fn advertised_host(configured: Option<String>, bind_host: &str) -> Option<String> {
-    let machine = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
-    choose(configured, bind_host, &machine.unwrap_or_default())
+    choose(configured, bind_host, &host_name())
+}
+
+/// Returns the machine's name, or an empty text.
+pub fn host_name() -> String {
+    nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default()
 }
 
 fn choose(configured: Option<String>, bind_host: &str, machine: &str) -> Option<String> {

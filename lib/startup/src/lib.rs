@@ -8,6 +8,6 @@ mod runtime;
 
 pub use failure::report_failure;
 pub use file::{Error, configuration};
-pub use host::advertised_host;
+pub use host::{advertised_host, host_name};
 pub use platform::Platform;
 pub use runtime::{block_on_disk, server_runtime};

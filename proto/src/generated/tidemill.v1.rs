@@ -1051,6 +1051,9 @@ pub struct Installation {
     /// Whether the task manager drains itself on SIGTERM.
     #[prost(bool, tag = "4")]
     pub drains_on_stop: bool,
+    /// As `hostname` prints it.
+    #[prost(string, tag = "5")]
+    pub host_name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveRequest {
@@ -1768,6 +1771,7 @@ pub struct SubmitJobResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitKeyedJobRequest {
+    /// Absent: only looks the key up, and answers NOT_FOUND if it is unused.
     #[prost(message, optional, tag = "1")]
     pub spec: ::core::option::Option<JobSpec>,
     #[prost(string, tag = "2")]
@@ -1781,7 +1785,7 @@ pub struct SubmitKeyedJobResponse {
     /// The key's job: the submitted one, or an earlier one.
     #[prost(bytes = "bytes", tag = "1")]
     pub job_id: ::prost::bytes::Bytes,
-    /// Name of the job's final status; absent until the job has ended.
+    /// Name of the job's final status, or STOPPED after a stop at a savepoint; absent until the job has ended.
     #[prost(string, optional, tag = "2")]
     pub ended: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -1801,6 +1805,34 @@ pub struct ListProcessesResponse {
         ::prost::alloc::string::String,
         Installation,
     >,
+    /// By name. Absent for a release that does not tell.
+    #[prost(btree_map = "string, message", tag = "3")]
+    pub health: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        MemberHealth,
+    >,
+    #[prost(message, repeated, tag = "4")]
+    pub incompatible: ::prost::alloc::vec::Vec<IncompatibleTaskManager>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberHealth {
+    /// Names of the members that do not answer this member.
+    #[prost(string, repeated, tag = "1")]
+    pub unreachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// An alarm because of which the member does not vote or store entries, or may soon stop to.
+    #[prost(string, optional, tag = "2")]
+    pub impairment: ::core::option::Option<::prost::alloc::string::String>,
+    /// As `hostname` prints it.
+    #[prost(string, tag = "3")]
+    pub host_name: ::prost::alloc::string::String,
+}
+/// A task manager whose processor or C library does not fit an active job's program.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IncompatibleTaskManager {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job_id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobId {
@@ -4773,7 +4805,11 @@ pub struct Member {
     pub directory_id: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct IdentifyRequest {}
+pub struct IdentifyRequest {
+    /// Whether to fill `health`, for which the member calls all others.
+    #[prost(bool, tag = "1")]
+    pub with_health: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentifyResponse {
     #[prost(string, tag = "1")]
@@ -4823,6 +4859,8 @@ pub struct IdentifyResponse {
     /// Empty in earlier releases.
     #[prost(string, tag = "18")]
     pub release: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "19")]
+    pub health: ::core::option::Option<MemberHealth>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FailedCheckpoints {

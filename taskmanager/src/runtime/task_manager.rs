@@ -228,7 +228,8 @@ impl TaskManager {
     fn installation(&self) -> pb::Installation {
         let Platform { machine, glibc } = Platform::of_machine();
         let drains_on_stop = !self.drain_timeout.is_zero();
-        pb::Installation { release: RELEASE.to_owned(), machine: machine.into(), glibc, drains_on_stop }
+        let host_name = tidemill_startup::host_name();
+        pb::Installation { release: RELEASE.to_owned(), machine: machine.into(), glibc, drains_on_stop, host_name }
     }
 
     /// Returns a future that moves the tasks to other task managers, for at most `taskmanager.drain-timeout`.

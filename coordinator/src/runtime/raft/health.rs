@@ -68,7 +68,6 @@ impl RaftLog {
 
     /// Returns this coordinator's problems that need an administrator's attention.
     pub fn alarms(&self) -> Vec<String> {
-        let failure = self.health().failure.borrow().as_ref().map(|why| format!("the replica has stopped: {why}"));
         let difference = self.health().difference.borrow().clone();
         let withheld = self.withheld();
         let refusals = self.refusals();
@@ -76,7 +75,18 @@ impl RaftLog {
             .iter()
             .map(|(node, reason)| format!("this coordinator and node {node} reject each other's Raft calls: {reason}"));
         let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner).clone().into_values();
-        failure.into_iter().chain(difference).chain(withheld).chain(refusals).chain(concerns).collect()
+        self.stop_alarm().into_iter().chain(difference).chain(withheld).chain(refusals).chain(concerns).collect()
+    }
+
+    /// Returns a problem because of which this replica does not vote or store entries, or may soon stop to.
+    pub(super) fn impairment(&self) -> Option<String> {
+        let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let disk = [HealthAlarm::Stall, HealthAlarm::Room].iter().find_map(|alarm| concerns.get(alarm).cloned());
+        self.stop_alarm().or(self.withheld()).or(disk)
+    }
+
+    fn stop_alarm(&self) -> Option<String> {
+        self.health().failure.borrow().as_ref().map(|why| format!("the replica has stopped: {why}"))
     }
 
     /// Raises a concern, or clears it if `reason` is `None`. Logs only the transitions.

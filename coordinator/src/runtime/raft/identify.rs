@@ -8,20 +8,45 @@ use tidemill_proto::pb::raft_client::RaftClient;
 use tidemill_security::ChannelPool;
 
 use super::member::Member;
+use super::raft_log::RaftLog;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns each member's name with its answer. `None`: the member did not answer.
-pub(crate) async fn identify_all(
-    members: impl IntoIterator<Item = Member>,
-    channels: &ChannelPool,
-) -> Vec<(String, Option<pb::IdentifyResponse>)> {
-    let ask = |member: Member| async move { (member.name, identify(&member.raft_address, channels).await) };
-    join_all(members.into_iter().map(ask)).await
+/// Shorter than `ANSWER_TIMEOUT`, because the member that waits must answer a survey itself.
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Each member's name with its answer. `None`: the member did not answer.
+type Answers = Vec<(String, Option<pb::IdentifyResponse>)>;
+
+pub(crate) async fn identify_all(members: impl IntoIterator<Item = Member>, channels: &ChannelPool) -> Answers {
+    ask_all(members, channels, pb::IdentifyRequest::default(), ANSWER_TIMEOUT).await
 }
 
-async fn identify(address: &str, channels: &ChannelPool) -> Option<pb::IdentifyResponse> {
-    let mut client = RaftClient::new(channels.shared(address).ok()?);
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await;
-    Some(answer.ok()?.ok()?.into_inner())
+/// Also asks each member for its health.
+pub(crate) async fn survey_all(members: impl IntoIterator<Item = Member>, channels: &ChannelPool) -> Answers {
+    ask_all(members, channels, pb::IdentifyRequest { with_health: true }, ANSWER_TIMEOUT).await
+}
+
+impl RaftLog {
+    /// Tells whether a quorum could rely on this replica. Followers otherwise never call each other.
+    pub(crate) async fn member_health(&self) -> pb::MemberHealth {
+        let members: Vec<Member> = self.members().into_values().collect();
+        let answers = ask_all(members, self.channels(), pb::IdentifyRequest::default(), PEER_TIMEOUT).await;
+        let unreachable = answers.into_iter().filter(|(_, answer)| answer.is_none()).map(|(name, _)| name).collect();
+        pb::MemberHealth { unreachable, impairment: self.impairment(), host_name: tidemill_startup::host_name() }
+    }
+}
+
+async fn ask_all(
+    members: impl IntoIterator<Item = Member>,
+    channels: &ChannelPool,
+    request: pb::IdentifyRequest,
+    limit: Duration,
+) -> Answers {
+    let identify = |address: String| async move {
+        let mut client = RaftClient::new(channels.shared(&address).ok()?);
+        Some(tokio::time::timeout(limit, client.identify(request)).await.ok()?.ok()?.into_inner())
+    };
+    let ask = |member: Member| async move { (member.name, identify(member.raft_address).await) };
+    join_all(members.into_iter().map(ask)).await
 }

@@ -34,7 +34,7 @@ mod types;
 mod votes;
 
 pub use health::HealthAlarm;
-pub(crate) use identify::identify_all;
+pub(crate) use identify::{identify_all, survey_all};
 pub use inspection::{RaftDebugState, RaftEntrySummary, RaftStatus};
 pub use leadership::ReplicaFailure;
 pub use member::Member;

@@ -20,10 +20,9 @@ use super::node::Node;
 use super::reads::ReadView;
 use super::security::CallerContext;
 use super::status::{MetricsDetailLevel, summary};
-use super::{chaos, draining, logs, refusal, rest, submission};
+use super::{chaos, draining, logs, processes, refusal, rest, submission};
 use crate::engine::leader::SavepointLease;
 use crate::runtime::leader::LeaderHandle;
-use crate::runtime::raft::identify_all;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;
 
@@ -117,14 +116,7 @@ impl pb::client_server::Client for ClientService {
         &self,
         _: Request<pb::ListProcessesRequest>,
     ) -> Result<Response<pb::ListProcessesResponse>, Status> {
-        let replica = self.node.initialized()?;
-        let members: Vec<_> = replica.log.members().into_values().collect();
-        let answers = identify_all(members, replica.log.channels()).await.into_iter();
-        // A coordinator that has lost its folder answers too, but not as a member.
-        let coordinators =
-            answers.filter_map(|(name, answer)| Some((name, answer.filter(|it| it.initialized)?.release)));
-        let task_managers = self.node.installations.list().into_iter().collect();
-        Ok(Response::new(pb::ListProcessesResponse { coordinators: coordinators.collect(), task_managers }))
+        Ok(Response::new(processes::list(&self.node, &self.node.initialized()?).await))
     }
 
     async fn get_job(&self, request: Request<pb::ReadJobRequest>) -> Result<Response<pb::JobDetails>, Status> {

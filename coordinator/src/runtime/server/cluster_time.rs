@@ -41,7 +41,8 @@ impl Replica {
         let Leadership::Follower { leader: Some(leader) } = *self.log.leadership().borrow() else { return None };
         let address = self.log.members().remove(&leader)?.raft_address;
         let mut client = raft_client(channels, &address)?;
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await.ok()?.ok()?;
+        let answer =
+            tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest::default())).await.ok()?.ok()?;
         let pb::IdentifyResponse { cluster_ms, failed_checkpoints, .. } = answer.into_inner();
         let time = cluster_ms.map(Timestamp)?;
         let count = |failed: pb::FailedCheckpoints| Some((convert::job_id(&failed.job, "job").ok()?, failed.count));
@@ -55,7 +56,8 @@ impl Replica {
         let mut side = None;
         for (_, member) in self.log.members().into_iter().filter(|(id, _)| *id != self.node) {
             let mut client = raft_client(channels, &member.raft_address)?;
-            let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await.ok()?;
+            let answer =
+                tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest::default())).await.ok()?;
             let refusal = answer.err().filter(|refusal| describe(refusal).contains(NOT_VALID_YET))?;
             // Either the other has refused this coordinator's certificate, or this coordinator the other's.
             side = Some(if refusal.code() == tonic::Code::Unauthenticated { "ahead of" } else { "behind" });

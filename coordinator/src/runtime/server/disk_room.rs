@@ -84,7 +84,8 @@ async fn with_room(replica: &Replica, channels: &ChannelPool) -> Option<NodeId> 
 /// Requests a peer's free space. Returns `None` if the peer does not respond or runs an earlier release.
 async fn free_bytes_of(address: &str, channels: &ChannelPool) -> Option<u64> {
     let mut client = raft_client(channels, address)?;
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await.ok()?.ok()?;
+    let answer =
+        tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest::default())).await.ok()?.ok()?;
     answer.into_inner().free_bytes
 }
 

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tidemill_proto::pb;
+use tidemill_startup::Platform;
 
 /// A task manager's name and installation.
 type Entry = (String, pb::Installation);
@@ -25,4 +26,8 @@ impl TaskManagerInstallations {
         let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         entries.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
     }
+}
+
+pub(super) fn platform(installation: pb::Installation) -> Platform {
+    Platform { machine: installation.machine.try_into().unwrap_or(0), glibc: installation.glibc }
 }

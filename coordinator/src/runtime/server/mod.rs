@@ -27,6 +27,7 @@ mod metrics;
 mod newest_checkpoints;
 mod node;
 mod operations;
+mod processes;
 mod raft_service;
 mod reads;
 mod recovery;

@@ -83,7 +83,7 @@ impl pb::raft_server::Raft for RaftService {
         Ok(Response::new(replica.log.message_to(from, &missing)))
     }
 
-    async fn identify(&self, _request: Request<pb::IdentifyRequest>) -> Result<Response<pb::IdentifyResponse>, Status> {
+    async fn identify(&self, request: Request<pb::IdentifyRequest>) -> Result<Response<pb::IdentifyResponse>, Status> {
         let identity = self.node.identity().await;
         let initialized = match self.node.replica() {
             Some(replica) => {
@@ -91,6 +91,10 @@ impl pb::raft_server::Raft for RaftService {
                 initialized.map_err(|error| refusal::internal(error.to_string()))?
             }
             None => false,
+        };
+        let health = match self.node.replica().filter(|_| request.get_ref().with_health) {
+            Some(replica) => Some(replica.log.member_health().await),
+            None => None,
         };
         let own = self.node.own().clone();
         let leading = self.node.replica().filter(|replica| replica.leader.borrow().is_some());
@@ -118,6 +122,7 @@ impl pb::raft_server::Raft for RaftService {
             key_generation: keyring.as_ref().map_or(0, |keyring| keyring.keys.generation),
             plain_uses: store.guard.plain_uses(),
             release: tidemill_proto::version::RELEASE.to_owned(),
+            health,
         }))
     }
 

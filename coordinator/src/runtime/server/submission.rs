@@ -8,8 +8,10 @@ use tidemill_proto::{convert, pb};
 use tidemill_startup::Platform;
 use tonic::Status;
 
+use super::installations::platform;
 use super::node::{Node, Replica};
-use super::refusal;
+use super::processes::program_platform;
+use super::{key_records, refusal};
 use crate::engine::replicated::IdempotencyKey;
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
@@ -42,11 +44,9 @@ pub(super) async fn checked_spec(node: &Node, replica: &Replica, spec: Option<pb
 
 /// Explains why no task manager can run a program. `None`: one may, or none is connected.
 async fn platform_mismatch(node: &Node, artifact: BlobId) -> Option<String> {
-    let platform = |it: pb::Installation| Platform { machine: it.machine.try_into().unwrap_or(0), glibc: it.glibc };
     let machines: BTreeSet<Platform> = node.installations.list().into_iter().map(|(_, it)| platform(it)).collect();
     machines.first()?;
-    let file = node.blobs().file(artifact);
-    let program = tokio::task::spawn_blocking(move || Platform::of_program(&file)).await.ok()??;
+    let program = program_platform(node, artifact).await?;
     let names: Vec<String> = machines.iter().map(Platform::to_string).collect();
     machines.iter().all(|machine| !machine.runs(&program)).then(|| {
         format!(

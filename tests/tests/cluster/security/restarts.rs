@@ -22,6 +22,8 @@ async fn may_stop_command_refuses_if_quorum_or_jobs_are_at_risk() -> Result<()> 
     site.refused("admin", "cluster may-stop c9", "no member or host")?;
     site.refused("admin", "cluster may-stop w2", "taskmanager drain w2")?;
     site.run("admin", "cluster may-stop --wait c2")?;
+    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
+    site.refused("admin", &format!("cluster may-stop {}", machine.trim()), "the quorum is 2, and 0 would remain")?;
     site.stop("c2").await?;
     let host = site.host("c3");
     site.refused("admin", &format!("cluster may-stop {host}"), "c2 is down")?;
