@@ -449,8 +449,13 @@ impl Environment {
                 let submitted = &role.spec().graph;
                 flow.set_key_groups(|vertex| Some(submitted.vertex(vertex.id)?.max_parallelism))?;
             }
-            ProgramRole::Embedded | ProgramRole::Client { .. } => {
-                savepoint::set_key_groups(&mut flow, self.inner.key_groups, self.inner.settings.savepoint.as_ref())?;
+            role @ (ProgramRole::Embedded | ProgramRole::Client { .. }) => {
+                let restore = self.inner.settings.savepoint.as_ref();
+                match savepoint::set_key_groups(&mut flow, self.inner.key_groups, restore) {
+                    // The key may have a job already. Otherwise the submission reads the savepoint again, and fails.
+                    Err(Error::Submission(_)) if matches!(role, ProgramRole::Client { key: Some(_), .. }) => {}
+                    result => result?,
+                }
             }
             ProgramRole::Executor(None) | ProgramRole::Plan => {}
         }

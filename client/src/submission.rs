@@ -112,19 +112,25 @@ pub(crate) enum JobOutcome {
     Detached { job: JobId },
 }
 
+struct AcceptedJob {
+    job: JobId,
+    /// Whether the submission's key belongs to an earlier job that has finished or was stopped.
+    had_ended: bool,
+}
+
 /// Submits the job and, unless detached, waits for it to end. Blocks, and may be called inside a tokio runtime.
 pub(crate) fn run(submission: Submission) -> Result<JobOutcome, Error> {
     on_runtime("tidemill-client", |runtime| {
-        check(runtime, &submission)?;
-        runtime.block_on(submit_and_follow(submission))
+        let checked = check(runtime, &submission);
+        runtime.block_on(submit_and_follow(submission, checked))
     })
 }
 
 /// Submits the job, and returns once it is accepted.
 pub(crate) fn start(submission: Submission) -> Result<JobId, Error> {
     on_runtime("tidemill-client", |runtime| {
-        check(runtime, &submission)?;
-        runtime.block_on(async { submit(&submission.client(), submission).await })
+        let checked = check(runtime, &submission);
+        runtime.block_on(async { Ok(submit(&submission.client(), submission, checked).await?.job) })
     })
 }
 
@@ -156,7 +162,8 @@ fn check(runtime: &Runtime, submission: &Submission) -> Result<(), Error> {
     Ok(savepoint::check(runtime, &submission.settings, &submission.flow)?)
 }
 
-async fn submit(client: &JobClient, submission: Submission) -> Result<JobId, Error> {
+async fn submit(client: &JobClient, submission: Submission, checked: Result<(), Error>) -> Result<AcceptedJob, Error> {
+    let checked = if submission.key.is_some() { checked } else { Ok(checked?) };
     let defaults = find_leader(client).await?.job_defaults;
     if submission.defaults.is_empty() && !defaults.is_empty() {
         let missed = "cannot submit job: the cluster has defaults for jobs, but had no leader when this program started; run \
@@ -168,31 +175,28 @@ async fn submit(client: &JobClient, submission: Submission) -> Result<JobId, Err
     let is_detached = submission.detached;
     let spec = job_spec(submission, artifact)?;
     warn_of_credentials(&spec);
-    let job = match key {
-        Some(key) => key::submit(client, &spec, &key, is_detached).await,
-        None => client.submit_job(&spec).await.map(|_| spec.id),
+    let accepted = match key {
+        Some(key) => key::submit(client, &spec, &key, is_detached, checked).await?,
+        None => {
+            client.submit_job(&spec).await.map_err(|error| unanswered(spec.id, error))?;
+            AcceptedJob { job: spec.id, had_ended: false }
+        }
     };
-    let job = job.map_err(|error| unanswered(spec.id, error))?;
-    if job == spec.id {
-        eprintln!("job {job} ({:?}) has been submitted", spec.name);
+    if accepted.job == spec.id {
+        eprintln!("job {} ({:?}) has been submitted", spec.id, spec.name);
     }
-    Ok(job)
+    Ok(accepted)
 }
 
-async fn submit_and_follow(submission: Submission) -> Result<JobOutcome, Error> {
+async fn submit_and_follow(submission: Submission, checked: Result<(), Error>) -> Result<JobOutcome, Error> {
     let (client, detached, from_savepoint) =
         (submission.client(), submission.detached, submission.settings.savepoint.is_some());
-    let has_key = submission.key.is_some();
-    let job = submit(&client, submission).await?;
+    let AcceptedJob { job, had_ended } = submit(&client, submission, checked).await?;
     if detached {
         // Print the id for scripts. Ignore errors: a reader that closed the pipe does not need the id.
         writeln!(std::io::stdout(), "{job}").ok();
-        if from_savepoint {
-            match until_interrupted(&client, job, taken_up(&client, job)).await {
-                // A key's finished job may have left the history.
-                Err(Error::Client(job_client::Error::NotFound(_))) if has_key => {}
-                restored => restored?,
-            }
+        if from_savepoint && !had_ended {
+            until_interrupted(&client, job, taken_up(&client, job)).await?;
         }
         return Ok(JobOutcome::Detached { job });
     }

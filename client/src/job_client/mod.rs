@@ -147,12 +147,12 @@ impl JobClient {
     /// Submits a job unless the key has one. Returns the key's job, with its status if it has ended.
     pub(crate) async fn submit_keyed_job(
         &self,
-        spec: &JobSpec,
+        spec: Option<&JobSpec>,
         key: &str,
         digest: [u8; 32],
     ) -> Result<(JobId, Option<String>), Error> {
         let request = pb::SubmitKeyedJobRequest {
-            spec: Some(spec.clone().into()),
+            spec: spec.cloned().map(Into::into),
             key: key.to_owned(),
             digest: digest.to_vec().into(),
         };

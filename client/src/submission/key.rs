@@ -1,32 +1,51 @@
 //! Submits a job under `client.job-key`, so that a repeated command starts no second copy.
 
 use sha2::{Digest, Sha256};
-use tidemill_model::id::JobId;
 use tidemill_model::job::{JobSpec, Program};
 
+use super::{AcceptedJob, Error, unanswered};
 use crate::arguments::Arguments;
-use crate::job_client::{Error, JobClient};
+use crate::job_client::{self, JobClient};
 
 /// Returns the key's job, which is `spec` unless the key had one. Fails if that job failed or was cancelled.
-pub(super) async fn submit(client: &JobClient, spec: &JobSpec, key: &str, is_detached: bool) -> Result<JobId, Error> {
+///
+/// `checked` counts only for an unused key: the savepoint and inputs of a running job may be gone.
+pub(super) async fn submit(
+    client: &JobClient,
+    spec: &JobSpec,
+    key: &str,
+    is_detached: bool,
+    checked: Result<(), Error>,
+) -> Result<AcceptedJob, Error> {
     let (key, digest) = identify(spec, key);
-    let (job, ended) = client.submit_keyed_job(spec, &key, digest).await?;
+    let answer = client.submit_keyed_job(checked.is_ok().then_some(spec), &key, digest).await;
+    let (job, ended) = match (answer, checked) {
+        (Ok(answer), _) => answer,
+        (Err(job_client::Error::NotFound(_)), Err(invalid)) => return Err(invalid),
+        (Err(error), Err(_)) => return Err(error.into()),
+        (Err(error), Ok(())) => return Err(unanswered(spec.id, error)),
+    };
     if job == spec.id {
-        return Ok(job);
+        return Ok(AcceptedJob { job, had_ended: false });
     }
     let refuse = |state: &str| {
-        let reason = format!("the key {key:?} belongs to job {job}, {state}");
-        Err(Error::Refused(format!("cannot submit job: {reason}; to run the job again, use a new key")))
+        let reason = format!("cannot submit job: the key {key:?} belongs to job {job}, {state}");
+        let remedy = "use a new key, with --from-savepoint to continue that job's output instead of repeating it";
+        Err(job_client::Error::Refused(format!("{reason}; {remedy}")).into())
     };
     match ended.as_deref() {
-        None => eprintln!("job {job} was already submitted with the key {key:?}; no second job was started"),
-        Some("FINISHED") if !is_detached && matches!(client.get_job(job).await, Err(Error::NotFound(_))) => {
+        None => eprintln!("job {job} has the key {key:?} already; no second job was started"),
+        Some("STOPPED") if !is_detached => return refuse("which was stopped, and has no result"),
+        Some("FINISHED")
+            if !is_detached && matches!(client.get_job(job).await, Err(job_client::Error::NotFound(_))) =>
+        {
             return refuse("which has finished, and whose result is no longer retained");
         }
-        Some("FINISHED") => eprintln!("job {job} with the key {key:?} has finished or was stopped; no job was started"),
+        Some("FINISHED") => eprintln!("job {job} with the key {key:?} has finished; no job was started"),
+        Some("STOPPED") => eprintln!("job {job} with the key {key:?} was stopped; no job was started"),
         Some(status) => return refuse(&format!("which ended as {status}")),
     }
-    Ok(job)
+    Ok(AcceptedJob { job, had_ended: ended.is_some() })
 }
 
 /// Returns the key of this `execute` call, and a digest of the user's input. The cluster's address and defaults, the

@@ -202,7 +202,7 @@ impl JobStorage {
         }
     }
 
-    pub(super) async fn read_whole(&self, path: &str) -> Result<Bytes, Error> {
+    pub async fn read_whole(&self, path: &str) -> Result<Bytes, Error> {
         check_path(path)?;
         let file = self.name(path);
         match self.store.read(path).await {

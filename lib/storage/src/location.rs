@@ -132,8 +132,11 @@ impl CheckpointStorage {
 
     /// Returns a handle to a job's subfolder.
     pub fn job(&self, job: JobId) -> JobStorage {
-        let name = job.to_string();
-        JobStorage::new(self.store.folder(&name), format!("{}/{name}", self.url))
+        self.subfolder(&job.to_string())
+    }
+
+    pub fn subfolder(&self, name: &str) -> JobStorage {
+        JobStorage::new(self.store.folder(name), format!("{}/{name}", self.url))
     }
 }
 

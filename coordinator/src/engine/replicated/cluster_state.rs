@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidemill_model::execution::{Failure, TaskManagerLocation};
 use tidemill_model::id::{BlobId, JobId, LeaderEpoch, NodeId, TaskManagerId};
-use tidemill_model::job::JobSpec;
+use tidemill_model::job::{JobSpec, JobStatus};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Timestamp;
@@ -218,7 +218,9 @@ impl ClusterState {
         let response = self.apply_to_job(job, body);
         if response == Response::Done && !was_terminal {
             self.ended.push_back(job);
-            self.job_keys.end(job, self.jobs[&job].status.name());
+            let state = &self.jobs[&job];
+            let was_stopped = state.suspended_at.is_some() && state.status == JobStatus::Canceled;
+            self.job_keys.end(job, if was_stopped { "STOPPED" } else { state.status.name() });
             self.forget_beyond(history_size);
         }
         response

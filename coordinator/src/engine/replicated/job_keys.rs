@@ -19,7 +19,7 @@ pub struct IdempotencyKey {
 pub struct IdempotencyKeyEntry {
     pub job: JobId,
     digest: Digest,
-    /// Name of the final status; `None` until the job has ended.
+    /// Name of the final status, or `STOPPED` after a stop at a savepoint; `None` until the job has ended.
     pub ended: Option<String>,
 }
 
@@ -39,7 +39,8 @@ impl IdempotencyKeys {
     pub fn find(&self, key: &IdempotencyKey) -> Result<Option<&IdempotencyKeyEntry>, String> {
         match self.by_name.get(&key.name) {
             Some(known) if known.digest != key.digest => Err(format!(
-                "the key {:?} belongs to job {}, which has another program, arguments or options; {}use a new key",
+                "the key {:?} belongs to job {}, which has another program, arguments or options; {}use a new key, \
+                 with --from-savepoint to continue that job's output",
                 key.name,
                 known.job,
                 if known.ended.is_none() { "stop that job, then " } else { "" }

@@ -20,6 +20,7 @@ mod disk_stall;
 mod draining;
 mod http;
 mod installations;
+mod key_records;
 mod log_readers;
 mod logs;
 mod membership;

@@ -15,6 +15,7 @@ use super::{key_records, refusal};
 use crate::engine::replicated::IdempotencyKey;
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
+use crate::runtime::raft::identify_all;
 use crate::runtime::replicated_log::ReplicatedLog;
 
 /// Maximum size of a job spec, which becomes one log entry and is sent with each deployment.
@@ -72,13 +73,35 @@ pub(super) async fn submit_keyed(
         found.map_err(|reason| refusal::user(format!("cannot submit job: {reason}")))
     };
     if known()?.is_none() {
-        let old = replica.log.members_before(codec::JOB_KEYS).await.join(", ");
-        if !old.is_empty() {
-            return Err(refusal::user(format!("cannot submit a job with a key: {old} must be upgraded first")));
+        if request.spec.is_none() {
+            return Err(convert::status(pb::ErrorKind::NotFound, format!("no job has the key {:?}", key.name), None));
         }
+        check_members(replica).await?;
         let spec = checked_spec(node, replica, request.spec).await?;
+        if let Some(checkpointing) = &spec.settings.checkpointing {
+            let claimed = key_records::claim(&checkpointing.directory, &key.name, replica.cluster, spec.id).await;
+            claimed.map_err(|reason| refusal::user(format!("cannot submit job: {reason}")))?;
+        }
         handle.submit_with_key(spec, Some(key.clone())).await.map_err(|error| node.refused_by_leader(&error))?;
     }
     let known = known()?.ok_or_else(|| refusal::internal("cannot find the key of a submitted job".to_owned()))?;
     Ok(pb::SubmitKeyedJobResponse { job_id: convert::uuid_bytes(known.job.0), ended: known.ended })
+}
+
+/// Refuses the cluster's first key unless every member confirms that it reads keys. Any other member would stall at
+/// that log entry.
+async fn check_members(replica: &Replica) -> Result<(), Status> {
+    if replica.log.state().read(|state| !state.job_keys.is_empty()) {
+        return Ok(());
+    }
+    let members: Vec<_> = replica.log.members().into_values().collect();
+    for (name, answer) in identify_all(members, replica.log.channels()).await {
+        let reason = match answer {
+            Some(answer) if answer.format_version >= codec::JOB_KEYS.into() => continue,
+            Some(_) => "must be upgraded first",
+            None => "does not answer, and may run an earlier release; start or remove it",
+        };
+        return Err(refusal::user(format!("cannot submit the cluster's first job with a key: {name} {reason}")));
+    }
+    Ok(())
 }

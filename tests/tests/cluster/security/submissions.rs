@@ -36,6 +36,55 @@ async fn idempotency_key_outlives_the_job_history() -> Result<()> {
 }
 
 #[tokio::test]
+async fn repeated_key_succeeds_after_a_stop_and_without_its_savepoint() -> Result<()> {
+    let site = TestDeployment::secured(1, 1, &[]).await?;
+    let [checkpoints, savepoint] = ["checkpoints", "savepoint"].map(|name| site.path(name).display().to_string());
+    let options = format!("-p 1 -Dexecution.checkpointing.interval=300ms -Dexecution.checkpointing.dir={checkpoints}");
+    let first = format!("run -d --key v1 {options} JOB -- counting 10 out");
+    let second = format!("run -d --key v2 -s {savepoint} {options} JOB -- counting 10 out");
+    let stopped = site.run("admin", &first)?;
+    site.refused("admin", &second, "cannot find a savepoint")?;
+    site.until_checkpoint(stopped.trim().parse()?).await?;
+    site.run("admin", &format!("stop counting {savepoint}"))?;
+    assert_eq!(site.run("admin", &first)?, stopped);
+
+    let running = site.run("admin", &second)?;
+    site.until_checkpoint(running.trim().parse()?).await?;
+    std::fs::remove_dir_all(&savepoint)?;
+    assert_eq!(site.run("admin", &second)?, running);
+    site.run("admin", &format!("stop counting {savepoint}-2"))?;
+    assert_eq!(site.run("admin", &second)?, running);
+    assert_eq!(site.client().list_jobs().await?.len(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn cluster_that_has_lost_a_key_does_not_repeat_its_job() -> Result<()> {
+    let [first, second] = [TestDeployment::secured(1, 1, &[]).await?, TestDeployment::secured(1, 1, &[]).await?];
+    let checkpoints = first.path("checkpoints");
+    let options =
+        format!("-Dexecution.checkpointing.interval=1s -Dexecution.checkpointing.dir={}", checkpoints.display());
+    let run = format!("run -d --key v1 -p 1 {options} JOB -- counting 10 out");
+    let job = first.run("admin", &run)?;
+    second.refused("admin", &run, &format!("started job {} on another cluster", job.trim()))?;
+    std::fs::remove_dir_all(checkpoints.join(".tidemill-keys"))?;
+    assert_ne!(second.run("admin", &run)?, job);
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_the_first_key_needs_every_coordinator() -> Result<()> {
+    let mut site = TestDeployment::secured(3, 1, &[]).await?;
+    site.stop("c3").await?;
+    site.refused("admin", "run --key a JOB -- collect 1", "c3 does not answer")?;
+    site.start("c3", &[REMOTE]).await?;
+    site.run("admin", "cluster may-stop --wait c2")?;
+    site.run("admin", "run --key a JOB -- collect 1")?;
+    site.stop("c3").await?;
+    site.run("admin", "run --key b JOB -- collect 1").map(drop)
+}
+
+#[tokio::test]
 async fn a_program_for_another_platform_is_refused() -> Result<()> {
     let site = TestDeployment::secured(1, 1, &[]).await?;
     let program = std::fs::read("/bin/true")?;
