@@ -22,7 +22,7 @@ pub enum Error {
     #[error("{0}")]
     Runtime(std::io::Error),
     /// The savepoint cannot be read.
-    #[error("{0}")]
+    #[error(transparent)]
     Storage(#[from] tidemill_storage::Error),
     /// A snapshot index in the savepoint cannot be decoded.
     #[error("cannot start from savepoint {path}: {source}")]

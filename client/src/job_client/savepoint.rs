@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidemill_model::checkpoint::RestoreFrom;
+use tidemill_model::checkpoint::{RestoreFrom, StateHandle};
 use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::job::{JobStatus, StopMode};
 use tidemill_model::job_graph::JobGraph;
@@ -207,6 +207,7 @@ impl JobClient {
         {
             return Err(error);
         }
+        self.refuse_missing_mount(job, folder.is_none()).await?;
         let storage = |error| SavepointError::Storage { job, source: Box::new(error) };
         let target = match folder {
             Some(folder) => {
@@ -247,6 +248,25 @@ impl JobClient {
         Ok(found.filter(|found| found.job == job && found.checkpoint == checkpoint))
     }
 
+    /// Fails if a running job's savepoint needs files that this machine does not see. After the stop, that is too late.
+    async fn refuse_missing_mount(&self, job: JobId, stays_in_place: bool) -> Result<(), SavepointError> {
+        let details = self.get_job(job).await?;
+        let Some(directory) = self.get_savepoint(job).await?.directory.filter(|_| !details.status.is_terminal()) else {
+            return Ok(());
+        };
+        let Some(latest) = details.latest_checkpoint else { return refuse_absent(job, &directory, &directory) };
+        // A tiny state has no files: the leader holds it.
+        let retained = self.get_retained_checkpoint(job, latest).await.ok().and_then(|retained| retained.checkpoint);
+        let is_inline = retained.is_some_and(|retained| {
+            retained.states.values().flat_map(|state| &state.0).all(|handle| matches!(handle, StateHandle::Inline(_)))
+        });
+        if is_inline && !stays_in_place {
+            Ok(())
+        } else {
+            refuse_absent(job, &format!("{directory}/{job}"), &directory)
+        }
+    }
+
     /// Fails if the job cannot take a savepoint in its current state.
     async fn refuse_unsavable(&self, job: JobId) -> Result<(), SavepointError> {
         let details = self.get_job(job).await?;
@@ -259,6 +279,15 @@ impl JobClient {
         }
         Ok(())
     }
+}
+
+fn refuse_absent(job: JobId, path: &str, checkpoints: &str) -> Result<(), SavepointError> {
+    if !CheckpointStorage::is_absent_folder(path) {
+        return Ok(());
+    }
+    let machine = "this machine".to_owned();
+    let error = tidemill_storage::Error::OtherFolder { file: path.to_owned(), machine, folder: checkpoints.to_owned() };
+    Err(SavepointError::Storage { job, source: Box::new(error) })
 }
 
 /// Fails if the suspended job could not publish the output up to its savepoint.
@@ -324,7 +353,7 @@ impl JobSavepoint {
         let Some(directory) = &self.directory else { return Err(SavepointError::NoCheckpoints { job }) };
         let storage = CheckpointStorage::open(directory)
             .map_err(|error| SavepointError::Storage { job, source: Box::new(error) })?;
-        Ok(storage.job(job))
+        Ok(storage.job(job).on_machine(Some("this machine".to_owned())))
     }
 
     /// Turns the job's checkpoint folder into a savepoint, without copying.

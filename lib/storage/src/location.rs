@@ -53,8 +53,13 @@ impl CheckpointStorage {
     /// Opens a savepoint folder for reading, without creating it.
     pub fn open_savepoint(url: &str) -> Result<Self, Error> {
         match StorageUrl::parse(url)? {
-            StorageUrl::Folder(path) if !Path::new(path).is_dir() => Err(Error::NoSavepoint { folder: url.to_owned() }),
-            StorageUrl::Folder(path) => Ok(Self::open_folder(url, path)),
+            StorageUrl::Folder(path) => match std::fs::metadata(path) {
+                Ok(found) if found.is_dir() => Ok(Self::open_folder(url, path)),
+                Err(source) if source.kind() == std::io::ErrorKind::PermissionDenied => {
+                    Err(Error::FileSystem { action: "read savepoint", file: url.to_owned(), source })
+                }
+                Ok(_) | Err(_) => Err(Error::NoSavepoint { folder: url.to_owned() }),
+            },
             StorageUrl::Bucket { .. } => Self::open(url),
         }
     }
@@ -62,6 +67,11 @@ impl CheckpointStorage {
     /// Checks that this build supports the URL, without accessing the store.
     pub fn check_url(url: &str) -> Result<(), Error> {
         StorageUrl::parse(url).map(drop)
+    }
+
+    /// Tells whether `url` names a folder in the file system that this process cannot find.
+    pub fn is_absent_folder(url: &str) -> bool {
+        matches!(StorageUrl::parse(url), Ok(StorageUrl::Folder(path)) if !Path::new(path).is_dir())
     }
 
     /// Tells whether `url` is the folder `outer` or lies in it, however both are spelled.

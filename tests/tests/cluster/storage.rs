@@ -264,3 +264,20 @@ async fn job_leaves_a_task_manager_without_the_output_mount() -> Result<()> {
     assert!(counting::check(&cluster.path("checkpoints/out"), 1)? > 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn stop_from_a_machine_without_the_mount_leaves_the_job_running() -> Result<()> {
+    if !is_root_or_skip() {
+        return Ok(());
+    }
+    let cluster = TestCluster::start(1, 1, 1, &[]).await?;
+    let job = start_counting(&cluster, "1").await?;
+    cluster.until_job(job, "a checkpoint completes", |job| job.checkpoints_completed > 0).await?;
+    let mut stop = Command::new("unshare");
+    stop.args(["--mount", "sh", "-c", "mount -t tmpfs tmpfs \"$0\" && exec \"$@\""]).arg(cluster.path("shared"));
+    stop.arg(Path::new(JOB).with_file_name("tidemill")).args(["stop", "counting", "--coordinators"]);
+    let error = String::from_utf8(stop.arg(cluster.processes.addresses().join(",")).output()?.stderr)?;
+    assert!(error.contains("this machine sees a different folder"), "{error}");
+    assert!(!cluster.client().get_job(job).await?.status.is_terminal());
+    Ok(())
+}
