@@ -7,6 +7,10 @@ x-container: &container
   pull_policy: never
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
+  # By default, Docker never rotates a log.
+  logging:
+    driver: json-file
+    options: { max-size: 20m, max-file: "5" }
 
 x-health: &health
   interval: 5s

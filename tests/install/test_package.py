@@ -119,6 +119,10 @@ class ComposeFile(unittest.TestCase):
         hosts = {port.get("host_ip") for service in self.services.values() for port in service.get("ports", [])}
         self.assertEqual(hosts, {"127.0.0.1"})
 
+    def test_each_containers_log_is_bounded(self) -> None:
+        for service in self.services.values():
+            self.assertEqual(service["logging"]["options"].keys(), {"max-size", "max-file"})
+
     def test_workers_mount_no_keys_of_coordinators_or_clients(self) -> None:
         for name in ["w1", "w2"]:
             volumes = {mount["source"] for mount in self.services[name]["volumes"] if mount["type"] == "volume"}

@@ -70,7 +70,7 @@ taskmanager:
   topologySpreadConstraints: []
   priorityClassName: ""
 
-# A ReadWriteMany volume at /shared on all servers, and the default place of checkpoints and savepoints.
+# A ReadWriteMany volume at /shared on all servers, for savepoints, and by default a checkpoint of each job every 10 s.
 # Give a size for a new claim, or the name of your own claim.
 shared:
   size: ""

@@ -54,6 +54,7 @@ class Manifests(unittest.TestCase):
             self.assertFalse(pod["enableServiceLinks"] or pod["automountServiceAccountToken"])
             for key in options(pod):
                 self.assertTrue(f"| `{key}` |" in (ROOT / "docs/configuration.md").read_text(), key)
+        self.assertEqual(options(pods["taskmanager"])["security.trust-own-user"], "false")
         self.assertIn("violates PodSecurity", refusal("kubectl create sa default; kubectl run plain --image=tidemill"))
 
     def test_values_reach_the_pods_unchanged(self) -> None:
@@ -98,6 +99,7 @@ class Manifests(unittest.TestCase):
         pods = admitted_pods()
         self.assertEqual({pod["containers"][0]["image"] for pod in pods.values()}, {"tidemill:next"})
         self.assertEqual(options(pods["taskmanager"])["heartbeat.timeout"], "9s")
+        self.assertEqual(options(pods["coordinator"])["execution.checkpointing.interval"], "10 s")
         for change in ("coordinator.replicas=1", "coordinator.replicas=5", "clusterDomain=other"):
             self.assertIn("could lose their quorum", refusal(f"helm upgrade tidemill {CHART} --set {change}"))
         shell("helm uninstall tidemill")

@@ -53,6 +53,7 @@ class Operation(ReleaseTest):
             self.scale_coordinators,
             self.kill_all_pods,
             self.reinstall,
+            self.deploy_new_version,
             self.check_output,
             self.uninstall,
         ):
@@ -238,6 +239,12 @@ class Operation(ReleaseTest):
         self.assertEqual(secret("tidemill-admin"), self.admin)
         log_in(self.admin["admin.token"])
         self.assertEqual(voters(), members)
+        self.progress()
+
+    def deploy_new_version(self) -> None:
+        shell(blocks(PAGE, "Deploy a new version")[0].replace("stop orders", "stop counting"))
+        shell("kubectl wait --for=condition=Complete --timeout=5m job/orders-2")
+        [self.job] = [job["id"] for job in ask("list --active")["jobs"]]
         self.progress()
 
     def check_output(self) -> None:

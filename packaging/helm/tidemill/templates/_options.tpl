@@ -29,7 +29,10 @@ Unlike a ConfigMap, arguments belong to one revision of a pod. A wrong option th
 {{- if and (eq $role "coordinator") (or $values.shared.size $values.shared.existingClaim) -}}
 {{- $_ := set $options "execution.checkpointing.dir" "/shared/checkpoints" -}}
 {{- $_ := set $options "execution.checkpointing.savepoint-dir" "/shared/savepoints" -}}
+{{- $_ := set $options "execution.checkpointing.interval" "10 s" -}}
 {{- end -}}
+{{- /* Jobs run as the task manager's user. */ -}}
+{{- if eq $role "taskmanager" }}{{ $_ := set $options "security.trust-own-user" false }}{{ end -}}
 {{- range list $values.options (get $values $role).options -}}
 {{- range $key, $value := . -}}
 {{- if or (hasKey $fixed.coordinator $key) (hasKey $fixed.taskmanager $key) (hasSuffix ".port" $key) -}}

@@ -6,6 +6,8 @@ kind: PodDisruptionBudget
 {{ include "tidemill.metadata" (list $ . (print "-" .)) }}
 spec:
   maxUnavailable: 1
+  # Otherwise two unready pods would block the drain of their nodes.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {{- include "tidemill.selector" (list $ .) | nindent 6 }}
 {{- end }}
