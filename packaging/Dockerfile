@@ -9,7 +9,7 @@ RUN --mount=type=bind,target=/mnt \
     apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates curl tini \
         systemd-standalone-sysusers systemd-standalone-tmpfiles /mnt/tidemill_*.deb \
-    && rm -rf /var/lib/apt/lists/* /var/lib/tidemill /etc/tidemill/* \
+    && rm -rf /var/lib/apt/lists/* /var/lib/tidemill-* /etc/tidemill/* \
     && groupadd --gid 9999 tidemill \
     && useradd --uid 9999 --gid 9999 --no-log-init --home-dir /var/lib/tidemill tidemill \
     && install -d -o 9999 -g 9999 /var/lib/tidemill /srv/tidemill /etc/tidemill/keys

@@ -53,8 +53,9 @@ stage_files() {
   put "$tree/usr/lib/sysusers.d/tidemill.conf" <packaging/systemd/sysusers.conf
   put "$tree/usr/lib/tmpfiles.d/tidemill.conf" <packaging/systemd/tmpfiles.conf
   put "$tree/etc/needrestart/conf.d/tidemill.conf" <packaging/systemd/needrestart.conf
-  put "$tree/etc/tidemill/tidemill.toml" <packaging/tidemill.toml
-  install -D -m 644 -t "$doc" docs/{configuration,install,operating,security,users}.md
+  put "$share/tidemill/tidemill.toml" <packaging/tidemill.toml
+  install -D -m 644 -t "$doc" docs/*.md
+  install -D -m 644 -t "$doc/connectors" docs/connectors/*.md
   gzip -9n <CHANGELOG.md >"$doc/NEWS.gz"
 }
 
@@ -62,7 +63,7 @@ build_archive() {
   local name=tidemill-$version
   local folder=$scratch/$name
   cp -al "$tree" "$folder"
-  sed -i 's|/usr/|/usr/local/|' "$folder"/usr/lib/systemd/system/* "$folder/etc/tidemill/tidemill.toml"
+  sed -i 's|/usr/|/usr/local/|' "$folder"/usr/{lib/systemd/system,lib/tmpfiles.d,share/tidemill}/*
   mv "$folder"/usr/share/zsh/{vendor-completions,site-functions}
   install -m 644 LICENSE "$folder/usr/share/doc/tidemill"
   install packaging/archive/install.sh packaging/debian/postinst "$folder"
@@ -71,7 +72,7 @@ build_archive() {
 }
 
 build_package() (
-  install -D -t "$tree/DEBIAN" packaging/debian/{postinst,prerm,postrm}
+  install -D -t "$tree/DEBIAN" packaging/debian/{preinst,postinst,prerm,postrm}
   put "$doc/copyright" <packaging/debian/copyright
   put "$share/lintian/overrides/tidemill" <packaging/debian/lintian-overrides
   cp packaging/debian/control "$scratch/debian"

@@ -47,6 +47,7 @@ class Machines(Walkthrough):
                 self.restart_machines,
                 self.reboot,
                 self.kill_servers,
+                self.deploy_new_version,
                 self.end_job,
                 self.remove,
             ]:
@@ -87,7 +88,10 @@ class Machines(Walkthrough):
 
     def install(self) -> None:
         for machine in MACHINES:
+            on(machine, "install -d -m 700 -o bin /var/lib/tidemill")
             install_on(machine)
+            # A server that was installed by hand keeps its folder.
+            self.assertEqual(on(machine, "find /var/lib/tidemill -printf '%u %m'"), "bin 700")
             self.assertEqual(unit_values(machine, "ActiveState"), ["inactive"] * 2)
             self.assertEqual(unit_values(machine, "UnitFileState"), ["disabled"] * 2)
             on(machine, *manual("Share a folder"))
@@ -97,6 +101,8 @@ class Machines(Walkthrough):
         self.assertEqual(len({on(machine, "id -u tidemill-job") for machine in MACHINES}), 3)
         with self.assertRaisesRegex(AssertionError, "would hide the package"):
             on("m2", manual("Install the programs")[1])
+        with self.assertRaisesRegex(AssertionError, "would hide the package's file"):
+            on("m3", manual("Install the programs")[0])
 
     def start_cluster(self) -> None:
         hand_out_keys, start, form = manual("Start the cluster")
@@ -123,19 +129,20 @@ class Machines(Walkthrough):
             for path in [
                 "/etc/tidemill/keys/taskmanager.join",
                 "/etc/tidemill/environment",
-                "/var/lib/tidemill/coordinator/cluster.key",
-                "/var/lib/tidemill/taskmanager/credentials",
+                "/var/lib/tidemill-coordinator/cluster.key",
+                "/var/lib/tidemill-taskmanager/credentials",
             ]:
                 on(machine, f"test -s {path} && {as_job} test ! -r {path}")
             with self.assertRaisesRegex(AssertionError, "access denied"):
                 on(machine, f"{as_job} tidemill list")
 
     def upgrade(self) -> None:
-        """Installs a higher version of the same files."""
+        """Installs a higher version, in which only the template of the options differs."""
         tree = self.folder / "next"
         [package] = self.folder.glob("*.deb")
         run("dpkg-deb", "--raw-extract", package, tree)
         run("sed", "-i", "/^Version:/s/$/+next/", tree / "DEBIAN/control")
+        run("sed", "-i", "1i# A new comment.", tree / "usr/share/tidemill/tidemill.toml")
         run("dpkg-deb", "-Znone", "--build", tree, package)
         state = f"systemctl show --property=InvocationID,ActiveState {UNITS}; cat /etc/tidemill/{{*.toml,environment}}"
         for machine in MACHINES:
@@ -188,17 +195,27 @@ class Machines(Walkthrough):
         self.await_checkpoint()
         self.await_task_managers(3)
 
+    def deploy_new_version(self) -> None:
+        stop, start = manual("Deploy a new version")
+        on("m1", stop)
+        # A reboot now must neither start the stopped job nor fail.
+        on("m1", "systemctl restart my-job")
+        on("m1", start)
+        self.await_checkpoint()
+        on("m1", "rm -r /srv/tidemill/savepoint-1; systemctl restart my-job")
+
     def end_job(self) -> None:
         checkpoints = self.folder / "shared/checkpoints"
-        self.assertTrue(any(checkpoints.glob("*/[0-9]*/*")))
+        checkpoints /= json.loads(self.tidemill("status counting --json"))["id"]
+        self.assertTrue(any(checkpoints.glob("[0-9]*/*")))
         self.check_exactly_once(self.folder / "shared/my-job")
-        until("the leader has deleted the checkpoints", lambda: not any(checkpoints.glob("*/[0-9]*/*")))
+        until("the leader has deleted the checkpoints", lambda: not any(checkpoints.glob("[0-9]*/*")))
         on("m1", "systemctl restart my-job")
         jobs = json.loads(self.tidemill("list --json"))["jobs"]
-        self.assertEqual([job["status"] for job in jobs if job["name"] == "counting"], ["FINISHED"])
+        self.assertCountEqual([job["status"] for job in jobs if job["name"] == "counting"], ["CANCELED", "FINISHED"])
 
     def remove(self) -> None:
         on("m2", *manual("Remove"))
         self.assertNotIn("tidemill", on("m2", "ps -eo user:30"))
-        self.assertEqual(on("m2", "find /etc /usr -name '*tidemill*'"), "")
-        self.assertEqual(on("m2", "stat -c %U /var/lib/tidemill/coordinator/cluster.key"), "tidemill-coordinator\n")
+        self.assertEqual(on("m2", "find /etc /usr -name '*tidemill*' ! -name '*.service.d'"), "")
+        self.assertEqual(on("m2", "stat -c %U /var/lib/tidemill-coordinator/cluster.key"), "tidemill-coordinator\n")

@@ -13,7 +13,7 @@ from support import ROOT, blocks, programs, run, until
 VERSION = run(programs() / "tidemill", "--version").split()[1]
 SERVERS = ["tidemill-coordinator", "tidemill-taskmanager"]
 PROGRAMS = ["tidemill", "tidemill-jepsen", *SERVERS]
-CONFIGURATION = ["etc/needrestart/conf.d/tidemill.conf", "etc/tidemill/tidemill.toml"]
+CONFIGURATION = ["etc/needrestart/conf.d/tidemill.conf"]
 COMMON_FILES = {
     *CONFIGURATION,
     *(f"usr/bin/{program}" for program in PROGRAMS),
@@ -24,6 +24,7 @@ COMMON_FILES = {
     "usr/lib/tmpfiles.d/tidemill.conf",
     "usr/share/bash-completion/completions/tidemill",
     "usr/share/doc/tidemill/configuration.md",
+    "usr/share/tidemill/tidemill.toml",
     "usr/share/fish/vendor_completions.d/tidemill.fish",
 }
 
@@ -84,7 +85,7 @@ class Package(unittest.TestCase):
             return
         keys = self.scratch / "keys"
         run(self.package / "usr/bin/tidemill", "security", "prepare", keys, "--coordinators", "127.0.0.1:6123")
-        for options in [self.package / "etc/tidemill/tidemill.toml", ROOT / "packaging/compose/tidemill.toml"]:
+        for options in [self.package / "usr/share/tidemill/tidemill.toml", ROOT / "packaging/compose/tidemill.toml"]:
             self.start("coordinator", 8081, options, f"-Dsecurity.join-file={keys}")
             self.start("taskmanager", 8082, options, f"-Dsecurity.join-file={keys}", "-Dtaskmanager.executor.user=bin")
 
