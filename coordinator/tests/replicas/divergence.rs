@@ -81,6 +81,6 @@ async fn a_replica_whose_state_is_not_that_of_the_majority_stops() {
     // The checksum of an index is computed once.
     cluster.submit().await;
     let said = cluster.alarms(differs).await;
-    assert!(said.contains("a majority") && said.contains("tidemill cluster replace"), "{said}");
+    assert!(said.contains("differs from the majority") && said.contains("tidemill cluster replace"), "{said}");
     cluster.submit().await;
 }

@@ -113,7 +113,7 @@ fn a_closed_terminal_does_not_end_a_coordinator() {
 #[test]
 fn wrong_settings_are_refused_with_the_reason() {
     let dir = tempfile::tempdir().expect("a temporary folder");
-    let exposed = output(command(dir.path()).args(["-D", "coordinator.bind-host=0.0.0.0"]));
+    let exposed = output(command(dir.path()).args(["-D", "coordinator.host=0.0.0.0"]));
     assert_eq!(exposed.status.code(), Some(1));
     let reason = String::from_utf8_lossy(&exposed.stderr).into_owned();
     assert!(reason.contains("set coordinator.host"), "{reason}");

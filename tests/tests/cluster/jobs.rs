@@ -154,7 +154,7 @@ async fn a_data_directory_serves_one_process_and_one_cluster() -> Result<()> {
 }
 
 #[tokio::test]
-async fn servers_refuse_unknown_keys_bad_values_and_open_ports() -> Result<()> {
+async fn servers_refuse_unknown_keys_bad_values_and_wildcard_hosts() -> Result<()> {
     let programs = tidemill::cli::local_cluster::Programs::find()?;
     let dir = tempfile::tempdir()?;
     for (program, prefix) in [(&programs.coordinator, "coordinator"), (&programs.task_manager, "taskmanager")] {
@@ -174,7 +174,7 @@ async fn servers_refuse_unknown_keys_bad_values_and_open_ports() -> Result<()> {
         assert!(unknown.contains("heartbeat.intervall") && unknown.contains("heartbeat.interval"), "{unknown}");
         let bad = refuse(&format!("{prefix}.http.port=many"))?;
         assert!(bad.contains("http.port") && bad.contains("many"), "{bad}");
-        let open = refuse(&format!("{prefix}.bind-host=0.0.0.0"))?;
+        let open = refuse(&format!("{prefix}.host=0.0.0.0"))?;
         assert!(open.contains(&format!("set {prefix}.host")), "{open}");
     }
     Ok(())

@@ -158,7 +158,7 @@ fn unfinished(path: &str, text: &str) -> Vec<String> {
 /// Returns the lines of a file's test code, with their numbers.
 fn test_lines<'a>(path: &str, text: &'a str) -> impl Iterator<Item = (usize, &'a str)> + use<'a> {
     let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
-    let start = if is_test { 0 } else { text.find("#[cfg(test)]\nmod ").unwrap_or(text.len()) };
+    let start = if is_test { 0 } else { text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len()) };
     (text[..start].matches('\n').count() + 1..).zip(text[start..].lines())
 }
 

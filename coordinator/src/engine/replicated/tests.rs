@@ -380,7 +380,7 @@ fn idempotency_key_admits_one_job_and_uses_format_version_5() {
     assert_eq!(log.state.jobs.len(), 1);
     assert_eq!(codec::encode_entry(&submit(5, 1), Some(&submit(5, 1)))[..2], [5, 24]);
     let bytes = codec::encode_state(&log.state);
-    expect![""].assert_eq(&format!("{} {:016x}", bytes[0], codec::checksum(&log.state)));
+    expect!["5 1046f3d434829cbf"].assert_eq(&format!("{} {:016x}", bytes[0], codec::checksum(&log.state)));
     assert_eq!(codec::decode_state("state", &bytes).expect("decodes"), log.state);
 }
 
@@ -389,6 +389,6 @@ fn decoding_damaged_bytes_fails_and_names_the_value() {
     let bytes = codec::encode(&Log::led().state);
     let error = |bytes: &[u8]| codec::decode::<ClusterState>("snapshot", bytes).expect_err("damaged").to_string();
     assert!(error(&[]).starts_with("cannot decode snapshot: the value is empty"));
-    assert!(error(&[9, 0]).contains("format version 9 is newer than 4"));
+    assert!(error(&[9, 0]).contains("format version 9 is newer than 5"));
     assert!(error(&bytes[..bytes.len() - 1]).starts_with("cannot decode snapshot: "));
 }

@@ -219,7 +219,7 @@ mod tests {
         let refusal =
             |files: FileSplits| files.enumerator(1, seen.first().cloned(), manner).err().map(|it| it.to_string());
         assert_eq!(refusal(FileSplits::once("old".into())), None);
-        assert!(refusal(FileSplits::once("new".into())).unwrap().contains(r#"read ["new"]: the snapshot's positions"#));
+        assert!(refusal(FileSplits::once("new".into())).unwrap().contains(r#"read ["new"]: the snapshot is from"#));
         assert!(refusal(FileSplits { watch: Some(Duration::ZERO), ..FileSplits::once("old".into()) }).is_some());
     }
 

@@ -156,7 +156,10 @@ async fn worker_certificate_has_limited_rights_and_can_be_revoked() -> Result<()
     assert_eq!(leave.await?, Code::PermissionDenied, "a worker drains only itself");
     assert!(worker.enroll(&site, "w1", &[]).await.is_err());
     let posing = CallerCredentials::user(&site.token("admin")?).exchange("c1", &site.address("w1", "http"), b"").await;
-    assert!(posing.is_err_and(|error| error.to_string().contains("is taskmanager:w1")), "a client sends it no token");
+    assert!(
+        posing.is_err_and(|error| error.to_string().contains("belongs to taskmanager:w1")),
+        "a client sends it no token"
+    );
 
     assert!(records_answer(&site, &worker).await?.contains("protocol version 99"));
     site.run("admin", "security revoke w9")?;

@@ -11,7 +11,7 @@ use super::site::{REMOTE, TestDeployment, succeeded};
 
 #[tokio::test]
 async fn idempotency_key_outlives_the_job_history() -> Result<()> {
-    let options = [REMOTE, "-Dcoordinator.history.size=1", "-Dcoordinator.raft.snapshot-every=5"];
+    let options = [REMOTE, "-Dcoordinator.history.size=1", "-Dcoordinator.raft.snapshot-every=10"];
     let mut site = TestDeployment::secured(1, 1, &options[1..]).await?;
     let endless = "run -d --key a JOB -- sequence 100000 10 out";
     let racing = [(); 2].map(|()| site.command("admin", endless).stdout(Stdio::piped()).spawn());

@@ -43,7 +43,11 @@ async fn job_survives_upgrade_from_first_release_and_enabling_tls() -> Result<()
     site.start("c3", &["--insecure"]).await?;
     site.until_checkpoint(job).await?;
     site.change_members("admin", "cluster transfer-leader c1").await?;
-    site.refused("admin", &format!("cluster secure --coordinators {}", site.address("c1", "client")), "from c3")?;
+    site.refused(
+        "admin",
+        &format!("cluster secure --coordinators {}", site.address("c1", "client")),
+        "older release (c3)",
+    )?;
     site.programs = new;
     site.start("c3", &OPEN).await?;
 

@@ -233,7 +233,7 @@ mod tests {
         let semicolons = CsvStyle { delimiter: ';', ..PLAIN };
         assert_eq!(file(semicolons, &[("a,b".to_owned(), "c;d".to_owned())]).unwrap(), "a,b;\"c;d\"\n");
         let error = file(CsvStyle { delimiter: '"', ..PLAIN }, &[1u8]).unwrap_err();
-        assert!(error.contains("choose another delimiter"), "{error}");
+        assert!(error.contains("cannot be a CSV delimiter"), "{error}");
     }
 
     #[test]
