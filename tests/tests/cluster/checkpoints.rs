@@ -204,7 +204,13 @@ fn counts_by_key(lines: &[String]) -> BTreeMap<&str, Vec<usize>> {
 async fn killed_at_any_moment(parallelism: u32, settings: &[&str], (kills, restores): (usize, usize)) -> Result<()> {
     let mut killer = KillTestCluster::start(200_000).await?;
     let submitted = killer.orders.submit("out", parallelism, settings).await?;
-    let restored = killer.kill_again_and_again(submitted.job, kills).await?;
+    let mut restored = killer.kill_again_and_again(submitted.job, kills).await?;
+    // On a slow machine, a checkpoint may complete before the leader notices a kill. Two kills then share a restore.
+    for _ in 0..kills {
+        if restored.len() < restores {
+            restored.extend(killer.kill_again_and_again(submitted.job, 2).await?);
+        }
+    }
     killer.orders.release()?;
     killer.orders.check_result(submitted, "out").await?;
     ensure!(restored.len() >= restores, "only {} restores", restored.len());

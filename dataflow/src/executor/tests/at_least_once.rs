@@ -10,7 +10,7 @@ use tidemill_model::id::CheckpointId;
 use tidemill_model::job::RuntimeMode;
 use tidemill_test_servers::until;
 
-use super::checkpoints::{command, finish};
+use super::checkpoints::{command, finish, once_all_have_opened};
 use super::*;
 
 /// Total records. One subtask emits the even numbers, the other the odd numbers.
@@ -121,7 +121,7 @@ fn at_least_once_may_duplicate_but_loses_nothing() {
         let (executor, events) = executor(flow);
         let mut executor = executor.with_checkpoints(Some(&settings));
         executor.deploy(&deployment);
-        (executor, events, deployment)
+        (executor, once_all_have_opened(events, &deployment), deployment)
     };
     let checkpoint = CheckpointId(1);
     let states = {

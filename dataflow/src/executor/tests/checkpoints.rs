@@ -18,6 +18,7 @@ use crate::files::source::{FileSplits, TextSource};
 use crate::flow::add_source;
 use crate::known_bug;
 use crate::source::NoTimes;
+use crate::support::spawn::{TaskKind, spawn};
 
 const PARALLELISM: u32 = 2;
 
@@ -123,7 +124,7 @@ impl Job {
         let state = self.folder.path().join("state");
         let mut executor = executor.with_checkpoints(Some(&settings)).with_state(self.backend, &state, 1 << 20);
         executor.deploy(&deployment);
-        (executor, events, deployment)
+        (executor, once_all_have_opened(events, &deployment), deployment)
     }
 
     fn restarts(&self) -> u32 {
@@ -140,6 +141,26 @@ impl Job {
         lines.sort();
         lines
     }
+}
+
+/// Waits as the leader does before it triggers a checkpoint. Returns a receiver that still has all events.
+pub(super) fn once_all_have_opened(
+    events: Receiver<ExecutorEvent>,
+    deployment: &JobDeployment,
+) -> Receiver<ExecutorEvent> {
+    let (sender, all_events) = bounded(1000);
+    let mut opening = deployment.start.clone();
+    while !opening.is_empty() {
+        let event = events.recv().unwrap();
+        if let ExecutorEvent::Attempt { report, .. } = &event
+            && (report.state == ExecutionState::Running || report.state.is_terminal())
+        {
+            opening.retain(|attempt| *attempt != report.attempt);
+        }
+        sender.send(event).unwrap();
+    }
+    spawn(TaskKind::Subtask, "events", move || drop(events.iter().try_for_each(|event| sender.send(event)))).unwrap();
+    all_events
 }
 
 pub(super) fn command(action: CheckpointAction, id: u64, deployment: &JobDeployment) -> CheckpointCommand {
