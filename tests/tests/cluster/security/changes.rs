@@ -146,3 +146,17 @@ async fn coordinator_keeps_answering_while_its_key_file_hangs() -> Result<()> {
     site.kill(follower);
     Ok(())
 }
+
+#[test]
+fn repeated_prepare_keeps_the_tokens_after_the_keyring_is_deleted() -> Result<()> {
+    let site = TestDeployment::new()?;
+    site.run("admin", "security prepare keys")?;
+    let token = site.text("keys/admin.token");
+    fs::remove_file(site.path("keys/coordinator.join"))?;
+    site.run("admin", "security prepare keys")?;
+    assert!(site.text("keys/admin.token") == token && !site.path("keys/coordinator.join").exists());
+    site.write("keys/.incomplete", "")?;
+    site.run("admin", "security prepare keys")?;
+    assert!(site.text("keys/admin.token") != token && site.path("keys/coordinator.join").exists());
+    Ok(())
+}
