@@ -22,14 +22,15 @@ use crate::job_client::{self, JobClient, JobDetails, MemberStatus, NodeStatus, T
 
 const POLL: Duration = Duration::from_millis(500);
 
-/// A follower counts towards the quorum within these limits.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+
+/// A process that has been silent for longer does not count as remaining.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A coordinator may stop if the other voters form a quorum: they have caught up, reach each other, and their disks \
-work. A task manager may stop if it is empty. With taskmanager.drain-timeout, it may also stop if its jobs have a \
+A coordinator may stop if the other voters form a quorum that has caught up, is connected, and has working \
+disks. A task manager may stop if it is empty. With taskmanager.drain-timeout, it may also stop if its jobs have a \
 checkpoint and free slots elsewhere.
 
 Exit code 0 means yes, 1 no, and 3 that the cluster has no leader. The answer reserves nothing: stop one process at a time.
@@ -148,8 +149,8 @@ fn unregistered_host(roster: &ClusterProcesses, job: &JobDetails) -> Option<Stri
 
 /// Counts the free slots of the task managers that take new work, and can run all of `jobs`.
 fn usable_slots(roster: &ClusterProcesses, workers: &[&TaskManagerStatus], jobs: &[JobId]) -> u32 {
-    let usable =
-        workers.iter().filter(|worker| !worker.draining && jobs.iter().all(|job| roster.can_run(worker, *job)));
+    let available = workers.iter().filter(|worker| !worker.draining && worker.heartbeat_age < SILENCE_MAX);
+    let usable = available.filter(|worker| jobs.iter().all(|job| roster.can_run(worker, *job)));
     usable.map(|worker| worker.free_slots).sum()
 }
 

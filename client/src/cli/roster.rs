@@ -16,7 +16,7 @@ impl ClusterProcesses {
     pub(super) async fn read(client: &JobClient) -> Result<Self, Error> {
         let status = client.leader_status().await?;
         let (members, processes) = tokio::join!(client.members_of(&status), client.processes(&status));
-        Ok(Self { members, task_managers: status.task_managers, processes })
+        Ok(Self { members, task_managers: status.task_managers, processes: processes? })
     }
 
     /// Returns `None` if the coordinator does not answer.

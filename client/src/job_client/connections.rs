@@ -184,6 +184,11 @@ pub(crate) fn judge(audience: CallRouting, coordinator: &str, status: &tonic::St
     }
 }
 
+/// Tells whether a server of an earlier release lacks the called method. A secured server denies such a call.
+pub(super) fn is_unknown_call(status: &tonic::Status) -> bool {
+    status.code() == tonic::Code::Unimplemented || status.message().contains("this needs another member's certificate")
+}
+
 fn judge_transport(coordinator: &str, status: &tonic::Status) -> CallFailureKind {
     let message = status.message().to_owned();
     match status.code() {

@@ -62,19 +62,40 @@ impl JobClient {
         join_all(members).await
     }
 
-    /// Asks the leader, or else another member, for the running processes. `None`: all run an earlier release.
+    /// Asks the leader for the running processes. Under a leader of an earlier release, asks the other members, which
+    /// know no task manager. `None`: all run an earlier release.
     #[cfg(feature = "cli")]
-    pub(crate) async fn processes(&self, status: &ClusterStatus) -> Option<pb::ListProcessesResponse> {
-        let forwarded = self.forwarded.load(std::sync::atomic::Ordering::Relaxed);
-        let members = status.leader().into_iter().chain(&status.nodes).map(|node| node.client_address.clone());
-        let call = |mut stub: CoordinatorStub| async move { stub.list_processes(pb::ListProcessesRequest {}).await };
-        for address in if forwarded { self.coordinators.clone() } else { members.collect() } {
-            let answer = self.try_one(CallRouting::Leader, (&address, forwarded), Some(super::ANSWER_TIMEOUT), &call);
-            if let Ok(answer) = answer.await {
-                return Some(answer.into_inner());
+    pub(crate) async fn processes(&self, status: &ClusterStatus) -> Result<Option<pb::ListProcessesResponse>, Error> {
+        let call = |mut stub: CoordinatorStub| async move {
+            match stub.list_processes(pb::ListProcessesRequest {}).await {
+                Err(status) if super::is_unknown_call(&status) => Ok(None),
+                answer => answer.map(|answer| Some(answer.into_inner())),
+            }
+        };
+        // The leader itself waits for silent members.
+        let limit = 3 * super::ANSWER_TIMEOUT;
+        let ask = async |target| self.try_one(CallRouting::Leader, target, Some(limit), &call).await;
+        // A given address may lead to any coordinator, which then passes the call on.
+        let is_direct = !self.forwarded.load(std::sync::atomic::Ordering::Relaxed);
+        let leader = status.leader().filter(|_| is_direct).map(|leader| (leader.client_address.as_str(), false));
+        let mut has_earlier_release = false;
+        for target in leader.into_iter().chain(self.coordinators.iter().map(|address| (address.as_str(), true))) {
+            match ask(target).await {
+                Ok(Some(processes)) => return Ok(Some(processes)),
+                Ok(None) => has_earlier_release = true,
+                Err(_) => {}
             }
         }
-        None
+        if !has_earlier_release {
+            let last = "the leader did not list the cluster's processes".to_owned();
+            return Err(Error::AllUnreachable { coordinators: self.coordinators.clone(), last });
+        }
+        for node in &status.nodes {
+            if let Ok(Some(processes)) = ask((node.client_address.as_str(), false)).await {
+                return Ok(Some(processes));
+            }
+        }
+        Ok(None)
     }
 
     /// Adds the waiting coordinator at `raft_address` as a voter. Returns when it has the log and every blob.

@@ -41,7 +41,7 @@ use tidemill_proto::{convert, pb};
 pub use tidemill_security::Token;
 
 pub use self::backup::BackupSummary;
-use self::connections::{CallFailureKind, CallOptions, Connections, CoordinatorStub, judge};
+use self::connections::{CallFailureKind, CallOptions, Connections, CoordinatorStub, is_unknown_call, judge};
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
 use self::leader_search::{CallRouting, LeaderSearch, RetryableFailure, SearchStep};
@@ -158,7 +158,8 @@ impl JobClient {
         };
         let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
-            async move { stub.submit_keyed_job(request).await }
+            let explain = |status| if is_unknown_call(&status) { tonic::Status::unimplemented("") } else { status };
+            async move { stub.submit_keyed_job(request).await.map_err(explain) }
         };
         let answer = self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
         let job = convert::job_id(&answer.job_id, "SubmitKeyedJobResponse.job_id");

@@ -55,3 +55,5 @@ class Setup(ReleaseTest):
             run("tidemill", "login", "--coordinators", f"{address}:6123", stdin=token)
             self.assertIn("admin", shell("tidemill user list"))
             self.assertEqual(len(ask("taskmanager list")["task_managers"]), 2)
+            releases = [worker["release"] for worker in ask("cluster members")["task_managers"]]
+            self.assertEqual(releases, [shell("tidemill --version").split()[1]] * 2)

@@ -6,8 +6,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tidemill_model::id::NodeId;
+use tidemill_proto::pb;
 use tokio::sync::watch;
 
+use super::identify;
 use super::leadership::ReplicaFailure;
 use super::raft_log::RaftLog;
 use crate::runtime::spawn::spawn;
@@ -78,8 +80,14 @@ impl RaftLog {
         self.stop_alarm().into_iter().chain(difference).chain(withheld).chain(refusals).chain(concerns).collect()
     }
 
+    /// Tells whether a quorum could rely on this replica.
+    pub(crate) async fn member_health(&self) -> pb::MemberHealth {
+        let unreachable = identify::unreachable(self.members().into_values().collect(), self.channels()).await;
+        pb::MemberHealth { unreachable, impairment: self.impairment(), host_name: tidemill_startup::host_name() }
+    }
+
     /// Returns a problem because of which this replica does not vote or store entries, or may soon stop to.
-    pub(super) fn impairment(&self) -> Option<String> {
+    fn impairment(&self) -> Option<String> {
         let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let disk = [HealthAlarm::Stall, HealthAlarm::Room].iter().find_map(|alarm| concerns.get(alarm).cloned());
         self.stop_alarm().or(self.withheld()).or(disk)

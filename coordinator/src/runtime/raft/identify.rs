@@ -8,7 +8,6 @@ use tidemill_proto::pb::raft_client::RaftClient;
 use tidemill_security::ChannelPool;
 
 use super::member::Member;
-use super::raft_log::RaftLog;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -27,14 +26,10 @@ pub(crate) async fn survey_all(members: impl IntoIterator<Item = Member>, channe
     ask_all(members, channels, pb::IdentifyRequest { with_health: true }, ANSWER_TIMEOUT).await
 }
 
-impl RaftLog {
-    /// Tells whether a quorum could rely on this replica. Followers otherwise never call each other.
-    pub(crate) async fn member_health(&self) -> pb::MemberHealth {
-        let members: Vec<Member> = self.members().into_values().collect();
-        let answers = ask_all(members, self.channels(), pb::IdentifyRequest::default(), PEER_TIMEOUT).await;
-        let unreachable = answers.into_iter().filter(|(_, answer)| answer.is_none()).map(|(name, _)| name).collect();
-        pb::MemberHealth { unreachable, impairment: self.impairment(), host_name: tidemill_startup::host_name() }
-    }
+/// Returns the names of the members that do not answer. Followers otherwise never call each other.
+pub(super) async fn unreachable(members: Vec<Member>, channels: &ChannelPool) -> Vec<String> {
+    let answers = ask_all(members, channels, pb::IdentifyRequest::default(), PEER_TIMEOUT).await;
+    answers.into_iter().filter(|(_, answer)| answer.is_none()).map(|(name, _)| name).collect()
 }
 
 async fn ask_all(

@@ -101,9 +101,9 @@ impl WriterState {
         let found = found.map_or("no mark".to_owned(), |mark| format!("mark {mark}"));
         let destination = self.destination.as_deref().unwrap_or("the destination");
         Err(permanent(format!(
-            "cannot resume writer {writer}: it had committed transaction mark {written}, but {destination} has \
-             {found}; the marks were deleted, or the destination was replaced or set back and lacks records; restore \
-             its newest data, or to accept the loss, {WITHOUT_STATE}"
+            "cannot resume writer {writer}: its last committed transaction has mark {written}, but {destination} \
+             has {found}; the marks were deleted, or the destination was replaced or set back and lacks records; \
+             restore its newest data, or to accept the loss, {WITHOUT_STATE}"
         )))
     }
 }
