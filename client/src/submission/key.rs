@@ -1,7 +1,7 @@
 //! Submits a job under `client.job-key`, so that a repeated command starts no second copy.
 
 use sha2::{Digest, Sha256};
-use tidemill_model::job::{JobSpec, Program};
+use tidemill_model::job::{DEPLOYMENT_VARIABLE, JobSpec, Program};
 
 use super::{AcceptedJob, Error, unanswered};
 use crate::arguments::Arguments;
@@ -17,8 +17,9 @@ pub(super) async fn submit(
     is_detached: bool,
     checked: Result<(), Error>,
 ) -> Result<AcceptedJob, Error> {
-    let (key, digest) = identify(spec, key);
-    let answer = client.submit_keyed_job(checked.is_ok().then_some(spec), &key, digest).await;
+    let mut spec = spec.clone();
+    let (key, digest) = identify(&mut spec, key);
+    let answer = client.submit_keyed_job(checked.is_ok().then_some(&spec), &key, digest).await;
     let (job, ended) = match (answer, checked) {
         (Ok(answer), _) => answer,
         (Err(job_client::Error::NotFound(_)), Err(invalid)) => return Err(invalid),
@@ -30,7 +31,7 @@ pub(super) async fn submit(
     }
     let refuse = |state: &str| {
         let reason = format!("cannot submit job: the key {key:?} belongs to job {job}, {state}");
-        let remedy = "use a new key, with --from-savepoint to continue that job's output instead of repeating it";
+        let remedy = "use a new key, and --from-savepoint with that job's own savepoint or newest checkpoint";
         Err(job_client::Error::Refused(format!("{reason}; {remedy}")).into())
     };
     match ended.as_deref() {
@@ -49,15 +50,18 @@ pub(super) async fn submit(
 }
 
 /// Returns the key of this `execute` call, and a digest of the user's input. The cluster's address and defaults, the
-/// working directory and `--detached` may differ between repetitions.
-fn identify(spec: &JobSpec, key: &str) -> (String, [u8; 32]) {
-    let Program::Artifact(program) = &spec.program else { unreachable!("a client submits its executable") };
+/// working directory and `--detached` may differ between repetitions. Records the job's deployment in `spec`.
+fn identify(spec: &mut JobSpec, key: &str) -> (String, [u8; 32]) {
+    let Program::Artifact(program) = &mut spec.program else { unreachable!("a client submits its executable") };
     let Arguments { parallelism, mut overrides, rest, .. } = Arguments::parse(program.args.clone()).unwrap_or_default();
     overrides.retain(|option| !option.starts_with("client."));
     overrides.sort_by(|one, other| one.split('=').next().cmp(&other.split('=').next()));
     let variables: Vec<_> = program.environment.iter().filter(|(name, _)| name.starts_with("TIDEMILL_JOB_")).collect();
     // The same executable formats each repetition, so `Debug` is stable enough.
     let digest = Sha256::digest(format!("{} {parallelism:?} {overrides:?} {rest:?} {variables:?}", program.artifact));
+    let deployment = Sha256::digest(format!("{:?} {} {rest:?} {variables:?}", spec.name, program.execute_index));
+    let deployment = deployment[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+    program.environment.insert(DEPLOYMENT_VARIABLE.to_owned(), deployment);
     let key = if program.execute_index == 0 { key.to_owned() } else { format!("{key}#{}", program.execute_index + 1) };
     (key, digest.into())
 }

@@ -14,7 +14,7 @@ use tidemill_model::time::Timestamp;
 
 use super::chaos::ChaosState;
 use super::command::{Command, CommandBody, Response};
-use super::job_keys::{IdempotencyKey, IdempotencyKeys};
+use super::job_keys::{self, IdempotencyKey, IdempotencyKeys};
 use super::job_state::JobState;
 use super::operations::Operations;
 use super::security::{SecurityCommand, SecurityState};
@@ -268,6 +268,12 @@ impl ClusterState {
     pub fn abandon(&mut self, job: JobId, cause: Failure) {
         self.apply_to_job(job, &CommandBody::FailJob { job, cause: cause.clone() });
         self.end_job(job, u32::MAX, &CommandBody::EndUnpublished { job, cause, history_size: u32::MAX });
+    }
+
+    /// Explains why a job with a new key would repeat a known job's output. `None` also if the key has its job by now.
+    pub fn repeated_output(&self, spec: &JobSpec, key: &IdempotencyKey) -> Option<String> {
+        let others = self.jobs.values().filter(|_| self.job_keys.find(key) == Ok(None));
+        others.filter_map(|earlier| job_keys::repeated_output(spec, earlier)).next_back()
     }
 
     /// Tells whether all jobs have ended.

@@ -1,8 +1,8 @@
-//! Records each job's key beside its checkpoints. A cluster that was restored from an older backup lacks that key, and
-//! would otherwise run the job again from its beginning.
+//! Records each job's key beside its checkpoints. A cluster forgets old keys, and lacks those after a restored backup.
+//! It would otherwise run the job again from its beginning.
 //!
 //! ```text
-//! <checkpoint folder>/.tidemill-keys/<SHA-256 of the key>    "<cluster id> <job id>"
+//! <checkpoint folder>/.tidemill-keys/<SHA-256 of the key>    "<cluster id> <job id> started"
 //! ```
 
 use std::time::Duration;
@@ -11,38 +11,65 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tidemill_model::id::{ClusterId, JobId};
 use tidemill_startup::block_on_disk;
-use tidemill_storage::{CheckpointStorage, Error, RetryBudget};
+use tidemill_storage::{CheckpointStorage, Error, JobStorage, RetryBudget};
 
 const FOLDER: &str = ".tidemill-keys";
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-/// Records the key for `job`, unless another cluster has used it. An error is the reason for the caller.
-pub(super) async fn claim(directory: &str, key: &str, cluster: ClusterId, job: JobId) -> Result<(), String> {
-    let name: String = Sha256::digest(key).iter().map(|byte| format!("{byte:02x}")).collect();
-    let claim = async {
-        let records = block_on_disk(|| CheckpointStorage::open_with(directory, RetryBudget::Short))?.subfolder(FOLDER);
-        let record = match records.read_whole(&name).await {
-            Err(Error::Missing { .. }) => Bytes::new(),
-            record => record?,
-        };
-        if let Some((owner, earlier)) = String::from_utf8_lossy(&record).split_once(' ')
-            && owner != cluster.to_string()
-        {
-            return Ok(Some(earlier.to_owned()));
+/// Ends a record once the job's submission is committed. Without it, the submission may have failed.
+const STARTED: &str = " started";
+
+pub(super) struct KeyRecord<'a> {
+    pub(super) directory: &'a str,
+    pub(super) key: &'a str,
+    pub(super) cluster: ClusterId,
+}
+
+impl KeyRecord<'_> {
+    /// Records an unknown key for `job`, unless the key may have started a job. An error is the reason for the caller.
+    pub(super) async fn claim(&self, job: JobId) -> Result<(), String> {
+        let Self { directory, key, cluster } = self;
+        let record = self.in_time(async {
+            match self.folder()?.read_whole(&self.name()).await {
+                Err(Error::Missing { .. }) => Ok(Bytes::new()),
+                record => record,
+            }
+        });
+        let record = String::from_utf8_lossy(&record.await?).into_owned();
+        match record.trim_end_matches(STARTED).split_once(' ') {
+            Some((owner, earlier)) if owner != cluster.to_string() || record.ends_with(STARTED) => Err(format!(
+                "the key {key:?} started job {earlier} on another cluster, before a restore, or long ago; use a new \
+                 key, with --from-savepoint and that job's newest checkpoint in {directory}/{earlier}, or to repeat \
+                 its output, delete {directory}/{FOLDER}/{}",
+                self.name()
+            )),
+            Some(_) | None => self.write(format!("{cluster} {job}")).await,
         }
-        let mut writer = records.create(&name).await?;
-        writer.write(Bytes::from(format!("{cluster} {job}"))).await?;
-        writer.finish().await?;
-        Ok::<_, Error>(None)
-    };
-    match tokio::time::timeout(TIME_LIMIT, claim).await {
-        Ok(Ok(None)) => Ok(()),
-        Ok(Ok(Some(earlier))) => Err(format!(
-            "the key {key:?} started job {earlier} on another cluster, or before a restore; use a new key, with \
-             --from-savepoint and that job's newest checkpoint in {directory}/{earlier}, or to repeat its output, \
-             delete {directory}/{FOLDER}/{name}"
-        )),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("cannot use checkpoint folder {directory:?}: no answer within {TIME_LIMIT:?}")),
+    }
+
+    pub(super) async fn confirm(&self, job: JobId) -> Result<(), String> {
+        self.write(format!("{} {job}{STARTED}", self.cluster)).await
+    }
+
+    async fn write(&self, record: String) -> Result<(), String> {
+        self.in_time(async {
+            let mut writer = self.folder()?.create(&self.name()).await?;
+            writer.write(Bytes::from(record)).await?;
+            writer.finish().await.map(drop)
+        })
+        .await
+    }
+
+    fn name(&self) -> String {
+        Sha256::digest(self.key).iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    fn folder(&self) -> Result<JobStorage, Error> {
+        Ok(block_on_disk(|| CheckpointStorage::open_with(self.directory, RetryBudget::Short))?.subfolder(FOLDER))
+    }
+
+    async fn in_time<T>(&self, access: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
+        let late = |_| format!("cannot use checkpoint folder {:?}: no answer within {TIME_LIMIT:?}", self.directory);
+        tokio::time::timeout(TIME_LIMIT, access).await.map_err(late)?.map_err(|error| error.to_string())
     }
 }

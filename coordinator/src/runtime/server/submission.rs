@@ -9,9 +9,10 @@ use tidemill_startup::Platform;
 use tonic::Status;
 
 use super::installations::platform;
+use super::key_records::KeyRecord;
 use super::node::{Node, Replica};
 use super::processes::program_platform;
-use super::{key_records, refusal};
+use super::refusal;
 use crate::engine::replicated::IdempotencyKey;
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
@@ -78,11 +79,27 @@ pub(super) async fn submit_keyed(
         }
         check_members(replica).await?;
         let spec = checked_spec(node, replica, request.spec).await?;
-        if let Some(checkpointing) = &spec.settings.checkpointing {
-            let claimed = key_records::claim(&checkpointing.directory, &key.name, replica.cluster, spec.id).await;
-            claimed.map_err(|reason| refusal::user(format!("cannot submit job: {reason}")))?;
+        if let Some(reason) = replica.log.state().read(|state| state.repeated_output(&spec, &key)) {
+            return Err(refusal::user(format!(
+                "cannot submit job: {reason}; to accept that, run the job without a key"
+            )));
+        }
+        let directory = spec.settings.checkpointing.as_ref().map(|settings| settings.directory.clone());
+        let record =
+            directory.as_ref().map(|directory| KeyRecord { directory, key: &key.name, cluster: replica.cluster });
+        // A concurrent repetition may have started the job meanwhile.
+        if let Some(record) = &record
+            && let Err(reason) = record.claim(spec.id).await
+            && known()?.is_none()
+        {
+            return Err(refusal::user(format!("cannot submit job: {reason}")));
         }
         handle.submit_with_key(spec, Some(key.clone())).await.map_err(|error| node.refused_by_leader(&error))?;
+        if let (Some(record), Some(known)) = (record, known()?)
+            && let Err(reason) = record.confirm(known.job).await
+        {
+            tracing::warn!(job_id = %known.job, "cannot confirm the record of the job's key: {reason}");
+        }
     }
     let known = known()?.ok_or_else(|| refusal::internal("cannot find the key of a submitted job".to_owned()))?;
     Ok(pb::SubmitKeyedJobResponse { job_id: convert::uuid_bytes(known.job.0), ended: known.ended })

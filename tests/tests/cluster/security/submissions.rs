@@ -1,7 +1,7 @@
 //! Submissions with a key, and of programs that the task managers cannot run.
 
 use std::collections::BTreeMap;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 use tidemill_model::job::{ArtifactProgram, JobSpec, Program};
@@ -36,7 +36,7 @@ async fn idempotency_key_outlives_the_job_history() -> Result<()> {
 }
 
 #[tokio::test]
-async fn repeated_key_succeeds_after_a_stop_and_without_its_savepoint() -> Result<()> {
+async fn keys_deploy_new_versions_without_repeating_output() -> Result<()> {
     let site = TestDeployment::secured(1, 1, &[]).await?;
     let [checkpoints, savepoint] = ["checkpoints", "savepoint"].map(|name| site.path(name).display().to_string());
     let options = format!("-p 1 -Dexecution.checkpointing.interval=300ms -Dexecution.checkpointing.dir={checkpoints}");
@@ -44,15 +44,19 @@ async fn repeated_key_succeeds_after_a_stop_and_without_its_savepoint() -> Resul
     let second = format!("run -d --key v2 -s {savepoint} {options} JOB -- counting 10 out");
     let stopped = site.run("admin", &first)?;
     site.refused("admin", &second, "cannot find a savepoint")?;
+    site.refused("admin", &first.replace("--key v1", "--key v9"), "must stop first")?;
     site.until_checkpoint(stopped.trim().parse()?).await?;
     site.run("admin", &format!("stop counting {savepoint}"))?;
     assert_eq!(site.run("admin", &first)?, stopped);
 
     let running = site.run("admin", &second)?;
     site.until_checkpoint(running.trim().parse()?).await?;
-    std::fs::remove_dir_all(&savepoint)?;
+    let moved = site.path("moved");
+    std::fs::rename(&savepoint, &moved)?;
     assert_eq!(site.run("admin", &second)?, running);
     site.run("admin", &format!("stop counting {savepoint}-2"))?;
+    std::fs::rename(&moved, &savepoint)?;
+    site.refused("admin", &second.replace("--key v2", "--key v3"), "its output is repeated")?;
     assert_eq!(site.run("admin", &second)?, running);
     assert_eq!(site.client().list_jobs().await?.len(), 2);
     Ok(())
@@ -67,7 +71,10 @@ async fn cluster_that_has_lost_a_key_does_not_repeat_its_job() -> Result<()> {
     let run = format!("run -d --key v1 -p 1 {options} JOB -- counting 10 out");
     let job = first.run("admin", &run)?;
     second.refused("admin", &run, &format!("started job {} on another cluster", job.trim()))?;
-    std::fs::remove_dir_all(checkpoints.join(".tidemill-keys"))?;
+    // The key v2 now looks like one that the first cluster has forgotten.
+    let script = "mv $(printf v1 | sha256sum | cut -c -64) $(printf v2 | sha256sum | cut -c -64)";
+    succeeded(Command::new("sh").args(["-c", script]).current_dir(checkpoints.join(".tidemill-keys")).output()?)?;
+    first.refused("admin", &run.replace("key v1", "key v2").replace(" out", " other"), "or long ago")?;
     assert_ne!(second.run("admin", &run)?, job);
     Ok(())
 }
