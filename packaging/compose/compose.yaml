@@ -19,7 +19,13 @@ x-health: &health
 
 x-coordinator: &coordinator
   <<: *container
-  command: tidemill-coordinator --config /etc/tidemill/tidemill.toml
+  # A replaced coordinator has a join token in its volume.
+  command:
+    - sh
+    - -ec
+    - |
+      [ -s join.token ] && join=$$PWD/join.token || join=/etc/tidemill/keys
+      exec tidemill-coordinator --config /etc/tidemill/tidemill.toml -D security.join-file=$$join
   restart: unless-stopped
   stop_grace_period: 1m
   depends_on:
@@ -56,8 +62,9 @@ services:
       - sh
       - -ec
       - |
+        if [ -s /srv/tidemill/taskmanager.join ]; then exit; fi
         tidemill security prepare /etc/tidemill/keys --coordinators c1:6123,c2:6123,c3:6123
-        cp --update /etc/tidemill/keys/taskmanager.join /srv/tidemill
+        cp /etc/tidemill/keys/taskmanager.join /srv/tidemill
     volumes: ["keys:/etc/tidemill/keys", "join-token:/srv/tidemill"]
 
   c1:
@@ -85,9 +92,11 @@ services:
       - -ec
       - |
         if [ -e initialized ]; then exit; fi
-        TIDEMILL_TOKEN=$$(cat /etc/tidemill/keys/admin.token) tidemill cluster init >/dev/null
-        tidemill login /etc/tidemill/keys/admin.token
-        touch initialized
+        token=/etc/tidemill/keys/admin.token
+        has_leader() { for host in c1 c2 c3; do curl -fsk -m 5 -o /dev/null https://$$host:8081/ready && return; done; }
+        until has_leader || TIDEMILL_TOKEN=$$(cat $$token) timeout 30 tidemill cluster init >/dev/null; do sleep 2; done
+        # The task managers must start even if that token was reset.
+        if tidemill login $$token; then touch initialized; fi
     volumes: ["client:/var/lib/tidemill", *all-keys]
 
   w1:

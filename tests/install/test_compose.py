@@ -16,7 +16,9 @@ SERVERS = [f"tidemill-{name}-1" for name in ["c1", "c2", "c3", "w1", "w2"]]
 SHELL = """
 export HOME=$PWD DOCKER_HOST=unix://$PWD/socket PATH=$TIDEMILL_BIN_DIR:$PATH COMPOSE_FILE=packaging/compose/compose.yaml
 unset XDG_CONFIG_HOME DOCKER_CONTEXT DOCKER_CONFIG
-docker() { if [ "$1" = compose ]; then "$TIDEMILL_COMPOSE" "${@:2}"; else podman "$@" --pull=never; fi; }
+docker() {
+  case $1 in compose) "$TIDEMILL_COMPOSE" "${@:2}" ;; build) podman "$@" --pull=never ;; *) podman "$@" ;; esac
+}
 """
 
 
@@ -78,10 +80,15 @@ class Compose(Walkthrough):
         before = run(*starts)
         self.shell(up)
         self.assertEqual(run(*starts), before)
+        self.tidemill("security rotate-ca")
+        self.shell(*manual("Change the containers"))
+        self.tidemill("cluster may-stop --wait c1")
         self.assertEqual(self.restarts(), 0)
 
         self.shell(*manual("Stop the containers"))
         self.assertEqual(run("podman", "ps", "--all", "--quiet"), "")
+        # The servers have their keys, and need neither of these volumes.
+        run("podman", "volume", "rm", "tidemill_keys", "tidemill_client")
         self.shell(up)
         self.await_checkpoint()
         self.await_task_managers(2)

@@ -22,7 +22,7 @@ coordinator:
   replicas: 3
   # Whether a separate node for each coordinator is "required" or only "preferred".
   antiAffinity: required
-  # Each coordinator's volume. Kubernetes refuses later changes here; enlarge the claims themselves.
+  # Each coordinator's volume. A later change needs the steps in the manual.
   storage:
     size: 10Gi
     # Empty: the default class.

@@ -102,8 +102,16 @@ class Manifests(unittest.TestCase):
         self.assertEqual(options(pods["coordinator"])["execution.checkpointing.interval"], "10 s")
         for change in ("coordinator.replicas=1", "coordinator.replicas=5", "clusterDomain=other"):
             self.assertIn("could lose their quorum", refusal(f"helm upgrade tidemill {CHART} --set {change}"))
+        self.assertIn("Enlarge", refusal(f"helm upgrade tidemill {CHART} --set coordinator.storage.size=20Gi"))
         shell("helm uninstall tidemill")
         self.assertNotIn("deletionTimestamp", get("pvc tidemill-shared")["metadata"])
+
+    def test_an_installation_with_fewer_coordinators_than_volumes_is_refused(self) -> None:
+        spec = "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}"
+        claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data-tidemill-coordinator-3}"
+        run("kubectl", "apply", "-f", "-", stdin=f"---\n{claim}, spec: {spec}}}")
+        self.assertIn("so few coordinators", refusal(f"helm install tidemill {CHART}"))
+        install("coordinator: {replicas: 5}")
 
     def test_rendered_manifests_are_stable_and_keep_their_members(self) -> None:
         render = f"helm template tidemill {CHART}"

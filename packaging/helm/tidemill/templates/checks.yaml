@@ -8,8 +8,18 @@
 {{- end -}}
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print (include "tidemill.name" .) "-coordinator") -}}
-{{- $members := get (first .spec.volumeClaimTemplates).metadata.annotations "tidemill/members" -}}
+{{- $annotations := (first .spec.volumeClaimTemplates).metadata.annotations -}}
+{{- /* Kubernetes would refuse these changes too, but only after Helm has rolled the task managers. */ -}}
+{{- if ne (get $annotations "tidemill/storage") (toJson $.Values.coordinator.storage) -}}
+{{- fail "cannot change coordinator.storage: the StatefulSet exists; see \"Enlarge the volumes\" in docs/kubernetes.md" -}}
+{{- end -}}
+{{- $members := get $annotations "tidemill/members" -}}
 {{- if ne $members (include "tidemill.coordinators" (list $ 6124)) -}}
 {{- fail (printf "cannot change coordinator.replicas or clusterDomain: the %d members could lose their quorum; see \"Scale the coordinators\" in docs/kubernetes.md" (splitList "," $members | len)) -}}
 {{- end -}}
+{{- end -}}
+
+{{- $next := print "data-" (include "tidemill.name" .) "-coordinator-" (int .Values.coordinator.replicas) -}}
+{{- if and .Release.IsInstall (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $next) -}}
+{{- fail (print "cannot install with so few coordinators: the claim " $next " belongs to a further member; raise coordinator.replicas") -}}
 {{- end -}}

@@ -31,6 +31,7 @@ spec:
         annotations:
           # Claim templates are immutable, so Kubernetes refuses other members even without Helm's check.
           tidemill/members: {{ include "tidemill.coordinators" (list . 6124) | quote }}
+          tidemill/storage: {{ toJson $own.storage | quote }}
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: {{ $own.storage.size }}}}
