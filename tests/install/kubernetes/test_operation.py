@@ -243,7 +243,7 @@ class Operation(ReleaseTest):
 
     def deploy_new_version(self) -> None:
         shell(blocks(PAGE, "Deploy a new version")[0].replace("stop orders", "stop counting"))
-        shell("kubectl wait --for=condition=Complete --timeout=5m job/orders-2")
+        shell("kubectl wait --for=condition=Complete --timeout=5m job/orders-2; kubectl delete job orders-2")
         [self.job] = [job["id"] for job in ask("list --active")["jobs"]]
         self.progress()
 
