@@ -77,7 +77,7 @@ impl Assigner {
         Self { domain: TimeDomain::Event, kind: Kind::Global }
     }
 
-    /// Creates windows that [`WindowDefinition::with_custom`](super::Windowing::with_custom) defines.
+    /// Creates windows that [`WindowDefinition::with_custom`](super::WindowDefinition::with_custom) defines.
     #[must_use]
     pub fn custom() -> Self {
         Self { domain: TimeDomain::Event, kind: Kind::Custom }

@@ -17,7 +17,7 @@ pub enum AddRecordOutcome<T> {
     BadGap(T),
     /// A user-defined window does not contain the record's time.
     BadWindow(T),
-    /// The key's state was made by another kind of windows; see [`super::Windowing::fits`].
+    /// The key's state was made by another kind of windows; see [`super::WindowDefinition::fits`].
     Foreign(T),
 }
 

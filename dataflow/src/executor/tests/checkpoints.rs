@@ -159,7 +159,7 @@ pub(super) fn once_all_have_opened(
         }
         sender.send(event).unwrap();
     }
-    spawn(TaskKind::Subtask, "events", move || drop(events.iter().try_for_each(|event| sender.send(event)))).unwrap();
+    spawn(TaskKind::Subtask, "events", move || _ = events.iter().all(|event| sender.send(event).is_ok())).unwrap();
     all_events
 }
 
