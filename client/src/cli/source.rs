@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn crate_source_is_a_checkout_only_outside_cargo_cache() {
+    fn new_job_depends_on_a_checkout_but_never_on_cargos_cache() {
         let dir = tempfile::tempdir().unwrap();
         let make = |name: &str| {
             let folder = dir.path().join(name);

@@ -116,7 +116,7 @@ impl IgnoreSink for tidemill::DataSink {}
 impl IgnoreSink for tidemill::FileSink {}
 
 #[test]
-fn panic_shows_moved_record_unless_it_owns_heap_data() {
+fn panic_message_shows_a_by_value_record_only_without_heap_data() {
     type Program = fn(&Environment);
     let cases: [(&str, Option<&str>, Program); 6] = [
         ("Map", Some("4321"), |env| {

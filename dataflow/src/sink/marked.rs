@@ -19,7 +19,7 @@ use std::time::Duration;
 use tidemill_failpoint::FailPoint;
 use tidemill_model::execution::{Failure, FailureKind};
 
-use self::backlog::UnwrittenOutput;
+use self::backlog::UnwrittenPieceQueue;
 pub use self::contract::{Gathering, MarkedSink, SinkStart};
 use self::delivery::{SinkCommitProgress, SinkCommitThread};
 pub(super) use self::recovery::UNWRITTEN;
@@ -128,7 +128,7 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkedSinkAdapter<F> {
         let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark).map(|()| writing.bookmark()));
         let staging = UntypedSinkWriter {
             staged: Vec::new(),
-            backlog: UnwrittenOutput::new(setup.local_folder().to_owned()),
+            backlog: UnwrittenPieceQueue::new(setup.local_folder().to_owned()),
             courier: SinkCommitThread::start(write, context.waker()).map_err(failed)?,
             gathering: self.function.gathering(),
             written_at_seal: 0,
@@ -156,7 +156,7 @@ pub struct MarkedSinkWriter<F> {
 /// The part of a subtask's work that is independent of the record type.
 struct UntypedSinkWriter {
     staged: Vec<u8>,
-    backlog: UnwrittenOutput,
+    backlog: UnwrittenPieceQueue,
     courier: SinkCommitThread,
     gathering: Gathering,
     /// The destination's mark when the previous piece was sealed.

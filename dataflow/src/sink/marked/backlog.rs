@@ -20,7 +20,7 @@ struct Entry {
 }
 
 /// Unwritten pieces, in the order of their marks.
-pub(super) struct UnwrittenOutput {
+pub(super) struct UnwrittenPieceQueue {
     entries: VecDeque<Entry>,
     sealed: u64,
     /// The highest mark that was handed out for writing.
@@ -30,7 +30,7 @@ pub(super) struct UnwrittenOutput {
     spares: Vec<Vec<u8>>,
 }
 
-impl UnwrittenOutput {
+impl UnwrittenPieceQueue {
     pub(super) fn new(folder: PathBuf) -> Self {
         Self { entries: VecDeque::new(), sealed: 0, released: 0, overflow: SpillFiles::new(folder), spares: Vec::new() }
     }

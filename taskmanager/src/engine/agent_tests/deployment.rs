@@ -86,7 +86,7 @@ fn graph_mismatch_fails_the_attempts_and_kills_the_executor() {
 }
 
 #[test]
-fn missing_library_or_instruction_is_blamed_on_the_machine() {
+fn missing_library_or_cpu_feature_is_reported_as_an_io_failure() {
     for (status, last_words, kind) in [
         (ExitStatus::Code(1), "job: libc.so.6: version `GLIBC_2.38' not found (required by job)", FailureKind::Io),
         (ExitStatus::Code(127), "job: error while loading shared libraries: libssl.so.3", FailureKind::Io),

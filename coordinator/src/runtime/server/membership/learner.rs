@@ -32,7 +32,9 @@ pub(super) async fn catch_up(node: &Node, replica: &Replica, id: NodeId, member:
                 Ok(missing) => {
                     (format!("the learner lacks {} blobs: {}", missing.len(), missing.join("; ")), Some(missing.len()))
                 }
-                Err(status) => (format!("the learner does not list its blobs: {}", status.message()), Some(usize::MAX)),
+                Err(status) => {
+                    (format!("cannot ask the learner for its blobs: {}", status.message()), Some(usize::MAX))
+                }
             }
         } else {
             (format!("the learner is {lag} entries behind log index {end}"), None)
