@@ -69,6 +69,8 @@ case ${1:-} in
     need_tools
     enter_copy
     node pictures.js "$root/docs/dashboard.png" "$folder"
+    has pngquant || install_packages pngquant
+    pngquant --force --strip --ext .png "$root/docs/dashboard.png"
     ;;
   *) die "cannot run '${1:-}': choose install, lint, fix, test or pictures" ;;
 esac
