@@ -20,8 +20,9 @@ async fn idempotency_key_outlives_the_job_history() -> Result<()> {
     assert_eq!(job, again?);
     assert_eq!(site.client().list_jobs().await?.len(), 1);
     site.refused("admin", &endless.replace("out", "other"), "stop that job, then use a new key")?;
-    site.run("admin", &format!("cancel {}", job.trim()))?;
-    site.client().watch_job(job.trim().parse()?, |_| ()).await?;
+    let id = job.lines().next().context("the job's id")?;
+    site.run("admin", &format!("cancel {id}"))?;
+    site.client().watch_job(id.parse()?, |_| ()).await?;
 
     let short = "run --key b JOB -- sequence 10 1000 sums";
     assert_eq!([site.run("admin", short)?, site.run("admin", short)?], ["numbers=10\n"; 2]);
