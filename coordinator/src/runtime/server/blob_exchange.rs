@@ -18,7 +18,7 @@ use tonic::{Request, Status, Streaming};
 use super::blob_store::{BlobStore, Error};
 use super::node::{Node, Replica};
 use super::refusal;
-use crate::runtime::raft::Member;
+use crate::runtime::raft::{Member, ReadIndexPolicy};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;
 
@@ -31,8 +31,9 @@ const NODE_METADATA: &str = "tidemill-node";
 /// Time that a blob sync waits for the requested log index to be applied.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Interval between comparisons of the blob folder with the replicated state.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
+/// Interval between comparisons of the blob folder with the replicated state. It is short, so that a coordinator which
+/// restarts often sweeps too.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Retention time of an unreferenced blob, whose registration may still be pending.
 const UNREGISTERED_AGE_MAX: Duration = Duration::from_secs(3600);
@@ -314,7 +315,11 @@ pub(super) async fn sweep_regularly(node: Arc<Node>) {
         if tokio::time::timeout(SWEEP_INTERVAL, ended).await.is_ok() {
             return;
         }
-        if let Err(error) = node.sweep_blobs().await {
+        // An outdated state lacks the newest registrations.
+        if let Some(replica) = node.replica()
+            && replica.log.linearize_read(ReadIndexPolicy::Lease).await.is_ok()
+            && let Err(error) = node.sweep_blobs().await
+        {
             tracing::warn!(%error, "cannot remove unused blobs");
         }
     }
