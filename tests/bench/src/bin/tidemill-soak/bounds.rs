@@ -49,7 +49,8 @@ impl ResourcePeaks {
             if is_coordinator {
                 record(&name, "stored executables", executables / self.executable_bytes, 18);
             } else {
-                record(&name, "MB of executables", executables / MB, 200);
+                // The cache is trimmed before each download, so the downloaded program comes on top of its limit.
+                record(&name, "MB of executables", executables / MB, 200 + self.executable_bytes / MB);
             }
             record(&name, "MB of other files", rest, if is_coordinator { 256 } else { 16 });
             record(&name, "KB of log per minute", (disk_bytes(&cluster.log(server)) >> 10) / u64::from(minute), 64);
