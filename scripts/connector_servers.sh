@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/packages.sh
-cd tests/support
+cd connectors/servers
 
 servers=$cache/servers
 mkdir -p "$servers"

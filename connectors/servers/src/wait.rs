@@ -11,7 +11,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// Blocks until the condition holds. A slow check is repeated less often, so that it starves no server.
 #[track_caller]
-#[expect(clippy::disallowed_methods, reason = "the limit is wall time")]
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     let mut checked = started;
