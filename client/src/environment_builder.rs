@@ -1,8 +1,9 @@
 //! A program's own settings, which its command line overrides.
 
+use tidemill_model::arguments::{Arguments, split_addresses};
+
 use std::time::Duration;
 
-use crate::arguments::Arguments;
 use crate::{Environment, Error};
 
 /// Collects the default settings of an [`Environment`].
@@ -45,7 +46,7 @@ impl EnvironmentBuilder {
     /// # Errors
     /// See [`Environment::from_args`].
     pub fn from_args(self) -> Result<Environment, Error> {
-        self.build(Arguments::of_process())
+        self.build(process_arguments().map_err(Error::Arguments))
     }
 
     /// Creates the environment like [`Environment::with_arguments`].
@@ -53,7 +54,7 @@ impl EnvironmentBuilder {
     /// # Errors
     /// See [`Environment::from_args`].
     pub fn with_arguments<A: Into<String>>(self, arguments: impl IntoIterator<Item = A>) -> Result<Environment, Error> {
-        self.build(Arguments::parse(arguments.into_iter().map(Into::into)))
+        self.build(Arguments::parse(arguments.into_iter().map(Into::into)).map_err(Error::Arguments))
     }
 
     fn build(self, arguments: Result<Arguments, Error>) -> Result<Environment, Error> {
@@ -63,4 +64,16 @@ impl EnvironmentBuilder {
         arguments.overrides.splice(..0, self.options.into_iter().map(|(key, value)| format!("{key}={value}")));
         Environment::new(arguments, role)
     }
+}
+
+/// Reads this process's command line. The variable `TIDEMILL_COORDINATORS` stands in for `--coordinators`.
+fn process_arguments() -> Result<Arguments, String> {
+    let mut arguments =
+        Arguments::parse(std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()))?;
+    if arguments.coordinators.is_empty()
+        && let Ok(addresses) = std::env::var("TIDEMILL_COORDINATORS")
+    {
+        arguments.coordinators = split_addresses(&addresses);
+    }
+    Ok(arguments)
 }

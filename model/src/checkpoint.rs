@@ -111,6 +111,22 @@ pub enum CheckpointAction {
     Abort,
     /// End the sources as if their input were exhausted. Refers to no checkpoint, and is resent while the sources run.
     Drain,
+    /// Take an aligned snapshot, and then handle no records or timers. The hold outlasts the checkpoint's completion. It
+    /// ends with the checkpoint's abort, a later trigger or `Resume`.
+    Hold(CheckpointKind),
+    /// End any hold. Refers to no checkpoint.
+    Resume,
+}
+
+impl CheckpointAction {
+    /// Returns the kind of the requested snapshot, or `None` if the action requests none.
+    #[must_use]
+    pub fn snapshot(self) -> Option<CheckpointKind> {
+        match self {
+            Self::Trigger(kind) | Self::Hold(kind) => Some(kind),
+            Self::NotifyComplete | Self::Abort | Self::Drain | Self::Resume => None,
+        }
+    }
 }
 
 /// A leader's message about one checkpoint to the attempts of one job on one task manager.
@@ -134,6 +150,9 @@ impl fmt::Display for CheckpointCommand {
             CheckpointAction::NotifyComplete => "notify",
             CheckpointAction::Abort => "abort",
             CheckpointAction::Drain => "drain",
+            CheckpointAction::Hold(CheckpointKind::Periodic) => "hold",
+            CheckpointAction::Hold(CheckpointKind::Savepoint) => "hold savepoint",
+            CheckpointAction::Resume => "resume",
         };
         write!(f, "{action} checkpoint {}", self.checkpoint)?;
         self.attempts.iter().try_for_each(|id| write!(f, " {}#{}", id.vertex, id.attempt))
@@ -149,10 +168,7 @@ impl CheckpointCommand {
             checkpoint: self.checkpoint,
             outcome: CheckpointOutcome::Declined(reason.to_owned()),
         };
-        match self.action {
-            CheckpointAction::Trigger(_) => self.attempts.iter().map(decline).collect(),
-            CheckpointAction::NotifyComplete | CheckpointAction::Abort | CheckpointAction::Drain => Vec::new(),
-        }
+        self.attempts.iter().filter(|_| self.action.snapshot().is_some()).map(decline).collect()
     }
 }
 

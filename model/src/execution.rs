@@ -7,13 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::{RestoreFrom, SubtaskState};
 use crate::id::{
-    AttemptNumber, BlobId, ExecutionAttemptId, ExecutionVertexId, JobId, SubtaskIndex, TaskManagerId, TaskManagerName,
+    AttemptNumber, BlobId, CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobId, SubtaskIndex, TaskManagerId,
+    TaskManagerName,
 };
+use crate::savepoint::UnclaimedStatePolicy;
 use crate::slot::SlotId;
 
 /// Begins the message of a failure to reach a peer, before its name and, in brackets, its address. A failure is stored
 /// without a field for the peer.
 pub const CANNOT_REACH: &str = "cannot reach task manager";
+
+/// Stands in the message of an executor that ran out of memory, before the limit.
+pub const MEMORY_LIMIT: &str = "its memory limit of";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
@@ -37,6 +42,11 @@ impl Failure {
     #[must_use]
     pub fn of_machine(self) -> Self {
         Self { vertex: None, ..self }
+    }
+
+    #[must_use]
+    pub fn is_out_of_memory(&self) -> bool {
+        self.message.contains(MEMORY_LIMIT)
     }
 
     /// Returns whether the failed task got no answer from the task manager with this name.
@@ -300,4 +310,17 @@ pub struct JobDeployment {
     pub start: Vec<ExecutionAttemptId>,
     /// The checkpoint that the attempts restore; `None` if they start without a checkpoint.
     pub restore: Option<RestoreFrom>,
+    pub inheritance: Inheritance,
+}
+
+/// What attempts inherit from other shapes of their job, from a reshape until the next checkpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Inheritance {
+    /// A checkpoint of another graph or program, which takes the place of `restore`. Executors read its metadata, and
+    /// match state by operator uid.
+    pub checkpoint: Option<CheckpointId>,
+    /// The handling of that checkpoint's state if no operator takes it.
+    pub unclaimed: UnclaimedStatePolicy,
+    /// The highest parallelism of the replaced shapes, or 0. Vanished subtasks may have left open transactions.
+    pub parallelism_max: u32,
 }

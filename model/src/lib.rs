@@ -2,6 +2,7 @@
 //!
 //! Architecture invariant: this crate uses no clock, file, socket, randomness, hash order or wire type.
 
+pub mod arguments;
 pub mod backoff;
 pub mod checkpoint;
 pub mod config;
@@ -15,6 +16,7 @@ pub mod key_group;
 pub mod log;
 pub mod mutant;
 pub mod protocol;
+pub mod reshape;
 pub mod restart;
 pub mod savepoint;
 pub mod security;

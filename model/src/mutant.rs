@@ -91,6 +91,20 @@ mutants! {
     StragglersForgotten = "stragglers-forgotten",
     /// Files written after a job ended are recorded for deletion, but no job master starts to delete them.
     StragglersWithoutMaster = "stragglers-without-master",
+    /// A leader deploys a job's successor before the hand-over is applied.
+    StartsBeforeHandOver = "starts-before-hand-over",
+    /// A task manager remembers the attempts of an abandoned successor, and ignores their later deployment.
+    AbandonedSuccessorKnown = "abandoned-successor-known",
+    /// A job is handed over before its sinks have confirmed the commit of its last checkpoint.
+    HandOverBeforeCommit = "hand-over-before-commit",
+    /// The tasks of an abandoned hand-over are not told to resume.
+    HoldNeverResumed = "hold-never-resumed",
+    /// A task manager resumes held tasks as soon as its session breaks.
+    HoldDroppedAtFlap = "hold-dropped-at-flap",
+    /// The standby executors of an abandoned reshape are not dismissed.
+    StandbyForgotten = "standby-forgotten",
+    /// A standby executor, which runs another program, commits or aborts the job's output.
+    FinalizedBySuccessor = "finalized-by-successor",
     /// A failover restores the second newest completed checkpoint.
     RestoresSecondNewest = "restores-second-newest",
     /// A sink commits at the barrier, without waiting for the checkpoint to complete.

@@ -39,6 +39,13 @@ pub enum UnclaimedStatePolicy {
     Leave,
 }
 
+impl UnclaimedStatePolicy {
+    #[must_use]
+    pub fn leaving(leaves: bool) -> Self {
+        if leaves { Self::Leave } else { Self::Refuse }
+    }
+}
+
 /// A savepoint's metadata. All its files are inside the savepoint's folder, so the folder can be moved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Savepoint {

@@ -81,6 +81,7 @@ impl EmbeddedTaskManager {
             fence: leader.epoch(),
             // If the job master panics, the leader then closes the session, which ends the program.
             reports_jobs: false,
+            hands_over: false,
         };
         let (outbound, mut commands) = mpsc::channel(hello.slots.session_capacity());
         let inbox = leader
@@ -227,7 +228,10 @@ impl EmbeddedAgent {
                 }
             }
             TaskManagerCommand::Acknowledge { attempts } => self.acknowledge(&attempts),
-            TaskManagerCommand::HeartbeatAnswer { .. } | TaskManagerCommand::ReportJob { .. } => {}
+            TaskManagerCommand::HeartbeatAnswer { .. }
+            | TaskManagerCommand::ReportJob { .. }
+            | TaskManagerCommand::Prepare(_)
+            | TaskManagerCommand::Dismiss { .. } => {}
         }
         None
     }

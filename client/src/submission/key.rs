@@ -1,10 +1,10 @@
 //! Submits a job under `client.job-key`, so that a repeated command starts no second copy.
 
 use sha2::{Digest, Sha256};
+use tidemill_model::arguments::Arguments;
 use tidemill_model::job::{DEPLOYMENT_VARIABLE, JobSpec, Program};
 
 use super::{AcceptedJob, Error, unanswered};
-use crate::arguments::Arguments;
 use crate::job_client::{self, JobClient};
 
 /// Returns the key's job, which is `spec` unless the key had one. Fails if that job failed or was cancelled.

@@ -12,11 +12,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use tidemill_model::job::Program;
+use tidemill_model::reshape::ReshapeTarget;
 use tidemill_model::security::mask_arguments;
 use tidemill_model::time::Timestamp;
 
 use crate::engine::replicated::{
-    Command, CommandBody, OperationCommand, OperationKind, RequestOrigin, Response, SecurityCommand,
+    Command, CommandBody, OperationCommand, OperationKind, RequestOrigin, ReshapeCommand, Response, SecurityCommand,
 };
 
 const COMMANDS: &str = "audit.jsonl";
@@ -140,6 +141,15 @@ fn describe(body: &CommandBody) -> (String, String) {
             OperationKind::Suspend(job, None) => format!("stop {job}"),
             OperationKind::Drain(job) => format!("drain {job}"),
             OperationKind::Dispose(folder) => format!("dispose {folder:?}"),
+        },
+        CommandBody::Reshape { job, command: ReshapeCommand::Request(request) } => match &request.target {
+            ReshapeTarget::Parallelism(parallelism) => format!("{job} parallelism {parallelism}"),
+            ReshapeTarget::PreviousProgram => format!("{job} previous program"),
+            ReshapeTarget::Program(change) => {
+                let name = change.executable.as_ref().map_or("same program", |(_, name)| name);
+                let arguments = [&change.options[..], change.arguments.as_deref().unwrap_or_default()].concat();
+                format!("{job} {name:?} {:?}", mask_arguments(&arguments))
+            }
         },
         CommandBody::SetDraining { task_manager, draining } => format!("{task_manager} {draining}"),
         body => body.job().map(|job| job.to_string()).unwrap_or_default(),

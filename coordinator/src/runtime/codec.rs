@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
-use crate::engine::replicated::{ClusterState, CommandBody};
+use crate::engine::replicated::{ClusterState, CommandBody, Reshaping};
 
 /// Written wherever it suffices, so that earlier releases can share and take over an unsecured cluster.
 const FIRST: u8 = 1;
@@ -24,7 +24,10 @@ pub const OPERATIONS: u8 = 4;
 /// Adds the command `SubmitKeyedJob`, and the jobs' keys.
 pub const JOB_KEYS: u8 = 5;
 
-pub const NEWEST: u8 = JOB_KEYS;
+/// Adds the command `Reshape`, and the jobs' reshapes.
+pub const RESHAPES: u8 = 6;
+
+pub const NEWEST: u8 = RESHAPES;
 
 /// A decoding error. `what` names the value being decoded.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +51,9 @@ pub fn encode_entry<T: Serialize>(entry: &T, command: Option<&CommandBody>) -> V
 
 /// Returns the oldest version that has the command.
 pub fn version_of(command: &CommandBody) -> u8 {
-    if matches!(command.unwrapped(), CommandBody::SubmitKeyedJob { .. }) {
+    if matches!(command.unwrapped(), CommandBody::Reshape { .. }) {
+        RESHAPES
+    } else if matches!(command.unwrapped(), CommandBody::SubmitKeyedJob { .. }) {
         JOB_KEYS
     } else if matches!(command.unwrapped(), CommandBody::Operation(_)) {
         OPERATIONS
@@ -62,6 +67,10 @@ pub fn version_of(command: &CommandBody) -> u8 {
 }
 
 pub fn encode_state(state: &ClusterState) -> Vec<u8> {
+    if state.has_reshapes() {
+        let reshapes: Vec<&Reshaping> = state.jobs.values().map(|job| &job.reshaping).collect();
+        return encode_as(RESHAPES, &(state, &state.security, &state.operations, &state.job_keys, reshapes));
+    }
     if !state.job_keys.is_empty() {
         return encode_as(JOB_KEYS, &(state, &state.security, &state.operations, &state.job_keys));
     }
@@ -88,6 +97,12 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
 
 /// Reverses [`encode_state`].
 pub fn decode_state(what: &'static str, bytes: &[u8]) -> Result<ClusterState, Error> {
+    if bytes.first() == Some(&RESHAPES) {
+        let (state, security, operations, job_keys, reshapes): (_, _, _, _, Vec<Reshaping>) = decode(what, bytes)?;
+        let mut state = ClusterState { security, operations, job_keys, ..state };
+        state.jobs.values_mut().zip(reshapes).for_each(|(job, reshaping)| job.reshaping = reshaping);
+        return Ok(state);
+    }
     if bytes.first() == Some(&JOB_KEYS) {
         let (state, security, operations, job_keys) = decode(what, bytes)?;
         return Ok(ClusterState { security, operations, job_keys, ..state });

@@ -216,6 +216,11 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     fn members_before(&self, _version: u8) -> BoxFuture<'_, Vec<String>> {
         Box::pin(std::future::ready(Vec::new()))
     }
+
+    /// Checks that every member confirms that it reads this format version. Any other member would stall at such an entry.
+    fn check_members(&self, _version: u8) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }
 
 #[cfg(test)]

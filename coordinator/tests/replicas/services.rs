@@ -206,6 +206,7 @@ fn hello(cluster_id: Bytes) -> pb::TaskManagerMessage {
         fence: 0,
         protocol_version: PROTOCOL_VERSION,
         reports_jobs: true,
+        hands_over: true,
     };
     pb::TaskManagerMessage { message: Some(pb::task_manager_message::Message::Hello(hello)) }
 }

@@ -67,6 +67,12 @@ options! {
     COORDINATOR_ADDRESSES: Vec<String> = "coordinator.addresses", COORDINATOR_CALLERS, addresses(DEFAULT_COORDINATOR);
     /// Time that a new leader waits for a task manager's report before it fails over that task manager's tasks.
     COORDINATOR_RECONCILE_TIMEOUT: Duration = "coordinator.reconcile-timeout", SERVERS, duration("10 s");
+    /// Whether a job that has lost slots restarts in the slots that are left. Otherwise it waits for all of them.
+    COORDINATOR_SHRINK_JOBS: bool = "coordinator.shrink-jobs", COORDINATOR, flag("true");
+    /// Time that a restarting job waits for its missing slots before it shrinks.
+    COORDINATOR_SLOT_WAIT: Duration = "coordinator.slot-wait", COORDINATOR, duration("2 s");
+    /// Time for which further slots must stay available before a shrunken job spreads out.
+    COORDINATOR_SPREAD_WAIT: Duration = "coordinator.spread-wait", COORDINATOR, duration("10 s");
     /// Interval between the leader's Raft heartbeats. Without jobs, the interval is the lower election timeout.
     COORDINATOR_RAFT_HEARTBEAT_INTERVAL: Duration = "coordinator.raft.heartbeat-interval", COORDINATOR, duration("40 ms");
     /// Lower bound of the election timeout: the time without leader contact before a coordinator starts an election.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::FinalizationKind;
+use super::preparation::JobPlan;
 use crate::checkpoint::{CheckpointCommand, CheckpointReport};
 use crate::execution::{AttemptReport, Failure, Finalization, JobDeployment};
 use crate::id::{ClusterId, ExecutionAttemptId, SubtaskIndex, TaskManagerId};
@@ -33,6 +34,8 @@ pub struct ExecutorLaunchConfig {
     pub secrets: BTreeMap<String, SecretValue>,
     /// Time without an answer after which another task manager counts as unreachable.
     pub peer_timeout: Duration,
+    /// Whether the executor only answers with [`ExecutorMessage::Planned`].
+    pub plans: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,7 +50,12 @@ pub enum ExecutorCommand {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExecutorMessage {
     /// The program has built a graph with this fingerprint.
-    Ready(Fingerprint),
+    Ready {
+        fingerprint: Fingerprint,
+        /// Whether the program takes part in hand-overs. Programs of older releases do not.
+        hands_over: bool,
+    },
+    Planned(Box<JobPlan>),
     /// The program cannot run the submitted job.
     Refused(Failure),
     Task(ExecutorEvent),

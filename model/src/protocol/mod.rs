@@ -1,12 +1,14 @@
 //! Messages between processes. `tidemill-proto` converts them to and from the wire format.
 
 mod executor;
+mod preparation;
 mod task_manager;
 mod text;
 
 pub use executor::{
     CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark, Progress,
 };
+pub use preparation::{JobPlan, Preparation, PreparationOutcome, PreparationReport};
 pub use task_manager::{
     ExecutorProcess, FencedCommand, FinalizationKind, FinalizationReport, Report, TaskManagerCommand, TaskManagerHello,
     TaskManagerMessage,

@@ -1,6 +1,7 @@
 //! Messages between the leader and a task manager.
 
 use super::Progress;
+use super::preparation::{Preparation, PreparationReport};
 use crate::checkpoint::{CheckpointCommand, CheckpointReport};
 use crate::execution::{AttemptReport, Failure, Finalization, JobDeployment, TaskManagerLocation};
 use crate::id::{AttemptNumber, ExecutionAttemptId, JobId, LeaderEpoch, TaskManagerId};
@@ -18,6 +19,8 @@ pub struct TaskManagerHello {
     pub fence: LeaderEpoch,
     /// Whether the task manager supports [`TaskManagerCommand::ReportJob`]. Older releases do not.
     pub reports_jobs: bool,
+    /// Whether the task manager takes part in hand-overs. Older releases do not.
+    pub hands_over: bool,
 }
 
 /// A task manager's state, for all jobs or for one job.
@@ -54,6 +57,7 @@ pub enum TaskManagerMessage {
     Checkpoint(CheckpointReport),
     /// An executor process has been started.
     Executor(ExecutorProcess),
+    Prepared(PreparationReport),
 }
 
 /// An executor process. A task manager runs one per job and attempt number.
@@ -125,6 +129,11 @@ pub enum TaskManagerCommand {
     Checkpoint(CheckpointCommand),
     /// Report this job's state again, because its job master has restarted.
     ReportJob {
+        job: JobId,
+    },
+    Prepare(Box<Preparation>),
+    /// End the job's standby executor, if any.
+    Dismiss {
         job: JobId,
     },
 }

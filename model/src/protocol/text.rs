@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use super::preparation::PreparationOutcome;
 use super::{ExecutorCommand, FinalizationKind, FinalizationReport, Report, TaskManagerCommand, TaskManagerMessage};
 use crate::execution::{AttemptReport, ExecutionState, Finalization, TerminalState};
 use crate::id::ExecutionAttemptId;
@@ -22,6 +23,9 @@ impl fmt::Display for TaskManagerCommand {
                 return numbers.into_iter().try_for_each(|number| write!(f, " #{number}"));
             }
             Self::Finalize { finalization: Finalization::Abort { .. }, .. } => ("abort", &[]),
+            Self::Prepare(preparation) if preparation.schedule.is_none() => ("plan", &[]),
+            Self::Prepare(_) => ("prepare", &[]),
+            Self::Dismiss { .. } => ("dismiss", &[]),
             Self::Release { .. } => ("release", &[]),
             Self::ReportJob { .. } => ("report job", &[]),
             Self::Checkpoint(command) => return write!(f, "{command}"),
@@ -98,6 +102,11 @@ impl fmt::Display for TaskManagerMessage {
             Self::Heartbeat { sequence, .. } => write!(f, "heartbeat {sequence}"),
             Self::Attempt(report) => f.write_str(&state(report)),
             Self::Executor(executor) => write!(f, "executor process {}", executor.process_id),
+            Self::Prepared(report) => match &report.outcome {
+                PreparationOutcome::Planned(_) => f.write_str("planned"),
+                PreparationOutcome::Ready => f.write_str("standby ready"),
+                PreparationOutcome::Failed(failure) => write!(f, "standby failed ({failure})"),
+            },
             Self::Finalized(outcome) => write!(f, "{outcome}"),
             Self::Checkpoint(report) => write!(f, "{report}"),
         }

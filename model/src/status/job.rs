@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::reshape::Reshape;
 use super::{CheckpointOverview, ProcessFigures, SubtaskFigures};
 use crate::execution::AttemptReport;
 use crate::id::{AttemptNumber, CheckpointId, JobId, JobVertexId, TaskManagerName};
@@ -54,6 +55,8 @@ pub struct JobDetails {
     pub checkpoints: Option<CheckpointOverview>,
     /// The executors that have sent figures.
     pub executors: Vec<ExecutorDetails>,
+    /// The newest reshapes, oldest first. Only the last may be under way.
+    pub reshapes: Vec<Reshape>,
 }
 
 /// Status and placement of a subtask's attempt.

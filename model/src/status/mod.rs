@@ -5,6 +5,7 @@ mod cluster;
 mod diagnosis;
 mod figures;
 mod job;
+mod reshape;
 mod vertex;
 
 pub use checkpoints::{
@@ -17,4 +18,5 @@ pub use figures::{
     SplitFigures, SubtaskFigures, UserMetric, Work,
 };
 pub use job::{AttemptDetails, ExecutorDetails, JobDetails, JobSummary};
+pub use reshape::{Reshape, ReshapeKind, ReshapePhase};
 pub use vertex::{Spread, VertexFigures};

@@ -90,6 +90,9 @@ impl From<CheckpointCommand> for pb::CheckpointCommand {
             CheckpointAction::NotifyComplete => Action::NotifyComplete,
             CheckpointAction::Abort => Action::Abort,
             CheckpointAction::Drain => Action::Drain,
+            CheckpointAction::Hold(CheckpointKind::Periodic) => Action::Hold,
+            CheckpointAction::Hold(CheckpointKind::Savepoint) => Action::HoldSavepoint,
+            CheckpointAction::Resume => Action::Resume,
         };
         let attempts = command.attempts.into_iter().map(Into::into).collect();
         Self { action: action.into(), checkpoint: command.checkpoint.0, attempts, suspends: command.suspends }
@@ -106,6 +109,9 @@ impl TryFrom<pb::CheckpointCommand> for CheckpointCommand {
             Ok(Action::NotifyComplete) => CheckpointAction::NotifyComplete,
             Ok(Action::Abort) => CheckpointAction::Abort,
             Ok(Action::Drain) => CheckpointAction::Drain,
+            Ok(Action::Hold) => CheckpointAction::Hold(CheckpointKind::Periodic),
+            Ok(Action::HoldSavepoint) => CheckpointAction::Hold(CheckpointKind::Savepoint),
+            Ok(Action::Resume) => CheckpointAction::Resume,
             Ok(Action::Unspecified) | Err(_) => {
                 return Err(Error::UnknownEnum { field: "CheckpointCommand.action", value: command.action });
             }

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::execution::{
-    AttemptReport, CollectedPart, ExecutionState, Failure, FailureKind, Finalization, JobDeployment, Schedule,
-    ScheduledAttempt, TaskManagerLocation, TerminalState,
+    AttemptReport, CollectedPart, ExecutionState, Failure, FailureKind, Finalization, Inheritance, JobDeployment,
+    Schedule, ScheduledAttempt, TaskManagerLocation, TerminalState,
 };
 use tidemill_model::id::{
-    AttemptNumber, ExecutionAttemptId, ExecutionVertexId, JobVertexId, SubtaskIndex, TaskManagerName,
+    AttemptNumber, CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobVertexId, SubtaskIndex, TaskManagerName,
 };
+use tidemill_model::savepoint::UnclaimedStatePolicy;
 use tidemill_model::slot::SlotId;
 
 use super::{Error, blob_bytes, blob_id, job_id, list, required, task_manager_id, uuid_bytes};
@@ -266,6 +267,9 @@ impl From<JobDeployment> for pb::JobDeployment {
             schedule: Some(deployment.schedule.into()),
             start: deployment.start.into_iter().map(Into::into).collect(),
             restore: deployment.restore.map(Into::into),
+            inherited_checkpoint: deployment.inheritance.checkpoint.map(|id| id.0),
+            leaves_unclaimed_state: deployment.inheritance.unclaimed == UnclaimedStatePolicy::Leave,
+            inherited_parallelism_max: deployment.inheritance.parallelism_max,
         }
     }
 }
@@ -288,7 +292,12 @@ impl TryFrom<pb::JobDeployment> for JobDeployment {
         }
         let restore = deployment.restore.map(TryInto::try_into).transpose()?;
         let schedule = required(deployment.schedule, "JobDeployment.schedule")?.try_into()?;
-        Ok(Self { job, schedule, start, restore })
+        let inheritance = Inheritance {
+            checkpoint: deployment.inherited_checkpoint.map(CheckpointId),
+            unclaimed: UnclaimedStatePolicy::leaving(deployment.leaves_unclaimed_state),
+            parallelism_max: deployment.inherited_parallelism_max,
+        };
+        Ok(Self { job, schedule, start, restore, inheritance })
     }
 }
 

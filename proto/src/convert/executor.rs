@@ -31,6 +31,7 @@ impl From<ExecutorLaunchConfig> for pb::ExecutorCommand {
             folder: launch.folder.display().to_string(),
             secrets: launch.secrets.into_iter().map(|(name, value)| (name, value.0.into())).collect(),
             peer_timeout_ms: u64::try_from(launch.peer_timeout.as_millis()).ok(),
+            plans: launch.plans,
         };
         Self { command: Some(Command::Start(start)) }
     }
@@ -51,6 +52,7 @@ impl TryFrom<pb::ExecutorStart> for ExecutorLaunchConfig {
             folder: start.folder.into(),
             secrets: super::secrets(start.secrets),
             peer_timeout: start.peer_timeout_ms.map_or(PEER_TIMEOUT_DEFAULT, Duration::from_millis),
+            plans: start.plans,
         })
     }
 }
@@ -92,7 +94,10 @@ impl TryFrom<pb::ExecutorCommand> for ExecutorCommand {
 impl From<ExecutorMessage> for pb::ExecutorEvent {
     fn from(message: ExecutorMessage) -> Self {
         let event = match message {
-            ExecutorMessage::Ready(fingerprint) => Event::Ready(Ready { fingerprint: fingerprint_bytes(fingerprint) }),
+            ExecutorMessage::Ready { fingerprint, hands_over } => {
+                Event::Ready(Ready { fingerprint: fingerprint_bytes(fingerprint), hands_over })
+            }
+            ExecutorMessage::Planned(plan) => Event::Planned((*plan).into()),
             ExecutorMessage::Refused(failure) => Event::Refused(failure.into()),
             ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected }) => {
                 let collected = collected.into_iter().map(collected_to_pb).collect();
@@ -121,7 +126,11 @@ impl TryFrom<pb::ExecutorEvent> for ExecutorMessage {
 
     fn try_from(event: pb::ExecutorEvent) -> Result<Self, Error> {
         Ok(match required(event.event, "ExecutorEvent.event")? {
-            Event::Ready(ready) => Self::Ready(fingerprint(&ready.fingerprint, "ExecutorEvent.Ready.fingerprint")?),
+            Event::Ready(ready) => Self::Ready {
+                fingerprint: fingerprint(&ready.fingerprint, "ExecutorEvent.Ready.fingerprint")?,
+                hands_over: ready.hands_over,
+            },
+            Event::Planned(plan) => Self::Planned(Box::new(plan.try_into()?)),
             Event::Refused(failure) => Self::Refused(failure.try_into()?),
             Event::Attempt(changed) => Self::Task(ExecutorEvent::Attempt {
                 report: required(changed.report, "AttemptChanged.report")?.try_into()?,

@@ -7,7 +7,7 @@ use tidemill_model::job::HistoryEntry;
 use tidemill_model::status::{AttemptDetails, CheckpointOverview, ExecutorDetails, JobDetails, JobSummary};
 use tidemill_model::time::Timestamp;
 
-use super::{Error, all, job_id, millis, uuid_bytes};
+use super::{Error, all, job_id, list, millis, uuid_bytes};
 use crate::pb;
 
 impl From<JobSummary> for pb::JobSummary {
@@ -37,6 +37,7 @@ impl From<JobDetails> for pb::JobDetails {
             checkpoints: job.checkpoints.map(Into::into),
             owner: job.owner,
             executors: all(job.executors),
+            reshapes: all(job.reshapes),
             read: None,
         }
     }
@@ -114,6 +115,7 @@ impl TryFrom<pb::JobDetails> for JobDetails {
             restored_checkpoint: details.restored_checkpoint.map(CheckpointId),
             checkpoints: details.checkpoints.map(CheckpointOverview::try_from).transpose()?,
             executors: all(details.executors),
+            reshapes: list(details.reshapes)?,
         })
     }
 }

@@ -15,6 +15,7 @@ mod job;
 mod job_graph;
 mod job_status;
 mod log;
+mod reshape;
 mod security;
 mod settings;
 mod status;

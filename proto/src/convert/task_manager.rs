@@ -37,6 +37,7 @@ pub fn hello_to_pb(
         fence: hello.fence.0,
         protocol_version: PROTOCOL_VERSION,
         reports_jobs: hello.reports_jobs,
+        hands_over: hello.hands_over,
         installation: Some(installation),
     };
     pb::TaskManagerMessage { message: Some(ToLeader::Hello(hello)) }
@@ -55,7 +56,7 @@ pub fn hello_from_pb(hello: pb::Hello) -> Result<(Option<ClusterId>, TaskManager
     let process_id = hello.process_id;
     let fence = LeaderEpoch(hello.fence);
     let reports_jobs = hello.reports_jobs;
-    Ok((cluster, TaskManagerHello { location, slots, process_id, fence, reports_jobs }))
+    Ok((cluster, TaskManagerHello { location, slots, process_id, fence, reports_jobs, hands_over: hello.hands_over }))
 }
 
 /// Encodes the settings that a welcome carries.
@@ -94,6 +95,8 @@ pub fn command_to_pb(command: FencedCommand, welcome: &pb::Welcome) -> pb::Coord
             })
         }
         TaskManagerCommand::Release { job } => ToTaskManager::Release(pb::ReleaseJob { job: uuid_bytes(job.0) }),
+        TaskManagerCommand::Prepare(preparation) => ToTaskManager::Prepare((*preparation).into()),
+        TaskManagerCommand::Dismiss { job } => ToTaskManager::Dismiss(uuid_bytes(job.0)),
         TaskManagerCommand::Checkpoint(command) => ToTaskManager::Checkpoint(command.into()),
         TaskManagerCommand::ReportJob { job } => ToTaskManager::ReportJob(pb::ReportJob { job: uuid_bytes(job.0) }),
     };
@@ -133,6 +136,10 @@ impl TryFrom<pb::CoordinatorMessage> for FencedCommand {
             ToTaskManager::Release(release) => {
                 TaskManagerCommand::Release { job: job_id(&release.job, "ReleaseJob.job")? }
             }
+            ToTaskManager::Prepare(preparation) => TaskManagerCommand::Prepare(Box::new(preparation.try_into()?)),
+            ToTaskManager::Dismiss(job) => {
+                TaskManagerCommand::Dismiss { job: job_id(&job, "CoordinatorMessage.dismiss")? }
+            }
             ToTaskManager::Checkpoint(checkpoint) => TaskManagerCommand::Checkpoint(checkpoint.try_into()?),
             ToTaskManager::ReportJob(report) => {
                 TaskManagerCommand::ReportJob { job: job_id(&report.job, "ReportJob.job")? }
@@ -165,6 +172,7 @@ impl From<TaskManagerMessage> for pb::TaskManagerMessage {
             TaskManagerMessage::Attempt(report) => ToLeader::Attempt(report.into()),
             TaskManagerMessage::Executor(report) => ToLeader::Executor(report.into()),
             TaskManagerMessage::Finalized(report) => ToLeader::Finalized(report.into()),
+            TaskManagerMessage::Prepared(report) => ToLeader::Prepared(report.into()),
             TaskManagerMessage::Checkpoint(report) => ToLeader::Checkpoint(report.into()),
         };
         Self { message: Some(message) }
@@ -204,6 +212,7 @@ impl TryFrom<pb::TaskManagerMessage> for TaskManagerMessage {
             }
             ToLeader::Attempt(attempt) => Ok(Self::Attempt(attempt.try_into()?)),
             ToLeader::Finalized(finalized) => Ok(Self::Finalized(finalized.try_into()?)),
+            ToLeader::Prepared(report) => Ok(Self::Prepared(report.try_into()?)),
             ToLeader::Checkpoint(report) => Ok(Self::Checkpoint(report.try_into()?)),
             ToLeader::Executor(executor) => Ok(Self::Executor(executor.try_into()?)),
         }

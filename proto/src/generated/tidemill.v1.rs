@@ -360,6 +360,11 @@ pub mod checkpoint_command {
         TriggerSavepoint = 4,
         /// End the sources as if their input were exhausted. Refers to no checkpoint.
         Drain = 5,
+        /// Take an aligned snapshot, and then wait. Only peers with `hands_over` receive this and the next actions.
+        Hold = 6,
+        HoldSavepoint = 7,
+        /// End any hold. Refers to no checkpoint.
+        Resume = 8,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -374,6 +379,9 @@ pub mod checkpoint_command {
                 Self::Abort => "ACTION_ABORT",
                 Self::TriggerSavepoint => "ACTION_TRIGGER_SAVEPOINT",
                 Self::Drain => "ACTION_DRAIN",
+                Self::Hold => "ACTION_HOLD",
+                Self::HoldSavepoint => "ACTION_HOLD_SAVEPOINT",
+                Self::Resume => "ACTION_RESUME",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -385,6 +393,9 @@ pub mod checkpoint_command {
                 "ACTION_ABORT" => Some(Self::Abort),
                 "ACTION_TRIGGER_SAVEPOINT" => Some(Self::TriggerSavepoint),
                 "ACTION_DRAIN" => Some(Self::Drain),
+                "ACTION_HOLD" => Some(Self::Hold),
+                "ACTION_HOLD_SAVEPOINT" => Some(Self::HoldSavepoint),
+                "ACTION_RESUME" => Some(Self::Resume),
                 _ => None,
             }
         }
@@ -508,6 +519,14 @@ pub struct JobDeployment {
     /// Absent if the attempts start without a checkpoint.
     #[prost(message, optional, tag = "4")]
     pub restore: ::core::option::Option<RestoreFrom>,
+    /// A checkpoint of another graph or program, instead of `restore`. Only peers with `hands_over` receive it.
+    #[prost(uint64, optional, tag = "5")]
+    pub inherited_checkpoint: ::core::option::Option<u64>,
+    #[prost(bool, tag = "6")]
+    pub leaves_unclaimed_state: bool,
+    /// The highest parallelism of the shapes that were replaced since the last checkpoint.
+    #[prost(uint32, tag = "7")]
+    pub inherited_parallelism_max: u32,
 }
 /// The attempt whose staged output is published for a subtask.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1006,6 +1025,249 @@ pub mod user_metric {
         Histogram(Histogram),
     }
 }
+/// Absent fields retain the job's values.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProgramChange {
+    #[prost(message, optional, tag = "1")]
+    pub executable: ::core::option::Option<program_change::Executable>,
+    #[prost(message, optional, tag = "2")]
+    pub arguments: ::core::option::Option<program_change::Arguments>,
+    #[prost(string, optional, tag = "3")]
+    pub working_directory: ::core::option::Option<::prost::alloc::string::String>,
+    /// As `key=value`.
+    #[prost(string, repeated, tag = "4")]
+    pub options: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub variables: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Nested message and enum types in `ProgramChange`.
+pub mod program_change {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Executable {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub artifact: ::prost::bytes::Bytes,
+        #[prost(string, tag = "2")]
+        pub name: ::prost::alloc::string::String,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Arguments {
+        #[prost(string, repeated, tag = "1")]
+        pub values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReshapeRequest {
+    /// A repeated request with the same id has no further effect.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "5")]
+    pub leaves_unclaimed_state: bool,
+    #[prost(uint64, tag = "6")]
+    pub timeout_ms: u64,
+    #[prost(uint64, tag = "7")]
+    pub trial_ms: u64,
+    #[prost(oneof = "reshape_request::Target", tags = "2, 3, 4")]
+    pub target: ::core::option::Option<reshape_request::Target>,
+}
+/// Nested message and enum types in `ReshapeRequest`.
+pub mod reshape_request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Target {
+        #[prost(uint32, tag = "2")]
+        Parallelism(u32),
+        #[prost(message, tag = "3")]
+        Program(super::ProgramChange),
+        #[prost(message, tag = "4")]
+        PreviousProgram(super::Empty),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReshapeJobRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<ReshapeRequest>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelReshapeRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reshape {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// Absent if the leader began the reshape.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub request: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(enumeration = "reshape::Kind", tag = "3")]
+    pub kind: i32,
+    #[prost(string, tag = "4")]
+    pub description: ::prost::alloc::string::String,
+    #[prost(enumeration = "reshape::Phase", tag = "5")]
+    pub phase: i32,
+    #[prost(uint64, tag = "6")]
+    pub began_ms: u64,
+    #[prost(uint64, optional, tag = "7")]
+    pub ended_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub pause_ms: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "9")]
+    pub reason: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `Reshape`.
+pub mod reshape {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Unspecified = 0,
+        Rescale = 1,
+        Upgrade = 2,
+        Drain = 3,
+        Spread = 4,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "KIND_UNSPECIFIED",
+                Self::Rescale => "KIND_RESCALE",
+                Self::Upgrade => "KIND_UPGRADE",
+                Self::Drain => "KIND_DRAIN",
+                Self::Spread => "KIND_SPREAD",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_UNSPECIFIED" => Some(Self::Unspecified),
+                "KIND_RESCALE" => Some(Self::Rescale),
+                "KIND_UPGRADE" => Some(Self::Upgrade),
+                "KIND_DRAIN" => Some(Self::Drain),
+                "KIND_SPREAD" => Some(Self::Spread),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Phase {
+        Unspecified = 0,
+        Checking = 1,
+        WaitingForSlots = 2,
+        Preparing = 3,
+        Switching = 4,
+        Starting = 5,
+        Completed = 6,
+        Abandoned = 7,
+        RolledBack = 8,
+    }
+    impl Phase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "PHASE_UNSPECIFIED",
+                Self::Checking => "PHASE_CHECKING",
+                Self::WaitingForSlots => "PHASE_WAITING_FOR_SLOTS",
+                Self::Preparing => "PHASE_PREPARING",
+                Self::Switching => "PHASE_SWITCHING",
+                Self::Starting => "PHASE_STARTING",
+                Self::Completed => "PHASE_COMPLETED",
+                Self::Abandoned => "PHASE_ABANDONED",
+                Self::RolledBack => "PHASE_ROLLED_BACK",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PHASE_UNSPECIFIED" => Some(Self::Unspecified),
+                "PHASE_CHECKING" => Some(Self::Checking),
+                "PHASE_WAITING_FOR_SLOTS" => Some(Self::WaitingForSlots),
+                "PHASE_PREPARING" => Some(Self::Preparing),
+                "PHASE_SWITCHING" => Some(Self::Switching),
+                "PHASE_STARTING" => Some(Self::Starting),
+                "PHASE_COMPLETED" => Some(Self::Completed),
+                "PHASE_ABANDONED" => Some(Self::Abandoned),
+                "PHASE_ROLLED_BACK" => Some(Self::RolledBack),
+                _ => None,
+            }
+        }
+    }
+}
+/// Starts a standby executor.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Preparation {
+    #[prost(uint64, tag = "1")]
+    pub serial: u64,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<JobSpec>,
+    #[prost(uint32, tag = "3")]
+    pub attempt: u32,
+    /// Absent if the executor only plans.
+    #[prost(message, optional, tag = "4")]
+    pub schedule: ::core::option::Option<Schedule>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobPlan {
+    #[prost(message, optional, tag = "1")]
+    pub graph: ::core::option::Option<JobGraph>,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<JobSettings>,
+    #[prost(bool, tag = "3")]
+    pub has_same_state: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PreparationReport {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub serial: u64,
+    #[prost(oneof = "preparation_report::Outcome", tags = "3, 4, 5")]
+    pub outcome: ::core::option::Option<preparation_report::Outcome>,
+}
+/// Nested message and enum types in `PreparationReport`.
+pub mod preparation_report {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Outcome {
+        #[prost(message, tag = "3")]
+        Planned(super::JobPlan),
+        #[prost(message, tag = "4")]
+        Ready(super::Empty),
+        #[prost(message, tag = "5")]
+        Failed(super::Failure),
+    }
+}
 /// First message of a session. The task manager raises its fence on Welcome, and only then sends its Report.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
@@ -1036,6 +1298,9 @@ pub struct Hello {
     /// Absent in earlier releases.
     #[prost(message, optional, tag = "11")]
     pub installation: ::core::option::Option<Installation>,
+    /// Whether the task manager takes part in hand-overs.
+    #[prost(bool, tag = "12")]
+    pub hands_over: bool,
 }
 /// A task manager's release and machine.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1139,7 +1404,7 @@ pub struct JobFinalized {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskManagerMessage {
-    #[prost(oneof = "task_manager_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "task_manager_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub message: ::core::option::Option<task_manager_message::Message>,
 }
 /// Nested message and enum types in `TaskManagerMessage`.
@@ -1162,6 +1427,8 @@ pub mod task_manager_message {
         Checkpoint(super::CheckpointReport),
         #[prost(message, tag = "8")]
         JobReport(super::JobReport),
+        #[prost(message, tag = "9")]
+        Prepared(super::PreparationReport),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1238,7 +1505,7 @@ pub struct CoordinatorMessage {
     pub task_manager_id: ::prost::bytes::Bytes,
     #[prost(
         oneof = "coordinator_message::Message",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
     )]
     pub message: ::core::option::Option<coordinator_message::Message>,
 }
@@ -1264,6 +1531,11 @@ pub mod coordinator_message {
         Checkpoint(super::CheckpointCommand),
         #[prost(message, tag = "11")]
         ReportJob(super::ReportJob),
+        #[prost(message, tag = "12")]
+        Prepare(super::Preparation),
+        /// Ends the standby executor of the job with this id.
+        #[prost(bytes, tag = "13")]
+        Dismiss(::prost::bytes::Bytes),
     }
 }
 /// The task manager first sends its id, then one answer per question, in order.
@@ -1941,6 +2213,8 @@ pub struct JobDetails {
     pub owner: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "18")]
     pub executors: ::prost::alloc::vec::Vec<ExecutorDetails>,
+    #[prost(message, repeated, tag = "19")]
+    pub reshapes: ::prost::alloc::vec::Vec<Reshape>,
     #[prost(message, optional, tag = "30")]
     pub read: ::core::option::Option<ReadInfo>,
 }
@@ -2901,6 +3175,50 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "StopJob"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns once the request is committed. `JobDetails.reshapes` shows its progress.
+        pub async fn reshape_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReshapeJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::Reshape>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/ReshapeJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "ReshapeJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Abandons a reshape, or rolls it back if the successor is starting. Has no effect once the reshape has ended.
+        pub async fn cancel_reshape(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelReshapeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/CancelReshape",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "CancelReshape"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns once the cancellation is committed. The job ends later.
         pub async fn cancel_job(
             &mut self,
@@ -3322,6 +3640,16 @@ pub mod client_server {
             &self,
             request: tonic::Request<super::StopJobRequest>,
         ) -> std::result::Result<tonic::Response<super::StopJobResponse>, tonic::Status>;
+        /// Returns once the request is committed. `JobDetails.reshapes` shows its progress.
+        async fn reshape_job(
+            &self,
+            request: tonic::Request<super::ReshapeJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::Reshape>, tonic::Status>;
+        /// Abandons a reshape, or rolls it back if the successor is starting. Has no effect once the reshape has ended.
+        async fn cancel_reshape(
+            &self,
+            request: tonic::Request<super::CancelReshapeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status>;
         /// Returns once the cancellation is committed. The job ends later.
         async fn cancel_job(
             &self,
@@ -3884,6 +4212,94 @@ pub mod client_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StopJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.Client/ReshapeJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReshapeJobSvc<T: Client>(pub Arc<T>);
+                    impl<T: Client> tonic::server::UnaryService<super::ReshapeJobRequest>
+                    for ReshapeJobSvc<T> {
+                        type Response = super::Reshape;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReshapeJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::reshape_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReshapeJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.Client/CancelReshape" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelReshapeSvc<T: Client>(pub Arc<T>);
+                    impl<
+                        T: Client,
+                    > tonic::server::UnaryService<super::CancelReshapeRequest>
+                    for CancelReshapeSvc<T> {
+                        type Response = super::Empty;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelReshapeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::cancel_reshape(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelReshapeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4585,6 +5001,9 @@ pub struct ExecutorStart {
     /// Time without an answer after which another task manager counts as unreachable. Absent means 20 s.
     #[prost(uint64, optional, tag = "9")]
     pub peer_timeout_ms: ::core::option::Option<u64>,
+    /// Whether the executor only answers with `planned`.
+    #[prost(bool, tag = "10")]
+    pub plans: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecutorCommand {
@@ -4637,7 +5056,7 @@ pub struct CollectedRecords {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecutorEvent {
-    #[prost(oneof = "executor_event::Event", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "executor_event::Event", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub event: ::core::option::Option<executor_event::Event>,
 }
 /// Nested message and enum types in `ExecutorEvent`.
@@ -4646,6 +5065,9 @@ pub mod executor_event {
     pub struct Ready {
         #[prost(bytes = "bytes", tag = "1")]
         pub fingerprint: ::prost::bytes::Bytes,
+        /// Whether the program takes part in hand-overs.
+        #[prost(bool, tag = "2")]
+        pub hands_over: bool,
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct AttemptChanged {
@@ -4692,6 +5114,8 @@ pub mod executor_event {
         Refused(super::Failure),
         #[prost(message, tag = "6")]
         Checkpoint(super::CheckpointReport),
+        #[prost(message, tag = "7")]
+        Planned(super::JobPlan),
     }
 }
 /// The first frame on a data connection, from the connecting executor to the other task manager's data port.

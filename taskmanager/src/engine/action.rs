@@ -19,6 +19,8 @@ pub struct ExecutorStart {
     /// `None`: unlimited.
     pub memory_limit: Option<MemoryLimit>,
     pub cluster: ClusterId,
+    /// Whether the executor only reports the job that its program builds.
+    pub plans: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

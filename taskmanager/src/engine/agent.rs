@@ -19,6 +19,9 @@ use super::generation::ExecutorGeneration;
 use super::hosted_job::HostedJob;
 use super::outbox::Outbox;
 
+/// Time without a leader after which tasks stop waiting for their successor. It outlasts an election.
+const LEADERLESS_HOLD_MAX: Duration = Duration::from_secs(2);
+
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
     /// Id of this incarnation.
@@ -250,12 +253,16 @@ impl Agent {
         }
         self.cluster = Some(cluster);
         self.contact = LeaderConnection::Connected;
+        self.dismiss_all(outbox);
         outbox.connect();
         outbox.tell(TaskManagerMessage::Report(self.report()));
     }
 
     fn tick(&mut self, now: Instant, outbox: &mut Outbox) {
         self.end_overdue(now, outbox);
+        if matches!(self.contact, LeaderConnection::Lost { since } if now.since(since) >= LEADERLESS_HOLD_MAX) {
+            self.jobs.values_mut().flat_map(|job| job.generations.values_mut()).for_each(|it| it.resume(outbox));
+        }
         if let LeaderConnection::Lost { since } = self.contact
             && now.since(since) >= self.settings.orphan_timeout
         {

@@ -90,7 +90,7 @@ fn deployment(attempt: u32, subtasks: &[u32]) -> JobDeployment {
     let schedule =
         Schedule { attempts: (0..2).map(scheduled).collect(), task_managers: BTreeMap::from([(HERE, location)]) };
     let start = subtasks.iter().map(|&subtask| id(subtask, attempt)).collect();
-    JobDeployment { job: JOB, schedule, start, restore: None }
+    JobDeployment { job: JOB, schedule, start, restore: None, inheritance: Default::default() }
 }
 
 struct AgentFixture {
@@ -135,7 +135,10 @@ impl AgentFixture {
         let mut text = self.step(Event::ArtifactReady { artifact: ARTIFACT });
         let process_id = 100 + u32::try_from(executor.0).expect("small");
         text += &self.step(Event::ExecutorStarted { executor, process_id });
-        text + &self.step(Event::ExecutorSent { executor, message: ExecutorMessage::Ready(spec().fingerprint()) })
+        text + &self.step(Event::ExecutorSent {
+            executor,
+            message: ExecutorMessage::Ready { fingerprint: spec().fingerprint(), hands_over: true },
+        })
     }
 
     fn step(&mut self, event: Event) -> String {

@@ -25,18 +25,20 @@ impl Agent {
                 decline(&part(attempts), "no such attempt is here", outbox);
                 continue;
             };
+            if command.action == CheckpointAction::Resume {
+                generation.resume(outbox);
+                continue;
+            }
             generation.confirm(command.action, command.checkpoint, &attempts);
             // `no-zombie`: only running attempts with this exact attempt number are triggered.
-            let takes_part = |id: &ExecutionAttemptId| {
-                !matches!(command.action, CheckpointAction::Trigger(_)) || generation.runs(id)
-            };
+            let takes_part = |id: &ExecutionAttemptId| command.action.snapshot().is_none() || generation.runs(id);
             let attempts: Vec<ExecutionAttemptId> = attempts.into_iter().filter(takes_part).collect();
             if attempts.is_empty() {
                 continue;
             }
             match generation.phase.ready() {
                 Some(executor) => {
-                    let command = ExecutorCommand::Checkpoint(part(attempts));
+                    let command = ExecutorCommand::Checkpoint(generation.note_hold(part(attempts)));
                     outbox.push(Action::SendToExecutor { executor, command });
                 }
                 None => decline(&part(attempts), "its executor is not ready", outbox),
@@ -52,6 +54,30 @@ fn decline(command: &CheckpointCommand, reason: &str, outbox: &mut Outbox) {
 }
 
 impl ExecutorGeneration {
+    /// Returns the command as the executor understands it. An earlier release can at best pause its sources.
+    fn note_hold(&mut self, command: CheckpointCommand) -> CheckpointCommand {
+        let CheckpointAction::Hold(kind) = command.action else { return command };
+        if !self.hands_over {
+            return CheckpointCommand { action: CheckpointAction::Trigger(kind), suspends: true, ..command };
+        }
+        self.held.clone_from(&command.attempts);
+        command
+    }
+
+    /// Ends a hold, if there may be one.
+    pub(super) fn resume(&mut self, outbox: &mut Outbox) {
+        let attempts = std::mem::take(&mut self.held);
+        if let Some(executor) = self.phase.ready().filter(|_| !attempts.is_empty()) {
+            let command = CheckpointCommand {
+                action: CheckpointAction::Resume,
+                checkpoint: CheckpointId::default(),
+                attempts,
+                suspends: false,
+            };
+            outbox.push(Action::SendToExecutor { executor, command: ExecutorCommand::Checkpoint(command) });
+        }
+    }
+
     /// Forwards an executor's checkpoint report. Retains an acknowledgement for the next leader until the checkpoint is
     /// completed or aborted.
     pub(super) fn checkpoint_reported(&mut self, report: CheckpointReport, outbox: &mut Outbox) {
@@ -72,7 +98,10 @@ impl ExecutorGeneration {
     /// Discards acknowledgements up to `checkpoint` once the leader has completed or aborted it.
     fn confirm(&mut self, action: CheckpointAction, checkpoint: CheckpointId, attempts: &[ExecutionAttemptId]) {
         match action {
-            CheckpointAction::Trigger(_) | CheckpointAction::Drain => {}
+            CheckpointAction::Trigger(_)
+            | CheckpointAction::Drain
+            | CheckpointAction::Hold(_)
+            | CheckpointAction::Resume => {}
             CheckpointAction::NotifyComplete | CheckpointAction::Abort => {
                 let named = |vertex| attempts.iter().any(|id| id.vertex == vertex);
                 self.acknowledged.retain(|(vertex, id), _| *id > checkpoint || !named(*vertex));

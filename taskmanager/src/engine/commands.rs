@@ -25,7 +25,10 @@ impl Agent {
             TaskManagerCommand::Finalize { spec, finalization } => self.finalize(*spec, finalization, outbox),
             TaskManagerCommand::Release { job } => self.release(job, outbox),
             TaskManagerCommand::Checkpoint(command) => self.checkpoint(&command, outbox),
+            TaskManagerCommand::Prepare(preparation) => self.prepare(*preparation, outbox),
+            TaskManagerCommand::Dismiss { job } => self.dismiss(job, outbox),
             TaskManagerCommand::ReportJob { job } => {
+                self.dismiss(job, outbox);
                 outbox.tell(TaskManagerMessage::JobReport(job, self.report_of(|other| other == job)))
             }
         }
@@ -44,6 +47,7 @@ impl Agent {
             Err(reason) => return outbox.refuse(format!("cannot deploy job {}: {reason}", spec.id)),
         };
         let name = ExecutorGenerationId { job: spec.id, attempt: number };
+        self.promote(&spec, number, &deployment.schedule, outbox);
         let hosted = self.jobs.entry(name.job).or_default();
         let superseded =
             deployment.start.iter().find_map(|id| Some((id.vertex, hosted.superseded(id.vertex, number)?)));
@@ -120,6 +124,7 @@ impl Agent {
                 failure,
             }));
         }
+        self.remove_standby(job, outbox);
         let hosted = self.jobs.entry(job).or_default();
         let mut number = AttemptNumber::default();
         if let Finalization::Commit { attempts, .. } = &finalization {
@@ -132,8 +137,7 @@ impl Agent {
             }
             number = attempts.values().max().copied().unwrap_or_default();
         }
-        // Any executor of the job can finalize. The newest is the most likely to be running.
-        let name = ExecutorGenerationId { job, attempt: hosted.newest().unwrap_or(number) };
+        let name = ExecutorGenerationId { job, attempt: hosted.finalizer(&spec).unwrap_or(number) };
         let wish = hosted.generation(spec, name.attempt).finalize(finalization, outbox);
         self.released.remove(&job);
         self.retired.remove(&name);
@@ -143,7 +147,7 @@ impl Agent {
         }
     }
 
-    fn release(&mut self, job: JobId, outbox: &mut Outbox) {
+    pub(super) fn release(&mut self, job: JobId, outbox: &mut Outbox) {
         if let Some(hosted) = self.jobs.remove(&job) {
             for generation in hosted.generations.values() {
                 self.end(generation, outbox);

@@ -17,12 +17,20 @@ use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId, ExecutorPhase}
 use super::generation::ExecutorGeneration;
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
+use super::standby::cannot_plan;
 
 impl Agent {
     /// Handles an executor's message. An executor that serves no generation any more is ignored.
     pub(super) fn received(&mut self, executor: ExecutorId, message: ExecutorMessage, outbox: &mut Outbox) {
         match (message, self.served_by(executor)) {
-            (ExecutorMessage::Ready(fingerprint), _) => self.ready(executor, fingerprint, outbox),
+            (ExecutorMessage::Ready { .. }, Some(generation)) if generation.plans() => {
+                self.give_up(executor, &cannot_plan(), outbox)
+            }
+            (ExecutorMessage::Ready { fingerprint, hands_over }, Some(generation)) => {
+                generation.hands_over = hands_over;
+                self.ready(executor, fingerprint, outbox);
+            }
+            (ExecutorMessage::Planned(plan), _) => self.planned(executor, plan, outbox),
             (ExecutorMessage::Refused(failure), _) => self.give_up(executor, &failure, outbox),
             (_, None) => {}
             (ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected }), Some(generation)) => {
@@ -57,10 +65,15 @@ impl Agent {
     pub(super) fn retire(&mut self, job: JobId, outbox: &mut Outbox) {
         let Some(hosted) = self.jobs.get_mut(&job) else { return };
         for generation in hosted.take_settled() {
-            self.end(&generation, outbox);
-            self.retired.insert(generation.name());
-            self.remove_files(generation.name(), outbox);
+            self.discard(&generation, outbox);
         }
+    }
+
+    /// Ends a removed generation of a job that stays, and removes its files.
+    pub(super) fn discard(&mut self, generation: &ExecutorGeneration, outbox: &mut Outbox) {
+        self.end(generation, outbox);
+        self.retired.insert(generation.name());
+        self.remove_files(generation.name(), outbox);
     }
 
     pub(super) fn kill(&mut self, executor: ExecutorId, generation: ExecutorGenerationId, outbox: &mut Outbox) {
@@ -96,15 +109,16 @@ impl Agent {
             let executor = ExecutorId(self.last_executor + 1);
             let Some(generation) = self.generation(name) else { continue };
             generation.starting(executor, now);
-            let slots = u64::try_from(generation.slots().len()).unwrap_or(u64::MAX).max(1);
+            let slots = u64::try_from(generation.slot_count(settings.task_manager)).unwrap_or(u64::MAX).max(1);
             let memory_bytes = settings.offer.memory_bytes.saturating_mul(slots);
             let share = settings.slot_process_bytes.map(|bytes| bytes.saturating_mul(slots));
             let memory_limit = MemoryLimit::lowest(generation.spec.settings.executor_memory_bytes, share);
             generation.memory_limit = memory_limit;
             let spec = Arc::clone(&generation.spec);
             let attempt = generation.attempt;
+            let plans = generation.plans();
             self.last_executor = executor.0;
-            let start = ExecutorStart { executor, spec, attempt, memory_bytes, memory_limit, cluster };
+            let start = ExecutorStart { executor, spec, attempt, memory_bytes, memory_limit, cluster, plans };
             outbox.push(Action::StartExecutor(start));
         }
     }

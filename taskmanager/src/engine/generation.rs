@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use tidemill_model::checkpoint::SubtaskState;
 use tidemill_model::execution::{
-    AttemptReport, CollectedPart, ExecutionState, Failure, Finalization, JobDeployment, TerminalState,
+    AttemptReport, CollectedPart, ExecutionState, Failure, Finalization, JobDeployment, Schedule, TerminalState,
 };
-use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobId};
+use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobId, TaskManagerId};
 use tidemill_model::job::JobSpec;
-use tidemill_model::protocol::{CollectedRecords, ExecutorCommand, Progress};
+use tidemill_model::protocol::{
+    CollectedRecords, ExecutorCommand, PreparationOutcome, PreparationReport, Progress, TaskManagerMessage,
+};
 use tidemill_model::time::Instant;
 
 pub(crate) use self::finalization::FinalizationOutcome;
@@ -23,12 +25,26 @@ use super::hosted_attempt::{AttemptState, HostedAttempt};
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
 
+/// The purpose of a generation that has no attempts yet.
+#[derive(Debug)]
+pub(crate) struct Standby {
+    pub(crate) serial: u64,
+    /// `None` if the executor only plans.
+    pub(crate) schedule: Option<Schedule>,
+}
+
 #[derive(Debug)]
 pub(crate) struct ExecutorGeneration {
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) attempt: AttemptNumber,
     pub(crate) phase: ExecutorPhase,
     pub(crate) progress: Progress,
+    /// `None` once the generation is deployed.
+    pub(crate) standby: Option<Standby>,
+    /// Whether the executor's program takes part in hand-overs.
+    pub(crate) hands_over: bool,
+    /// The attempts that may wait behind a barrier for their successor.
+    pub(crate) held: Vec<ExecutionAttemptId>,
     /// `None`: unlimited.
     pub(crate) memory_limit: Option<MemoryLimit>,
     /// When the last executor was started.
@@ -49,6 +65,9 @@ impl ExecutorGeneration {
             attempt,
             phase: ExecutorPhase::Exited,
             progress: Progress::default(),
+            standby: None,
+            hands_over: false,
+            held: Vec::new(),
             memory_limit: None,
             started: Instant::default(),
             attempts: BTreeMap::new(),
@@ -72,13 +91,13 @@ impl ExecutorGeneration {
 
     pub(crate) fn needs_executor(&self) -> bool {
         let unfinished = matches!(self.finalization, Some(FinalizationState::Wanted(_) | FinalizationState::Sent(_)));
-        unfinished || self.attempts.values().any(HostedAttempt::is_live)
+        unfinished || self.standby.is_some() || self.attempts.values().any(HostedAttempt::is_live)
     }
 
     /// Returns whether this generation can be removed once a newer generation exists to finalize the job.
     pub(crate) fn is_settled(&self) -> bool {
         let settled = |attempt: &HostedAttempt| attempt.state == AttemptState::Acknowledged;
-        self.finalization.is_none() && self.attempts.values().all(settled)
+        self.standby.is_none() && self.finalization.is_none() && self.attempts.values().all(settled)
     }
 
     /// Returns whether `id` is a live attempt of this generation.
@@ -89,6 +108,25 @@ impl ExecutorGeneration {
     /// Returns the slots with live attempts.
     pub(crate) fn slots(&self) -> BTreeSet<u32> {
         self.attempts.values().filter(|attempt| attempt.is_live()).map(|attempt| attempt.slot).collect()
+    }
+
+    /// Counts the slots whose memory the executor gets.
+    pub(crate) fn slot_count(&self, here: TaskManagerId) -> usize {
+        let expected = self.standby.iter().flat_map(|standby| &standby.schedule).flat_map(|it| it.attempts.values());
+        let mut slots = self.slots();
+        slots.extend(expected.filter(|at| at.slot.task_manager == here).map(|at| at.slot.index));
+        slots.len()
+    }
+
+    pub(crate) fn plans(&self) -> bool {
+        self.standby.as_ref().is_some_and(|standby| standby.schedule.is_none())
+    }
+
+    /// Does nothing unless the generation is a standby.
+    pub(crate) fn report_preparation(&self, outcome: PreparationOutcome, outbox: &mut Outbox) {
+        if let Some(Standby { serial, .. }) = self.standby {
+            outbox.tell(TaskManagerMessage::Prepared(PreparationReport { job: self.job(), serial, outcome }));
+        }
     }
 
     /// Returns the attempts whose collected records are being stored.
@@ -158,6 +196,7 @@ impl ExecutorGeneration {
     /// Marks the executor as ready after its fingerprint matched.
     pub(crate) fn ready(&mut self, executor: ExecutorId, process_id: u32, outbox: &mut Outbox) {
         self.phase = ExecutorPhase::Ready { executor, process_id };
+        self.report_preparation(PreparationOutcome::Ready, outbox);
         self.flush(outbox);
     }
 
@@ -308,6 +347,7 @@ impl ExecutorGeneration {
     pub(crate) fn executor_gone(&mut self, failure: &Failure, outbox: &mut Outbox) {
         self.phase = ExecutorPhase::Exited;
         self.deployment = None;
+        self.report_preparation(PreparationOutcome::Failed(failure.clone()), outbox);
         let job = self.job();
         let number = self.attempt;
         for (&vertex, attempt) in self.attempts.iter_mut().filter(|(_, attempt)| attempt.is_live()) {

@@ -28,8 +28,20 @@ impl HostedJob {
         self.generations.entry(number).or_insert_with(|| ExecutorGeneration::new(Arc::new(spec), number))
     }
 
+    /// Ignores a standby.
     pub(crate) fn newest(&self) -> Option<AttemptNumber> {
-        self.generations.keys().next_back().copied()
+        self.generations.values().rfind(|generation| generation.standby.is_none()).map(|generation| generation.attempt)
+    }
+
+    /// Chooses the generation that finalizes the job; `None` if there is none yet. The newest is the most likely to have a
+    /// running executor, but after a reshape it may have another program.
+    pub(crate) fn finalizer(&self, spec: &JobSpec) -> Option<AttemptNumber> {
+        self.newest().map(|newest| if *self.generations[&newest].spec == *spec { newest } else { newest.next() })
+    }
+
+    pub(crate) fn take_standby(&mut self) -> Option<ExecutorGeneration> {
+        let number = self.generations.values().find(|generation| generation.standby.is_some())?.attempt;
+        self.generations.remove(&number)
     }
 
     /// Returns a higher attempt number of the same subtask, which forbids committing this attempt's output.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use tidemill_model::config::{EXECUTOR_MEMORY_LIMIT, TASKMANAGER_MEMORY_PROCESS_SIZE};
+use tidemill_model::execution::MEMORY_LIMIT;
 
 const MEBIBYTE: u64 = 1 << 20;
 
@@ -48,11 +49,11 @@ impl fmt::Display for MemoryLimit {
         let size = self.bytes / MEBIBYTE;
         match self.source {
             MemoryLimitOrigin::Job => {
-                write!(f, "its memory limit of {size} mb ({} of the job)", EXECUTOR_MEMORY_LIMIT.key())
+                write!(f, "{MEMORY_LIMIT} {size} mb ({} of the job)", EXECUTOR_MEMORY_LIMIT.key())
             }
             MemoryLimitOrigin::TaskManager => write!(
                 f,
-                "its memory limit of {size} mb (its slots' share of {} of the task manager)",
+                "{MEMORY_LIMIT} {size} mb (its slots' share of {} of the task manager)",
                 TASKMANAGER_MEMORY_PROCESS_SIZE.key()
             ),
         }

@@ -19,6 +19,7 @@ mod hosted_job;
 mod kept_logs;
 mod memory_limit;
 mod outbox;
+mod standby;
 
 #[cfg(test)]
 mod agent_tests;

@@ -349,6 +349,9 @@ impl AgentLoop {
 }
 
 fn remove_files(folder: PathBuf) {
+    // The next executor may get the same folder before the removal ends.
+    let aside = folder.with_extension(format!("removed-{}", uuid::Uuid::now_v7().simple()));
+    let folder = if std::fs::rename(&folder, &aside).is_ok() { aside } else { folder };
     let name = folder.display().to_string();
     spawn(TaskKind::Transfer, format_args!("remove {name}"), async move {
         match tokio::fs::remove_dir_all(&folder).await {

@@ -67,7 +67,7 @@ impl EventObserver {
                 ExecutorMessage::Task(ExecutorEvent::Attempt { .. })
                 | ExecutorMessage::Refused(_)
                 | ExecutorMessage::Finalized { .. } => Some(EventLogFields::Other),
-                ExecutorMessage::Ready(_) | ExecutorMessage::Progress(_) => None,
+                ExecutorMessage::Ready { .. } | ExecutorMessage::Planned(_) | ExecutorMessage::Progress(_) => None,
             },
             Event::CollectedStored { .. }
             | Event::CollectedRefused { .. }
@@ -128,6 +128,8 @@ impl EventObserver {
             | TaskManagerCommand::Finalize { .. }
             | TaskManagerCommand::Checkpoint(_)
             | TaskManagerCommand::ReportJob { .. }
+            | TaskManagerCommand::Prepare(_)
+            | TaskManagerCommand::Dismiss { .. }
             | TaskManagerCommand::Welcome
             | TaskManagerCommand::HeartbeatAnswer { .. } => {}
         }
@@ -265,11 +267,14 @@ fn describe(command: &TaskManagerCommand) -> (&'static str, Option<JobId>, Optio
         TaskManagerCommand::Welcome => ("welcome", None, None),
         TaskManagerCommand::HeartbeatAnswer { .. } => ("heartbeat answer", None, None),
         TaskManagerCommand::Release { job } => ("release", Some(*job), None),
+        TaskManagerCommand::Prepare(preparation) => ("prepare", Some(preparation.spec.id), None),
+        TaskManagerCommand::Dismiss { job } => ("dismiss", Some(*job), None),
         TaskManagerCommand::ReportJob { job } => ("report job", Some(*job), None),
         TaskManagerCommand::Checkpoint(command) => {
             let (job, number) = common(&command.attempts);
             let kind = match command.action {
-                CheckpointAction::Trigger(_) => "trigger checkpoint",
+                CheckpointAction::Resume => "resume",
+                CheckpointAction::Trigger(_) | CheckpointAction::Hold(_) => "trigger checkpoint",
                 CheckpointAction::NotifyComplete => "notify checkpoint",
                 CheckpointAction::Abort => "abort checkpoint",
                 CheckpointAction::Drain => "drain",

@@ -73,7 +73,9 @@ pub(super) fn edit_texts(message: &mut ExecutorMessage, edit: impl Fn(&mut Strin
             }
             progress.outage.iter_mut().for_each(edit);
         }
-        ExecutorMessage::Ready(_) | ExecutorMessage::Finalized { failure: None, .. } => {}
+        ExecutorMessage::Ready { .. }
+        | ExecutorMessage::Planned(_)
+        | ExecutorMessage::Finalized { failure: None, .. } => {}
     }
 }
 

@@ -240,6 +240,7 @@ fn write_first_frames(
     let launch = ExecutorLaunchConfig {
         spec: start.spec.as_ref().clone(),
         cluster: start.cluster,
+        plans: start.plans,
         task_manager,
         memory_bytes: start.memory_bytes,
         memory_limit_bytes: start.memory_limit.map(|limit| limit.bytes),

@@ -222,6 +222,7 @@ impl TaskManager {
             process_id: std::process::id(),
             fence: LeaderEpoch(0),
             reports_jobs: true,
+            hands_over: true,
         }
     }
 

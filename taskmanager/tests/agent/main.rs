@@ -70,8 +70,12 @@ fn deploy(session: &Session, spec: &pb::JobSpec, number: u32) -> FromLeader {
         attempts: vec![pb::ScheduledAttempt { vertex, attempt: number, slot }],
         task_managers: vec![pb::TaskManagerLocation { id: task_manager, name, data_address }],
     };
-    let deployment =
-        pb::JobDeployment { job: uuid(JOB), schedule: Some(schedule), start: vec![attempt(number)], restore: None };
+    let deployment = pb::JobDeployment {
+        job: uuid(JOB),
+        schedule: Some(schedule),
+        start: vec![attempt(number)],
+        ..Default::default()
+    };
     FromLeader::Deploy(pb::Deploy { spec: Some(spec.clone()), deployment: Some(deployment) })
 }
 
@@ -98,6 +102,7 @@ async fn run(session: &mut Session, spec: &pb::JobSpec, number: u32) -> u32 {
             | ToLeader::JobReport(_)
             | ToLeader::Heartbeat(_)
             | ToLeader::Finalized(_)
+            | ToLeader::Prepared(_)
             | ToLeader::Checkpoint(_)) => {
                 panic!("expected an attempt or an executor, got {other:?}")
             }
@@ -333,6 +338,7 @@ async fn cancel_ends_a_program_that_hangs_before_execute() {
             | ToLeader::JobReport(_)
             | ToLeader::Heartbeat(_)
             | ToLeader::Attempt(_)
+            | ToLeader::Prepared(_)
             | ToLeader::Checkpoint(_)) => {
                 panic!("expected the end of the removal, got {other:?}")
             }

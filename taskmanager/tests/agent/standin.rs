@@ -162,6 +162,12 @@ impl Client for FakeCoordinatorServices {
     async fn keep_savepoint(&self, _: Request<pb::KeepSavepointRequest>) -> Answer<pb::KeepSavepointResponse> {
         unused()
     }
+    async fn reshape_job(&self, _: Request<pb::ReshapeJobRequest>) -> Answer<pb::Reshape> {
+        unused()
+    }
+    async fn cancel_reshape(&self, _: Request<pb::CancelReshapeRequest>) -> Answer<pb::Empty> {
+        unused()
+    }
     async fn stop_job(&self, _: Request<pb::StopJobRequest>) -> Answer<pb::StopJobResponse> {
         unused()
     }

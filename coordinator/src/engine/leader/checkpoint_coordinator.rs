@@ -9,6 +9,7 @@ mod copies;
 mod description;
 mod expiry;
 mod history;
+mod hold;
 mod participants;
 mod pending;
 mod request;
@@ -20,7 +21,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use tidemill_model::checkpoint::{
-    AbortReason, CheckpointKind, CheckpointOutcome, CheckpointReport, CheckpointSettings, SubtaskState,
+    AbortReason, CheckpointAction, CheckpointKind, CheckpointOutcome, CheckpointReport, CheckpointSettings,
+    SubtaskState,
 };
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobId};
 use tidemill_model::mutant::{self, Mutant};
@@ -32,6 +34,7 @@ pub use self::history::CheckpointActivity;
 use self::cleaning::CleanupState;
 pub(super) use self::copies::SavepointCopyLeases;
 use self::history::CheckpointHistory;
+pub(super) use self::hold::Hold;
 pub(super) use self::participants::CheckpointParticipants;
 use self::pending::PendingCheckpoint;
 pub(super) use self::request::CheckpointRequest;
@@ -70,6 +73,8 @@ pub(super) struct CheckpointCoordinator {
     flowed: Option<Instant>,
     notification: Option<CompletionNotification>,
     savepoint: SavepointRequestState,
+    /// `None` unless a hand-over is imminent.
+    pub(super) hold: Option<Hold>,
     cleaning: CleanupState,
     pub(super) copies: SavepointCopyLeases,
     history: CheckpointHistory,
@@ -96,6 +101,7 @@ impl CheckpointCoordinator {
             flowed: None,
             notification: None,
             savepoint: SavepointRequestState::None,
+            hold: None,
             cleaning: CleanupState::default(),
             copies,
             history: CheckpointHistory::default(),
@@ -214,7 +220,7 @@ impl CheckpointCoordinator {
 
     pub(super) fn takes_savepoint(&self) -> bool {
         self.savepoint != SavepointRequestState::None
-            || self.pending.values().any(|pending| pending.kind == CheckpointKind::Savepoint)
+            || self.pending.keys().any(|id| self.is_savepoint(*id) && !self.holds_at(*id))
     }
 
     /// Discards all pending checkpoints and notifications after the job has ended.
@@ -256,9 +262,12 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Aborts a checkpoint and counts the failure. A failed savepoint does not count: the next checkpoint shows whether
-    /// snapshots still work.
+    /// Aborts a checkpoint and counts the failure. A failed savepoint or hold does not count: the next checkpoint shows
+    /// whether snapshots still work.
     fn abort(&mut self, now: Instant, id: CheckpointId, reason: AbortReason, wishes: &mut Vec<CheckpointRequest>) {
+        if self.holds_at(id) {
+            return self.drop_pending(now, id, reason, wishes);
+        }
         if self.is_savepoint(id) {
             self.drop_pending(now, id, reason, wishes);
             self.savepoint = SavepointRequestState::AfterCheckpoint;
@@ -285,7 +294,9 @@ impl CheckpointCoordinator {
         wishes: &mut Vec<CheckpointRequest>,
     ) {
         if let Some(pending) = self.pending.remove(&id) {
-            if pending.kind == CheckpointKind::Savepoint {
+            if self.holds_at(id) {
+                self.hold = Some(Hold::Failed(reason.to_string()));
+            } else if pending.kind == CheckpointKind::Savepoint {
                 self.savepoint = SavepointRequestState::Next;
             }
             if pending.is_described() {
@@ -369,6 +380,9 @@ impl CheckpointCoordinator {
     }
 
     fn is_due(&self, now: Instant) -> bool {
+        if let Some(hold) = &self.hold {
+            return matches!(hold, Hold::Wanted(_)) && self.pending.is_empty();
+        }
         let settings = &self.settings;
         // After a failure even a savepoint waits, because the cause may persist.
         let due = (self.savepoint == SavepointRequestState::Next && self.failures == 0)
@@ -390,9 +404,15 @@ impl CheckpointCoordinator {
         }
         let Some(id) = self.next_id(replicated, wishes) else { return };
         self.last_trigger = Some(now);
-        let kind = self.savepoint.fulfil();
+        let (kind, action) = if let Some(Hold::Wanted(kind)) = self.hold {
+            self.hold = Some(Hold::Triggered { id, at: now });
+            (kind, CheckpointAction::Hold(kind))
+        } else {
+            let kind = self.savepoint.fulfil();
+            (kind, CheckpointAction::Trigger(kind))
+        };
         self.pending.insert(id, PendingCheckpoint::triggered(now, kind, participants, replicated.notified));
-        wishes.push(CheckpointRequest::Trigger(id, kind));
+        wishes.push(CheckpointRequest::Trigger(id, action));
     }
 
     /// Takes the next id that this leader may use. If none is left, requests a reservation and returns `None`.

@@ -14,7 +14,10 @@ mod folders;
 mod hosts;
 mod reconciliation;
 mod relocation;
+mod reshaping;
 mod scheduling;
+mod shrinking;
+mod slots;
 #[cfg(test)]
 mod tests;
 
@@ -42,9 +45,13 @@ use self::folders::SharedFolderCheck;
 pub use self::folders::SharedFolderMarkers;
 use self::hosts::JobTaskManagers;
 use self::reconciliation::ReconciliationProgress;
-use self::scheduling::JobSlots;
+use self::relocation::MoveProgress;
+pub use self::reshaping::ReshapeObservation;
+use self::reshaping::ReshapeProgress;
+use self::shrinking::ShrinkProgress;
+use self::slots::JobSlots;
 use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopyLeases};
-use crate::engine::replicated::{CommandBody, JobState, Response};
+use crate::engine::replicated::{CommandBody, JobState, ReshapeCommand, Response};
 
 #[derive(Debug)]
 pub struct JobMaster {
@@ -62,6 +69,9 @@ pub struct JobMaster {
     /// The final checkpoint while its metadata is being written; otherwise `None`.
     last_described: Option<CheckpointId>,
     folders: SharedFolderCheck,
+    reshape: ReshapeProgress,
+    moving: MoveProgress,
+    shrinking: ShrinkProgress,
     committing: CommitProgress,
     teardown: TeardownProgress,
 }
@@ -90,10 +100,14 @@ impl JobMaster {
             }),
             last_described: None,
             folders: SharedFolderCheck::default(),
+            reshape: ReshapeProgress::default(),
+            moving: MoveProgress::default(),
+            shrinking: ShrinkProgress::default(),
             committing: CommitProgress::default(),
             teardown: TeardownProgress::default(),
             job,
         };
+        master.shrinking.measure(&master.job);
         master.inherit_failure();
         if inherits && mutant::active(Mutant::RestartsAtTakeover) {
             for vertex in master.attempts.vertices() {
@@ -135,6 +149,8 @@ impl JobMaster {
             }
             JobMasterEvent::SavepointWanted { newer_than } => self.savepoint_wanted(newer_than),
             JobMasterEvent::SavepointKept(kept) => self.savepoint_kept(now, kept),
+            JobMasterEvent::Prepared { task_manager, report } => self.prepared(task_manager, report),
+            JobMasterEvent::MoveWithheld => self.move_withheld(now),
             JobMasterEvent::CommitUnwanted => self.commit_unwanted(),
             JobMasterEvent::StorageAnswered(answer) => self.storage_answered(now, answer, &mut actions),
             JobMasterEvent::Applied { body, stamp, response } => {
@@ -149,7 +165,9 @@ impl JobMaster {
     pub fn depends_on_time(&self) -> bool {
         let waits = matches!(self.job.status, JobStatus::Created | JobStatus::Restarting)
             && self.slots.are_awaited()
-            && self.reconciliation.is_none();
+            && self.reconciliation.is_none()
+            && self.job.reshaping.pending.is_none()
+            && !self.shrinking.is_imminent();
         // This runs after each message, so the scan of all attempts comes last.
         !waits || self.slots.hold_in_vain(self.job.schedule.as_ref())
     }
@@ -210,6 +228,9 @@ impl JobMaster {
         if let Some((failed, cause)) = self.attempts.failing().take() {
             return self.decide(CommandBody::FailOver { job: self.job.spec.id, failed, cause }, actions);
         }
+        if self.drive_reshape(now, actions) {
+            return;
+        }
         if !self.job.awaiting.is_empty() {
             self.drive_scheduling(now, actions);
         } else if self.job.all_finished() {
@@ -217,7 +238,7 @@ impl JobMaster {
         } else {
             self.drive_checkpoints(now, actions);
             self.drive_drain(actions);
-            self.drive_relocation(actions);
+            self.drive_relocation(now, actions);
         }
     }
 
@@ -243,9 +264,17 @@ impl JobMaster {
     ) {
         let from = self.job.status.name();
         // Only these commands need the old schedule. Cloning it for each ended attempt would be slow in a large job.
-        let replaces = matches!(body, CommandBody::FailOver { .. } | CommandBody::Relocate { .. });
-        let replaced = if replaces { self.job.schedule.clone() } else { None };
+        let restarts = matches!(body, CommandBody::FailOver { .. } | CommandBody::Relocate { .. });
+        let replaces = restarts
+            || matches!(
+                body,
+                CommandBody::Reshape { command: ReshapeCommand::HandOver { .. } | ReshapeCommand::Abandon { .. }, .. }
+            );
+        let before = replaces.then(|| (self.job.spec.clone(), self.job.schedule.clone().unwrap_or_default()));
         if *response == Response::Done {
+            if restarts {
+                self.restore_slots(actions);
+            }
             self.job.apply(body, stamp);
             if self.job.status.name() != from {
                 let to = &self.job.status;
@@ -271,13 +300,23 @@ impl JobMaster {
         if *response == Response::Superseded {
             return;
         }
+        if let Some((spec, schedule)) = &before {
+            self.replaced(now, spec, schedule, actions);
+        }
+        if self.job.status == JobStatus::Running && (body.changes_status() || self.shrinking.shortage > 0) {
+            self.shrinking.measure(&self.job);
+        }
         match body {
-            CommandBody::RecordSchedule { schedule, .. } => self.deploy_all(schedule, actions),
+            CommandBody::RecordSchedule { schedule, .. } => {
+                if self.shrinking.shortage > 0 {
+                    self.slots.follow_schedule(&self.job);
+                }
+                self.deploy_all(schedule, actions);
+            }
             CommandBody::RecordTerminal { ended, .. } => {
                 self.acknowledge(ended.iter().map(|(attempt, _)| *attempt), actions);
             }
             CommandBody::FailOver { .. } | CommandBody::Relocate { .. } if self.job.status == JobStatus::Restarting => {
-                self.failed_over(now, replaced, actions);
             }
             CommandBody::FailOver { .. }
             | CommandBody::Relocate { .. }
@@ -299,6 +338,7 @@ impl JobMaster {
             | CommandBody::ReserveCheckpoints { .. }
             | CommandBody::CompleteCheckpoint { .. }
             | CommandBody::StopJob { .. }
+            | CommandBody::Reshape { .. }
             | CommandBody::RecordNotified { .. }
             | CommandBody::RecordGarbageDeleted { .. }
             | CommandBody::RecordStraggler { .. }

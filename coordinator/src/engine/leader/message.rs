@@ -24,4 +24,6 @@ pub struct JobReport {
     pub finalized: Option<FinalizationReport>,
     /// Acknowledged checkpoints whose outcome no leader has announced.
     pub checkpoints: Vec<CheckpointReport>,
+    /// Whether the task manager takes part in hand-overs.
+    pub hands_over: bool,
 }

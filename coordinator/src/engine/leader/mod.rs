@@ -13,7 +13,7 @@ mod slot_pool;
 pub use checkpoint_coordinator::{CheckpointActivity, SavepointLease};
 pub use job_master::{
     AttemptObservation, CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings,
-    SharedFolderMarkers, StorageResponse,
+    ReshapeObservation, SharedFolderMarkers, StorageResponse,
 };
 pub use leader_clock::LeaderClock;
 pub use message::{JobReport, SessionId};

@@ -86,6 +86,7 @@ impl ResourceManager {
             ResourceManagerEvent::SlotsRequested { job, request, requirements, former } => {
                 self.pool.request(job, request, requirements, former);
             }
+            ResourceManagerEvent::FewerSlotsSuffice { job, count } => self.pool.accept_fewer(job, count),
             ResourceManagerEvent::SlotsReturned { job, slots } => self.pool.give_back(job, &slots),
             ResourceManagerEvent::CutFound { job, pair } => self.pool.note_cut(job, pair),
             ResourceManagerEvent::SlotsReleased { job } => self.pool.release(job),
@@ -105,6 +106,13 @@ impl ResourceManager {
         match self.task_managers.get(&task_manager)?.link {
             SessionState::Registered { session } => Some(session),
             SessionState::Greeting { .. } | SessionState::Broken { .. } => None,
+        }
+    }
+
+    /// Notes that a job was released on a task manager, which kills its attempts without reporting their end.
+    pub fn released(&mut self, task_manager: TaskManagerId, job: JobId) {
+        if let Some(known) = self.task_managers.get_mut(&task_manager) {
+            known.live.retain(|attempt| attempt.job != job);
         }
     }
 

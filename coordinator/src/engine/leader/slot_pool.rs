@@ -38,6 +38,8 @@ pub enum SlotPlacement {
 #[derive(Debug, Clone)]
 struct PendingSlotRequest {
     asking: SlotRequester,
+    /// The smallest acceptable grant; `None` asks for all slots or none.
+    at_least: Option<usize>,
     requirements: SlotRequirements,
     former: Vec<Option<TaskManagerId>>,
 }
@@ -152,9 +154,22 @@ impl SlotPool {
         if requirements.total() == 0 {
             return;
         }
-        self.waiting.push_back(PendingSlotRequest { asking: SlotRequester { job, request }, requirements, former });
+        self.waiting.push_back(PendingSlotRequest {
+            asking: SlotRequester { job, request },
+            at_least: None,
+            requirements,
+            former,
+        });
         // A repeated request may have replaced an untried request.
         self.untried = (self.untried + 1).min(self.waiting.len());
+    }
+
+    /// Lets a job's pending request take whatever is free, once that is at least `count` slots.
+    pub fn accept_fewer(&mut self, job: JobId, count: usize) {
+        if let Some(position) = self.waiting.iter().position(|waiting| waiting.asking.job == job) {
+            self.waiting[position].at_least = Some(count);
+            self.untried = self.untried.max(self.waiting.len() - position);
+        }
     }
 
     /// Discards a restarted job master's pending request. Returns the job's slots, each with the request that obtained
@@ -212,10 +227,11 @@ impl SlotPool {
                 continue;
             }
             let wanted = usize::try_from(waiting.requirements.total()).unwrap_or(usize::MAX);
-            if free < wanted {
+            if free < waiting.at_least.unwrap_or(wanted) {
                 self.waiting.push_back(waiting);
                 continue;
             }
+            let wanted = wanted.min(free);
             let asking = waiting.asking;
             let slots = self.choose(asking.job, wanted, &waiting.former);
             free -= wanted;

@@ -17,6 +17,7 @@ use super::command::{Command, CommandBody, Response};
 use super::job_keys::{self, IdempotencyKey, IdempotencyKeys};
 use super::job_state::JobState;
 use super::operations::Operations;
+use super::reshaping::{ReshapeCommand, requested_artifact};
 use super::security::{SecurityCommand, SecurityState};
 
 const TAKEOVERS_KEPT: usize = 64;
@@ -81,7 +82,7 @@ pub struct ClusterState {
     /// The codec stores them next, as format version 4, if there are any.
     #[serde(skip)]
     pub operations: Operations,
-    /// The codec stores them last, as format version 5, if there are any.
+    /// The codec stores them next, as format version 5, if there are any.
     #[serde(skip)]
     pub job_keys: IdempotencyKeys,
 }
@@ -126,6 +127,10 @@ impl ClusterState {
             CommandBody::SubmitJob { spec } => self.submit(spec),
             CommandBody::SubmitKeyedJob { spec, key } => self.submit_keyed(spec, key),
             CommandBody::Operation(command) => self.operations.apply(command, &self.jobs, self.now),
+            CommandBody::Reshape { job, command: ReshapeCommand::Request(request) } => {
+                let missing = requested_artifact(request).filter(|artifact| !self.blobs.contains_key(artifact));
+                missing.map_or_else(|| self.apply_to_job(*job, body), Response::BlobMissing)
+            }
             CommandBody::Chaos(command) => Response::Chaos(self.chaos.apply(command)),
             CommandBody::SetDraining { task_manager, draining } => self.set_draining(*task_manager, *draining),
             CommandBody::RecordTakeover { job, adopted, restarted } => self.record_takeover(*job, *adopted, *restarted),
@@ -261,7 +266,10 @@ impl ClusterState {
     }
 
     fn referenced_blobs(&self) -> BTreeSet<BlobId> {
-        self.jobs.values().flat_map(|job| job.results().chain(job.spec.artifact())).collect()
+        self.jobs
+            .values()
+            .flat_map(|job| job.results().chain(job.spec.artifact()).chain(job.reshaping.artifacts()))
+            .collect()
     }
 
     /// Ends an unfinished job of a rebuilt cluster without running it. Its checkpoints are retained.
@@ -274,6 +282,10 @@ impl ClusterState {
     pub fn repeated_output(&self, spec: &JobSpec, key: &IdempotencyKey) -> Option<String> {
         let others = self.jobs.values().filter(|_| self.job_keys.find(key) == Ok(None));
         others.filter_map(|earlier| job_keys::repeated_output(spec, earlier)).next_back()
+    }
+
+    pub fn has_reshapes(&self) -> bool {
+        self.jobs.values().any(|job| !job.reshaping.is_empty())
     }
 
     /// Tells whether all jobs have ended.

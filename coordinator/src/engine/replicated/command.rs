@@ -18,6 +18,7 @@ use super::chaos::{ChaosAnswer, ChaosCommand};
 use super::checkpoints::Garbage;
 use super::job_keys::IdempotencyKey;
 use super::operations::OperationCommand;
+use super::reshaping::ReshapeCommand;
 use super::security::{RequestOrigin, SecurityCommand};
 
 /// A log entry's payload.
@@ -171,6 +172,11 @@ pub enum CommandBody {
         spec: Box<JobSpec>,
         key: IdempotencyKey,
     },
+    /// A step of a change to a running job. Format version 6.
+    Reshape {
+        job: JobId,
+        command: ReshapeCommand,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -214,6 +220,8 @@ impl CommandBody {
             Self::EndJob { job, .. } => ("EndJob", CommandScope::JobStatus(*job)),
             Self::EndUnpublished { job, .. } => ("EndUnpublished", CommandScope::JobStatus(*job)),
             Self::RecordStraggler { job } => ("RecordStraggler", CommandScope::JobStatus(*job)),
+            Self::Reshape { job, command } if command.is_decision() => (command.name(), CommandScope::JobStatus(*job)),
+            Self::Reshape { job, command } => (command.name(), CommandScope::Job(*job)),
             Self::StopJob { job, .. } => ("StopJob", CommandScope::Job(*job)),
             Self::RecordTerminal { job, .. } => ("RecordTerminal", CommandScope::Job(*job)),
             Self::RecordTakeover { job, .. } => ("RecordTakeover", CommandScope::Job(*job)),

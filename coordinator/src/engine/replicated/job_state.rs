@@ -1,6 +1,7 @@
 //! A job's replicated state and status transitions.
 
 mod checkpointing;
+mod hand_over;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,10 +12,14 @@ use tidemill_model::id::{AttemptNumber, BlobId, CheckpointId, ExecutionAttemptId
 use tidemill_model::job::{HistoryEntry, JobResult, JobSpec, JobStatus, StopMode};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::restart::{FailureHistory, RestartDecision};
+use tidemill_model::status::ReshapePhase;
 use tidemill_model::time::Timestamp;
 
 use super::checkpoints::JobCheckpointState;
 use super::command::{CommandBody, Response, TerminalJobStatus};
+use super::reshaping::Reshaping;
+
+pub use self::hand_over::CANCELLED;
 
 /// Maximum history length. The first entry (the submission) stays, and the oldest other entries are dropped.
 const HISTORY_ENTRIES: usize = 64;
@@ -50,6 +55,9 @@ pub struct JobState {
     pub stop: Option<StopMode>,
     /// Checkpoint at which the job was suspended, if it was. Invariant: the checkpoint is retained.
     pub suspended_at: Option<CheckpointId>,
+    /// The codec stores it after the cluster's other state, as format version 6, unless it is empty.
+    #[serde(skip)]
+    pub reshaping: Reshaping,
 }
 
 impl JobState {
@@ -80,6 +88,7 @@ impl JobState {
             checkpoints: JobCheckpointState::default(),
             stop: None,
             suspended_at: None,
+            reshaping: Reshaping::default(),
         };
         state.enter(JobStatus::Created, None, now);
         state
@@ -104,7 +113,8 @@ impl JobState {
     pub fn apply(&mut self, body: &CommandBody, now: Timestamp) -> Response {
         match body {
             CommandBody::CancelJob { .. } => self.cancel(now),
-            CommandBody::StopJob { how, .. } => self.want_stop(*how),
+            CommandBody::StopJob { how, .. } => self.want_stop(*how, now),
+            CommandBody::Reshape { command, .. } => self.reshape(command, now),
             CommandBody::RecordSchedule { schedule, .. } => self.record_schedule(schedule, now),
             CommandBody::RecordTerminal { ended, .. } => self.record_terminal(ended),
             CommandBody::FailOver { failed, cause, .. } => self.fail_over(failed, cause, now),
@@ -147,12 +157,15 @@ impl JobState {
     }
 
     /// Records a stop request, which survives leader changes and failovers. The leader performs it once the job runs.
-    fn want_stop(&mut self, how: StopMode) -> Response {
+    fn want_stop(&mut self, how: StopMode, now: Timestamp) -> Response {
         match self.status {
             JobStatus::Created | JobStatus::Running | JobStatus::Restarting
                 if how == StopMode::Drain || self.spec.settings.checkpointing.is_some() =>
             {
                 self.stop = Some(how);
+                if self.reshaping.switch().is_none() {
+                    self.abandon_reshape("the job is stopping".to_owned(), None, now);
+                }
                 Response::Done
             }
             // The request was repeated after the job was suspended.
@@ -214,6 +227,11 @@ impl JobState {
     fn fail_over(&mut self, failed: &BTreeSet<ExecutionVertexId>, cause: &Failure, now: Timestamp) -> Response {
         if !matches!(self.status, JobStatus::Running | JobStatus::Restarting) {
             return self.refused();
+        }
+        let gives_up =
+            !self.recovers() && matches!(self.decide_restart(&self.failures, now), RestartDecision::GiveUp(_));
+        if self.rolls_back(cause, gives_up || !cause.kind.recoverable(), now) {
+            return Response::Done;
         }
         if !cause.kind.recoverable() {
             return self.fail(cause, now);
@@ -373,6 +391,9 @@ impl JobState {
         self.history.push(HistoryEntry { at: now, status: status.name().to_owned(), cause });
         if self.history.len() > HISTORY_ENTRIES {
             self.history.remove(1);
+        }
+        if !matches!(status, JobStatus::Running | JobStatus::Restarting) {
+            self.reshaping.end(ReshapePhase::Abandoned, Some(format!("the job is {status}")), now);
         }
         self.status = status;
     }

@@ -7,6 +7,7 @@ mod command;
 mod job_keys;
 mod job_state;
 mod operations;
+mod reshaping;
 mod security;
 
 pub use chaos::{ChaosAnswer, ChaosCommand, ChaosState};
@@ -14,8 +15,11 @@ pub use checkpoints::{Garbage, JobCheckpointState};
 pub use cluster_state::{BlobState, ClusterState, Takeover};
 pub use command::{Command, CommandBody, Response, TerminalJobStatus};
 pub use job_keys::{IdempotencyKey, IdempotencyKeyEntry, IdempotencyKeys};
-pub use job_state::JobState;
+pub use job_state::{CANCELLED, JobState};
 pub use operations::{Operation, OperationCommand, OperationKind, OperationOutcome, Operations};
+pub use reshaping::{
+    CompletedUpgrade, PendingReshape, ReshapeCommand, Reshaping, Successor, Switch, requested_artifact,
+};
 pub use security::{ClusterKeyChange, EnrolledTaskManager, RequestOrigin, SecurityCommand, SecurityState, User};
 
 #[cfg(test)]

@@ -10,8 +10,9 @@ use tokio::sync::Notify;
 
 use super::handle::Error;
 use crate::engine::leader::{FailureDetectorSettings, JobMasterSettings, LeaderClock, SlotPlacement};
-use crate::engine::replicated::{Command, CommandBody, JobState, Response};
+use crate::engine::replicated::{ClusterState, Command, CommandBody, JobState, Response};
 use crate::runtime::clock::Clock;
+use crate::runtime::codec;
 use crate::runtime::replicated_log::{self, Leadership, ReplicatedLog};
 
 /// Messages per mailbox. An overflow causes a restart from the replicated state. A task manager sends tens of messages
@@ -36,6 +37,10 @@ pub struct LeaderSettings {
     pub history_size: u32,
     /// Time after a job's end during which its executors may still write to checkpoint storage.
     pub late_writes: Duration,
+    /// Time that a restarting job waits for missing slots before it shrinks; `None` waits for all of them.
+    pub slot_wait: Option<Duration>,
+    /// Time for which further slots must stay before a job spreads out.
+    pub spread_wait: Duration,
     pub placement: SlotPlacement,
     /// Interval between tick events to the engines.
     pub tick: Duration,
@@ -50,6 +55,8 @@ impl Default for LeaderSettings {
             reconcile_timeout: Duration::from_secs(10),
             history_size: 100,
             late_writes: Duration::from_secs(2),
+            slot_wait: None,
+            spread_wait: Duration::from_secs(10),
             placement: SlotPlacement::Spread,
             tick: Duration::from_millis(50),
         }
@@ -66,6 +73,8 @@ impl LeaderSettings {
             reconcile_timeout: self.reconcile_timeout,
             history_size: self.history_size,
             late_writes: self.late_writes,
+            slot_wait: self.slot_wait,
+            spread_wait: self.spread_wait,
         }
     }
 }
@@ -90,6 +99,14 @@ pub(super) struct LeaderContext {
 }
 
 impl LeaderContext {
+    /// Checks that all coordinators read the entries of reshapes, unless the state has some already.
+    pub(super) async fn check_reshapes(&self) -> Result<(), String> {
+        if self.log.state().read(ClusterState::has_reshapes) {
+            return Ok(());
+        }
+        self.log.check_members(codec::RESHAPES).await.map_err(|reason| format!("coordinator {reason}"))
+    }
+
     /// `proposed` is the time since boot at which `LeaderStarted` was stamped.
     pub(super) fn new(
         log: Arc<dyn ReplicatedLog>,

@@ -9,7 +9,8 @@ use tidemill_failpoint::FailPoint;
 use tidemill_model::id::{BlobId, CheckpointId, JobId, LeaderEpoch, NodeId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::{JobSpec, JobStatus, StopMode};
 use tidemill_model::protocol::{FencedCommand, TaskManagerHello, TaskManagerMessage};
-use tidemill_model::status::ExecutorFigures;
+use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
+use tidemill_model::status::{ExecutorFigures, Reshape};
 use tokio::sync::mpsc;
 
 use super::context::{LeaderContext, ProposalResult};
@@ -17,12 +18,12 @@ use super::dispatcher::{self, Dispatcher};
 use super::resource_manager::{self, ResourceManagerActor};
 use super::{job_master, storage};
 use crate::engine::leader::{
-    AttemptObservation, CheckpointActivity, JobMasterEvent, ResourceManagerEvent, SavepointLease, SessionId,
-    TaskManagerObservation,
+    AttemptObservation, CheckpointActivity, JobMasterEvent, ReshapeObservation, ResourceManagerEvent, SavepointLease,
+    SessionId, TaskManagerObservation,
 };
 use crate::engine::replicated::{
-    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, IdempotencyKey, OperationCommand, RequestOrigin, Response,
-    SecurityCommand,
+    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, IdempotencyKey, OperationCommand, RequestOrigin,
+    ReshapeCommand, Response, SecurityCommand,
 };
 use crate::runtime::spawn::spawn;
 
@@ -56,6 +57,8 @@ pub struct JobObservation {
     pub attempts: Vec<AttemptObservation>,
     /// The reason why the job waits; `None` if it does not.
     pub waiting_reason: Option<String>,
+    /// `None` unless a reshape awaits its hand-over.
+    pub reshape: Option<ReshapeObservation>,
     /// Records emitted by the sources.
     pub records_in: u64,
     /// Records consumed by the sinks.
@@ -219,6 +222,28 @@ impl LeaderHandle {
         self.order(job, "stop", CommandBody::StopJob { job, how }).await
     }
 
+    /// Requests a change to a running job, and returns its record once the request is committed.
+    pub async fn reshape(&self, job: JobId, request: ReshapeRequest) -> Result<Reshape, Error> {
+        let verb = if matches!(request.target, ReshapeTarget::Parallelism(_)) { "rescale" } else { "upgrade" };
+        let refused = |reason| Error::Refused { message: format!("cannot {verb} job {job}: {reason}") };
+        self.context.check_reshapes().await.map_err(refused)?;
+        let id = Some(request.id);
+        self.order(job, verb, CommandBody::Reshape { job, command: ReshapeCommand::Request(Box::new(request)) })
+            .await?;
+        let find =
+            |state: &ClusterState| state.jobs.get(&job)?.reshaping.history.iter().find(|it| it.request == id).cloned();
+        self.context.log.state().read(find).ok_or(Error::UnknownJob(job))
+    }
+
+    /// Withdraws a reshape, unless it has ended.
+    pub async fn cancel_reshape(&self, job: JobId, number: u32) -> Result<(), Error> {
+        if self.context.job(job).1.ok_or(Error::UnknownJob(job))?.reshaping.is_empty() {
+            return Ok(());
+        }
+        let body = CommandBody::Reshape { job, command: ReshapeCommand::Cancel { number } };
+        self.order(job, "cancel the change of", body).await.map(drop)
+    }
+
     /// Proposes a job command and returns its log index. `verb` names the command in errors.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     async fn order(&self, job: JobId, verb: &str, body: CommandBody) -> Result<u64, Error> {
@@ -226,6 +251,10 @@ impl LeaderHandle {
         match response {
             Response::Done => Ok(log_index),
             Response::UnknownJob => Err(Error::UnknownJob(job)),
+            Response::Rejected(reason) => Err(Error::Refused { message: format!("cannot {verb} job {job}: {reason}") }),
+            Response::BlobMissing(blob) => Err(Error::Refused {
+                message: format!("cannot {verb} job {job}: artifact {blob} has not been uploaded; upload it first"),
+            }),
             Response::Refused { status } => {
                 Err(Error::Refused { message: format!("cannot {verb} job {job}: the job is {status}") })
             }
@@ -316,7 +345,7 @@ impl LeaderHandle {
         };
         let mut observation = master.ask(job_master::GetJobObservation).await.ok()?;
         if let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::GetJobWaitReason(job)).await {
-            observation.waiting_reason = Some(waits_for_slots);
+            observation.waiting_reason.get_or_insert(waits_for_slots);
         }
         Some(observation)
     }

@@ -20,7 +20,7 @@ use super::handle::JobObservation;
 use super::resource_manager::{self, ResourceManagerActor};
 use super::storage::{self, StorageRequest};
 use crate::engine::leader::{CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, StorageResponse};
-use crate::engine::replicated::{CommandBody, Garbage};
+use crate::engine::replicated::{CommandBody, Garbage, ReshapeCommand};
 use crate::runtime::codec;
 use crate::runtime::spawn::{AbortOnDropTask, spawn};
 
@@ -184,7 +184,17 @@ impl Message<GetJobObservation> for JobMasterActor {
         let (checkpoints, figures) = (self.engine.observe_checkpoints(now), self.engine.figures(now));
         let attempts = self.engine.observe();
         let waiting_reason = self.engine.waiting_reason();
-        Ok(JobObservation { attempts, waiting_reason, records_in, records_out, watermarks, checkpoints, figures })
+        let reshape = self.engine.observe_reshape();
+        Ok(JobObservation {
+            attempts,
+            reshape,
+            waiting_reason,
+            records_in,
+            records_out,
+            watermarks,
+            checkpoints,
+            figures,
+        })
     }
 }
 
@@ -223,7 +233,7 @@ impl JobMasterActor {
                     FailPoint::CheckpointPreCommit.hit();
                 }
                 let proposed = self.arguments.undecided.begin();
-                spawn("propose", propose(self.arguments.context.clone(), body, proposed));
+                spawn("propose", propose(self.arguments.context.clone(), body, me.downgrade(), proposed));
             }
             JobMasterAction::Ask(event) => {
                 deliver(resource_manager.tell(resource_manager::ForwardedEvent(event)).try_send())
@@ -315,7 +325,21 @@ fn note_deleted(events: &EventLog, job: JobId, garbage: &Garbage) {
 }
 
 #[tracing::instrument(skip_all, fields(leader_epoch = %context.epoch, command = body.name()))]
-async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: InFlightProposalGuard) {
+async fn propose(
+    context: Arc<LeaderContext>,
+    body: CommandBody,
+    master: WeakActorRef<JobMasterActor>,
+    _proposed: InFlightProposalGuard,
+) {
+    if matches!(body, CommandBody::Reshape { command: ReshapeCommand::Move { .. }, .. })
+        && let Err(reason) = context.check_reshapes().await
+    {
+        tracing::warn!(job_id = ?body.job(), "cannot hand the job over: {reason}");
+        if let Some(master) = master.upgrade() {
+            deliver(master.tell(EngineEvent(JobMasterEvent::MoveWithheld)).try_send());
+        }
+        return;
+    }
     // An older member would stop at the entry, and could take the majority with it.
     while codec::version_of(&body) == codec::UNPUBLISHED {
         let old = context.log.members_before(codec::UNPUBLISHED).await;

@@ -237,6 +237,9 @@ impl Message<SendToTaskManager> for ResourceManagerActor {
     ) {
         // Drop commands for a disconnected task manager. The job master reconciles after its next report.
         if let Some(session) = self.engine.session(task_manager) {
+            if let TaskManagerCommand::Release { job } = command {
+                self.engine.released(task_manager, job);
+            }
             self.send(session, task_manager, command);
         }
     }

@@ -344,6 +344,24 @@ impl ReplicatedLog for RaftLog {
         self.propose_leading(command).boxed()
     }
 
+    fn check_members(&self, version: u8) -> BoxFuture<'_, Result<(), String>> {
+        async move {
+            for (name, answer) in identify_all(self.members().into_values().collect::<Vec<_>>(), &self.channels).await {
+                match answer {
+                    Some(answer) if answer.format_version >= version.into() => {}
+                    Some(_) => return Err(format!("{name} must be upgraded first")),
+                    None => {
+                        return Err(format!(
+                            "{name} does not answer, and may run an earlier release; start or remove it"
+                        ));
+                    }
+                }
+            }
+            Ok(())
+        }
+        .boxed()
+    }
+
     fn members_before(&self, version: u8) -> BoxFuture<'_, Vec<String>> {
         async move {
             let answers =

@@ -20,7 +20,7 @@ use super::node::Node;
 use super::reads::ReadView;
 use super::security::CallerContext;
 use super::status::{MetricsDetailLevel, summary};
-use super::{chaos, draining, logs, processes, refusal, rest, submission};
+use super::{chaos, draining, logs, processes, refusal, reshape, rest, submission};
 use crate::engine::leader::SavepointLease;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -215,6 +215,25 @@ impl pb::client_server::Client for ClientService {
         };
         let log_index = handle.stop(job, how).await.map_err(|error| self.node.refused_by_leader(&error))?;
         Ok(Response::new(pb::StopJobResponse { log_index }))
+    }
+
+    async fn reshape_job(&self, request: Request<pb::ReshapeJobRequest>) -> Result<Response<pb::Reshape>, Status> {
+        let (_, handle) = self.node.leading_for(&request)?;
+        let job = self.node.own_job(&request, &request.get_ref().job_id)?;
+        let call = CallerContext::of(&request)?;
+        let request =
+            request.into_inner().request.ok_or(convert::Error::Missing { field: "ReshapeJobRequest.request" })?;
+        Ok(Response::new(reshape::begin(&self.node, &call, &handle, job, request.try_into()?).await?.into()))
+    }
+
+    async fn cancel_reshape(&self, request: Request<pb::CancelReshapeRequest>) -> Result<Response<pb::Empty>, Status> {
+        let (_, handle) = self.node.leading_for(&request)?;
+        let job = self.node.own_job(&request, &request.get_ref().job_id)?;
+        handle
+            .cancel_reshape(job, request.get_ref().number)
+            .await
+            .map_err(|error| self.node.refused_by_leader(&error))?;
+        Ok(Response::new(pb::Empty {}))
     }
 
     async fn cancel_job(&self, request: Request<pb::JobId>) -> Result<Response<pb::CancelJobResponse>, Status> {

@@ -33,6 +33,7 @@ mod raft_service;
 mod reads;
 mod recovery;
 mod refusal;
+mod reshape;
 mod rest;
 mod security;
 mod settings;

@@ -17,6 +17,9 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 const GONE: &str = "its checkpoints are gone, so it has probably ended since";
 
+const RESHAPED: &str =
+    "the job was rescaled or upgraded since; run it with --from-savepoint and the newest checkpoint in its folder";
+
 /// The operator's decisions about unfinished jobs.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct JobRecoveryArguments {
@@ -55,6 +58,10 @@ pub(super) async fn go_on_from_newest(
             Ok(CheckpointListing { complete, highest }) if job.go_on_from(&complete, highest) => {
                 let newest = complete.last().map(|newest| newest.checkpoint).unwrap_or_default();
                 format!("resumes from checkpoint {newest}, the newest in its folder")
+            }
+            Ok(CheckpointListing { complete, .. }) if complete.last().map(|newest| newest.checkpoint) > known => {
+                abandoned.insert(id, RESHAPED);
+                continue;
             }
             // A job's end deletes its checkpoints. Running it again would repeat its output.
             Ok(CheckpointListing { highest: CheckpointId(0), .. })

@@ -251,7 +251,11 @@ fn source(job: &JobState) -> Result<JobStorage, Error> {
 }
 
 fn describe(job: &JobState, taken: &CompletedCheckpoint) -> Savepoint {
-    Savepoint::describe((job.spec.id, &job.spec.name, &job.spec.graph), (taken.id, taken.completed), &taken.states)
+    Savepoint::describe(
+        (job.spec.id, &job.spec.name, &job.writer_of(taken.id).graph),
+        (taken.id, taken.completed),
+        &taken.states,
+    )
 }
 
 /// Opens a savepoint's folder, and returns the wanted savepoint if an earlier leader has already written it there.

@@ -144,7 +144,7 @@ fn savepoint(job: JobId, state: &JobState, chosen: Option<&CompletedCheckpoint>)
     pb::SavepointDetails {
         job_id: convert::uuid_bytes(job.0),
         name: state.spec.name.clone(),
-        graph: Some(state.spec.graph.clone().into()),
+        graph: Some(chosen.map_or(&state.spec, |checkpoint| state.writer_of(checkpoint.id)).graph.clone().into()),
         directory: settings.map(|settings| settings.directory.clone()).unwrap_or_default(),
         checkpoint: chosen.map(restore).map(Into::into),
         completed_ms: chosen.map_or(0, |checkpoint| checkpoint.completed.0),

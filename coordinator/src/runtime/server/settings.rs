@@ -102,6 +102,10 @@ impl CoordinatorSettings {
                 heartbeat_timeout: configuration.get(&config::HEARTBEAT_TIMEOUT),
                 heartbeat_grace: configuration.get(&config::HEARTBEAT_GRACE),
                 reconcile_timeout: configuration.get(&config::COORDINATOR_RECONCILE_TIMEOUT),
+                slot_wait: configuration
+                    .get(&config::COORDINATOR_SHRINK_JOBS)
+                    .then(|| configuration.get(&config::COORDINATOR_SLOT_WAIT)),
+                spread_wait: configuration.get(&config::COORDINATOR_SPREAD_WAIT),
                 history_size: configuration.get(&config::COORDINATOR_HISTORY_SIZE),
                 late_writes: LeaderSettings::default().late_writes,
                 placement: if configuration.get(&config::CLUSTER_EVENLY_SPREAD_OUT_SLOTS) {

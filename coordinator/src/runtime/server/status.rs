@@ -9,7 +9,7 @@ use tidemill_model::id::{JobId, NodeId};
 use tidemill_model::job::JobStatus;
 use tidemill_model::status::{
     AttemptDetails, CheckpointActivity, CheckpointOverview, ClusterStatus, ExecutorDetails, JobDetails, JobSummary,
-    NodeStatus, RetainedCheckpoint, Takeover, TaskManagerStatus,
+    NodeStatus, Reshape, ReshapePhase, RetainedCheckpoint, Takeover, TaskManagerStatus,
 };
 
 use super::node::{Node, Replica};
@@ -71,7 +71,8 @@ impl Replica {
             executor.subtasks.iter().map(|(vertex, figures)| ((*vertex, executor.attempt), figures))
         });
         let measured: BTreeMap<_, _> = measured.collect();
-        let newest = job.checkpoints.completed.values().next_back();
+        let newest =
+            job.checkpoints.completed.values().next_back().filter(|it| job.writer_of(it.id).graph == job.spec.graph);
         let attempt = |AttemptObservation { report, task_manager, slot, process_id }| AttemptDetails {
             figures: measured.get(&(report.attempt.vertex, report.attempt.attempt)).map(|figures| (*figures).clone()),
             state_bytes: newest
@@ -102,6 +103,7 @@ impl Replica {
             restored_checkpoint: job.restore_from.values().max().copied(),
             checkpoints: self.checkpoints(job, observation.checkpoints),
             executors: executors.collect(),
+            reshapes: reshapes(job, observation.reshape),
         }
     }
 
@@ -192,6 +194,18 @@ impl Replica {
             http_address: Some(tidemill_model::config::with_port(&node.settings().host, node.settings().http_port)),
         }
     }
+}
+
+fn reshapes(job: &JobState, observed: Option<leader::ReshapeObservation>) -> Vec<Reshape> {
+    let mut reshapes = Vec::from(job.reshaping.history.clone());
+    if let (Some(last), Some(observed)) = (reshapes.last_mut(), observed)
+        && last.number == observed.number
+        && last.phase == ReshapePhase::Checking
+    {
+        last.phase = observed.phase;
+        last.reason = observed.reason;
+    }
+    reshapes
 }
 
 /// Explains a stop that cannot happen at once.

@@ -16,11 +16,10 @@ use super::refusal;
 use crate::engine::replicated::IdempotencyKey;
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
-use crate::runtime::raft::identify_all;
 use crate::runtime::replicated_log::ReplicatedLog;
 
 /// Maximum size of a job spec, which becomes one log entry and is sent with each deployment.
-const SPEC_BYTES_MAX: usize = 1 << 20;
+pub(super) const SPEC_BYTES_MAX: usize = 1 << 20;
 
 const KEY_BYTES_MAX: usize = 256;
 
@@ -45,7 +44,7 @@ pub(super) async fn checked_spec(node: &Node, replica: &Replica, spec: Option<pb
 }
 
 /// Explains why no task manager can run a program. `None`: one may, or none is connected.
-async fn platform_mismatch(node: &Node, artifact: BlobId) -> Option<String> {
+pub(super) async fn platform_mismatch(node: &Node, artifact: BlobId) -> Option<String> {
     let machines: BTreeSet<Platform> = node.installations.list().into_iter().map(|(_, it)| platform(it)).collect();
     machines.first()?;
     let program = program_platform(node, artifact).await?;
@@ -105,20 +104,11 @@ pub(super) async fn submit_keyed(
     Ok(pb::SubmitKeyedJobResponse { job_id: convert::uuid_bytes(known.job.0), ended: known.ended })
 }
 
-/// Refuses the cluster's first key unless every member confirms that it reads keys. Any other member would stall at
-/// that log entry.
+/// Refuses the cluster's first key unless every member confirms that it reads keys.
 async fn check_members(replica: &Replica) -> Result<(), Status> {
     if replica.log.state().read(|state| !state.job_keys.is_empty()) {
         return Ok(());
     }
-    let members: Vec<_> = replica.log.members().into_values().collect();
-    for (name, answer) in identify_all(members, replica.log.channels()).await {
-        let reason = match answer {
-            Some(answer) if answer.format_version >= codec::JOB_KEYS.into() => continue,
-            Some(_) => "must be upgraded first",
-            None => "does not answer, and may run an earlier release; start or remove it",
-        };
-        return Err(refusal::user(format!("cannot submit the cluster's first job with a key: {name} {reason}")));
-    }
-    Ok(())
+    let checked = replica.log.check_members(codec::JOB_KEYS).await;
+    checked.map_err(|reason| refusal::user(format!("cannot submit the cluster's first job with a key: {reason}")))
 }

@@ -60,6 +60,7 @@ fn job() -> JobDetails {
         restored_checkpoint: None,
         checkpoints: None,
         executors: Vec::new(),
+        reshapes: Vec::new(),
     }
 }
 

@@ -54,7 +54,13 @@ fn schedule() -> Schedule {
 
 fn deployment() -> JobDeployment {
     let restore = Some(RestoreFrom { checkpoint: CheckpointId(9), states: BTreeMap::new() });
-    JobDeployment { job: job(), schedule: schedule(), start: vec![attempt(0), attempt(1)], restore }
+    JobDeployment {
+        job: job(),
+        schedule: schedule(),
+        start: vec![attempt(0), attempt(1)],
+        restore,
+        inheritance: Default::default(),
+    }
 }
 
 fn refused(edit: impl FnOnce(&mut pb::JobDeployment)) -> Error {

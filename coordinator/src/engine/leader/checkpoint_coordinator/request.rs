@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidemill_model::checkpoint::{AbortReason, CheckpointKind, SubtaskState};
+use tidemill_model::checkpoint::{AbortReason, CheckpointAction, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId};
 
 use crate::engine::replicated::{CommandBody, Garbage};
@@ -11,7 +11,7 @@ use crate::engine::replicated::{CommandBody, Garbage};
 pub(in crate::engine::leader) enum CheckpointRequest {
     Propose(CommandBody),
     /// Request a snapshot from every live attempt.
-    Trigger(CheckpointId, CheckpointKind),
+    Trigger(CheckpointId, CheckpointAction),
     /// Write the checkpoint's metadata to its folder.
     Describe(CheckpointId, BTreeMap<ExecutionVertexId, SubtaskState>),
     /// Notify these attempts that the completion is committed.

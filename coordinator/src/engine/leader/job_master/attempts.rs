@@ -116,6 +116,7 @@ impl JobMaster {
         report: AttemptReport,
         actions: &mut Vec<JobMasterAction>,
     ) {
+        self.shrinking.observe(&report.state);
         if !self.wants(&report.attempt) {
             // `no-zombie`: a superseded attempt changes nothing; its task manager may forget it.
             if report.state.is_terminal() {

@@ -172,7 +172,7 @@ impl JobMaster {
 
     /// Counts finished attempts. Returns `None` if any attempt is neither running nor finished, which blocks
     /// checkpoints.
-    fn finished_of_ready(&self) -> Option<usize> {
+    pub(super) fn finished_of_ready(&self) -> Option<usize> {
         let finished =
             |state: &ExecutionState| matches!(state, ExecutionState::Terminal(TerminalState::Finished { .. }));
         let ready = |state: &ExecutionState| *state == ExecutionState::Running || finished(state);
@@ -218,9 +218,9 @@ impl JobMaster {
         for wish in wishes {
             match wish {
                 CheckpointRequest::Propose(body) => actions.push(JobMasterAction::Propose(body)),
-                CheckpointRequest::Trigger(id, kind) => {
+                CheckpointRequest::Trigger(id, action) => {
                     actions.push(JobMasterAction::Note(CheckpointTransition::Triggered(id)));
-                    self.tell_attempts(CheckpointAction::Trigger(kind), id, |_| true, actions);
+                    self.tell_attempts(action, id, |_| true, actions);
                 }
                 CheckpointRequest::Notify(id, whom) => {
                     tracing::info!(job_id = %job, checkpoint_id = %id, "checkpoint completed");
@@ -274,7 +274,8 @@ impl JobMaster {
         let mut groups: BTreeMap<(TaskManagerId, AttemptNumber), Vec<ExecutionAttemptId>> = BTreeMap::new();
         for (attempt, slot) in schedule.attempt_ids(self.job.spec.id) {
             let live = self.attempts.is_live(attempt.vertex);
-            if live && whom(&attempt) {
+            let is_understood = action != CheckpointAction::Resume || self.hosts.hands_over(slot.task_manager);
+            if live && is_understood && whom(&attempt) {
                 groups.entry((slot.task_manager, attempt.attempt)).or_default().push(attempt);
             }
         }

@@ -115,7 +115,10 @@ impl JobMaster {
     pub fn waiting_reason(&self) -> Option<String> {
         if self.job.status == JobStatus::Running {
             let mut task_managers = self.job.schedule.as_ref()?.task_managers.keys();
-            return task_managers.find_map(|id| self.hosts.outage(*id)).map(str::to_owned);
+            return task_managers
+                .find_map(|id| self.hosts.outage(*id))
+                .map(str::to_owned)
+                .or_else(|| self.shortage_reason());
         }
         if self.job.status != JobStatus::Committing {
             return None;

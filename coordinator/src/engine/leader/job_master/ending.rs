@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::execution::{ExecutionState, Failure, FailureKind, Finalization, Schedule};
 use tidemill_model::id::{ExecutionAttemptId, TaskManagerId};
-use tidemill_model::job::JobStatus;
+use tidemill_model::job::{JobSpec, JobStatus};
 use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManagerCommand};
 use tidemill_model::time::Instant;
 
@@ -198,7 +198,7 @@ impl JobMaster {
         };
         self.teardown.finalizing.running_on = Some(chosen);
         self.teardown.finalizing.overtaken = false;
-        let command = TaskManagerCommand::Finalize { spec: Box::new(self.job.spec.clone()), finalization };
+        let command = TaskManagerCommand::Finalize { spec: self.finalizer(), finalization };
         self.send(chosen, command, actions);
     }
 
@@ -209,8 +209,13 @@ impl JobMaster {
             return;
         }
         let Some(finalization) = self.wanted_finalization().map(|kind| self.finalization(kind)) else { return };
-        let command = TaskManagerCommand::Finalize { spec: Box::new(self.job.spec.clone()), finalization };
+        let command = TaskManagerCommand::Finalize { spec: self.finalizer(), finalization };
         self.send(task_manager, command, actions);
+    }
+
+    /// Returns the spec that wrote the newest checkpoint. Only that program can commit the checkpoint's output.
+    fn finalizer(&self) -> Box<JobSpec> {
+        Box::new(self.job.checkpoints.latest().map_or(&self.job.spec, |id| self.job.writer_of(id)).clone())
     }
 
     fn finalization(&self, kind: FinalizationKind) -> Finalization {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidemill_model::checkpoint::{AbortReason, CheckpointReport, SubtaskState};
 use tidemill_model::execution::{AttemptReport, TaskManagerLocation};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, TaskManagerId, TaskManagerName};
-use tidemill_model::protocol::{ExecutorProcess, FinalizationReport, Progress, TaskManagerCommand};
+use tidemill_model::protocol::{ExecutorProcess, FinalizationReport, PreparationReport, Progress, TaskManagerCommand};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Timestamp;
 
@@ -24,6 +24,10 @@ pub struct JobMasterSettings {
     pub history_size: u32,
     /// Time after a job's end in which a stopping executor may still write to the checkpoint storage.
     pub late_writes: Duration,
+    /// Time that a restarting job waits for missing slots before it doubles up; `None` waits for all of them.
+    pub slot_wait: Option<Duration>,
+    /// Time for which further slots must stay before a job spreads out.
+    pub spread_wait: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +72,12 @@ pub enum JobMasterEvent {
     CheckpointReported {
         report: CheckpointReport,
     },
+    Prepared {
+        task_manager: TaskManagerId,
+        report: PreparationReport,
+    },
+    /// A move was not proposed, because a coordinator may not read its log entry.
+    MoveWithheld,
     ExecutorStarted {
         task_manager: TaskManagerId,
         executor: ExecutorProcess,

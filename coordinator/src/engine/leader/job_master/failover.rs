@@ -47,15 +47,32 @@ impl JobMaster {
         }
     }
 
-    /// Cancels the replaced attempts that still run, and acknowledges the ended ones.
-    pub(super) fn failed_over(&mut self, now: Instant, before: Option<Schedule>, actions: &mut Vec<JobMasterAction>) {
-        let Some(schedule) = before else { return };
+    pub(super) fn failed_over(&mut self, now: Instant, before: &Schedule, actions: &mut Vec<JobMasterAction>) {
+        let replaced = self.stop_replaced(before, actions);
+        self.slots.pause(now, self.job.pause);
+        let found = |pair| JobMasterAction::Ask(ResourceManagerEvent::CutFound { job: self.job.spec.id, pair });
+        actions.extend(self.slots.take_cuts().into_iter().map(found));
+        self.slots.leave_unfit(self.job.schedule.as_ref());
+        if self.shrinking.shortage > 0 {
+            self.slots.separate(&self.job);
+        }
+        self.return_surplus(actions);
+        self.checkpoints_superseded(now, &replaced, actions);
+    }
+
+    /// Cancels the attempts of an earlier schedule that were replaced and still run, and acknowledges the ended ones.
+    pub(super) fn stop_replaced(
+        &mut self,
+        schedule: &Schedule,
+        actions: &mut Vec<JobMasterAction>,
+    ) -> BTreeSet<ExecutionAttemptId> {
         let replaced: Vec<(ExecutionAttemptId, TaskManagerId)> = schedule
             .attempt_ids(self.job.spec.id)
-            .filter(|(attempt, _)| self.job.awaiting.contains(&attempt.vertex))
+            .filter(|(attempt, _)| !self.job.schedule.iter().any(|current| current.wants(attempt)))
             .map(|(attempt, slot)| (attempt, slot.task_manager))
             .collect();
         self.attempts.failing().forget(&self.job.awaiting);
+        self.attempts.failing().forget(&replaced.iter().map(|(attempt, _)| attempt.vertex).collect());
         if let Some(reconciliation) = &mut self.reconciliation {
             let adopted = replaced.iter().filter(|(attempt, _)| {
                 self.attempts.state(attempt.vertex).is_some_and(|state| *state != ExecutionState::Reconciling)
@@ -82,13 +99,7 @@ impl JobMaster {
         for (task_manager, attempts) in forget {
             self.send(task_manager, TaskManagerCommand::Acknowledge { attempts }, actions);
         }
-        self.slots.pause(now, self.job.pause);
-        let found = |pair| JobMasterAction::Ask(ResourceManagerEvent::CutFound { job: self.job.spec.id, pair });
-        actions.extend(self.slots.take_cuts().into_iter().map(found));
-        self.slots.leave_unfit(self.job.schedule.as_ref());
-        self.return_surplus(actions);
-        let replaced = replaced.into_iter().map(|(attempt, _)| attempt).collect();
-        self.checkpoints_superseded(now, &replaced, actions);
+        replaced.into_iter().map(|(attempt, _)| attempt).collect()
     }
 
     /// Acknowledges a replaced attempt that has ended or never started.

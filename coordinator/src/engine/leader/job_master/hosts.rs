@@ -14,6 +14,8 @@ use crate::engine::replicated::JobState;
 #[derive(Debug, Default)]
 pub(super) struct JobTaskManagers {
     registered: BTreeMap<TaskManagerId, TaskManagerLocation>,
+    /// Registered task managers that take part in hand-overs.
+    handing_over: BTreeSet<TaskManagerId>,
     /// Draining task managers, connected or not.
     draining: BTreeSet<TaskManagerId>,
     /// Task managers that may hold processes or files of the job.
@@ -30,13 +32,15 @@ impl JobTaskManagers {
         Self { used, ..Self::default() }
     }
 
-    pub(super) fn register(&mut self, location: TaskManagerLocation) {
+    pub(super) fn register(&mut self, location: TaskManagerLocation, hands_over: bool) {
+        self.handing_over.extend(hands_over.then_some(location.id));
         self.registered.insert(location.id, location);
     }
 
     /// Discards all observations of a task manager. Draining is a decision and stays.
     pub(super) fn lose(&mut self, task_manager: TaskManagerId) {
         self.registered.remove(&task_manager);
+        self.handing_over.remove(&task_manager);
         self.process_ids.retain(|(host, _), _| *host != task_manager);
         self.progress.remove(&task_manager);
         self.figures.retain(|(host, _), _| *host != task_manager);
@@ -49,6 +53,10 @@ impl JobTaskManagers {
 
     pub(super) fn is_registered(&self, task_manager: TaskManagerId) -> bool {
         self.registered.contains_key(&task_manager)
+    }
+
+    pub(super) fn hands_over(&self, task_manager: TaskManagerId) -> bool {
+        self.handing_over.contains(&task_manager)
     }
 
     /// Returns `None` for an unregistered task manager.
@@ -69,6 +77,10 @@ impl JobTaskManagers {
         self.draining.contains(&task_manager)
     }
 
+    pub(super) fn is_usable(&self, task_manager: TaskManagerId) -> bool {
+        self.is_registered(task_manager) && !self.is_draining(task_manager)
+    }
+
     pub(super) fn any_draining(&self) -> bool {
         !self.draining.is_empty()
     }
@@ -81,6 +93,7 @@ impl JobTaskManagers {
     pub(super) fn take_unused(&mut self, schedule: &Schedule) -> BTreeSet<TaskManagerId> {
         let (used, unused) = self.used.iter().copied().partition(|id| schedule.task_managers.contains_key(id));
         self.used = used;
+        self.progress.retain(|id, _| schedule.task_managers.contains_key(id));
         unused
     }
 

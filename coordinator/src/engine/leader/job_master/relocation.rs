@@ -1,12 +1,34 @@
-//! Moves attempts off draining task managers as soon as other task managers have free slots.
+//! Moves a job off draining task managers, or into slots that it has lacked, as soon as those slots are free.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
+use tidemill_model::job::JobStatus;
 use tidemill_model::slot::SlotId;
+use tidemill_model::status::ReshapeKind;
+use tidemill_model::time::Instant;
 
 use super::{JobMaster, JobMasterAction};
-use crate::engine::replicated::CommandBody;
+use crate::engine::leader::placement::slot_keys;
+use crate::engine::replicated::{CommandBody, ReshapeCommand};
+
+/// Time after a failed move in which drains restart the job instead.
+const MOVE_PAUSE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct MoveProgress {
+    /// `None` if no move has failed.
+    paused_until: Option<Instant>,
+    /// The number of slots that a spread would use, and the time since which the job has had them.
+    spread: Option<(usize, Instant)>,
+}
+
+impl MoveProgress {
+    pub(super) fn pause(&mut self, now: Instant) {
+        self.paused_until = Some(now + MOVE_PAUSE);
+    }
+}
 
 impl JobMaster {
     pub(super) fn draining_changed(
@@ -17,7 +39,7 @@ impl JobMaster {
     ) {
         if draining {
             self.hosts.start_draining(task_manager);
-        } else if self.hosts.stop_draining(task_manager) {
+        } else if self.hosts.stop_draining(task_manager) && !self.slots.is_rearranged {
             // Return the slots obtained for the cancelled relocation.
             self.slots.hold_scheduled(&self.job);
             self.return_surplus(actions);
@@ -26,18 +48,25 @@ impl JobMaster {
 
     /// Tells whether the slot's task manager is registered and not draining.
     pub(super) fn usable(&self, slot: SlotId) -> bool {
-        self.hosts.is_registered(slot.task_manager) && !self.hosts.is_draining(slot.task_manager)
+        self.hosts.is_usable(slot.task_manager)
     }
 
-    /// Replaces the regions on draining task managers once slots are available for all of them. They keep running until
-    /// then.
-    pub(super) fn drive_relocation(&mut self, actions: &mut Vec<JobMasterAction>) {
+    /// Begins a hand-over once the slots are there. A job that cannot hand over restarts its regions on draining task
+    /// managers instead.
+    pub(super) fn drive_relocation(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         // Wait for the takeover to end. It would count adopted attempts that move immediately as restarted.
-        let idle = !self.hosts.any_draining() && !self.slots.are_awaited();
-        if idle || self.reconciliation.is_some() {
+        let idle = !self.hosts.any_draining()
+            && !self.slots.are_awaited()
+            && !self.slots.is_rearranged
+            && self.shrinking.shortage == 0;
+        if idle || self.reconciliation.is_some() || self.job.reshaping.pending.is_some() {
             return;
         }
         let leaving = self.leaving();
+        if (!leaving.is_empty() || self.shrinking.shortage > 0) && self.can_move(now) {
+            return self.drive_move(now, &leaving, actions);
+        }
+        self.restore_slots(actions);
         if leaving.is_empty() {
             return self.withdraw_request(actions);
         }
@@ -48,23 +77,60 @@ impl JobMaster {
             let reason = self.draining_names(&leaving);
             return self.decide(CommandBody::Relocate { job, leaving, reason }, actions);
         }
-        self.request_missing(missing, actions);
+        let all = missing.len();
+        self.request_missing(missing, all, actions);
+    }
+
+    pub(super) fn move_withheld(&mut self, now: Instant) {
+        self.moving.pause(now);
+        // A cancellation has ended the wait for the move, and another decision may be pending by now.
+        self.deciding &= self.job.status != JobStatus::Running;
+    }
+
+    fn can_move(&self, now: Instant) -> bool {
+        let is_paused = self.moving.paused_until.is_some_and(|until| now < until);
+        let has_old_host = self.job.schedule.as_ref().and_then(|schedule| self.old_host(schedule)).is_some();
+        self.checkpoints.is_some() && self.job.stop.is_none() && !is_paused && !has_old_host
+    }
+
+    fn drive_move(&mut self, now: Instant, leaving: &BTreeSet<ExecutionVertexId>, actions: &mut Vec<JobMasterAction>) {
+        let enough = self.live_slots() + usize::from(leaving.is_empty());
+        let earlier = self.moving.spread.take();
+        if self.successor_slots(slot_keys(&self.job.spec.graph), enough, actions).is_none() {
+            return;
+        }
+        let (kind, description) = if leaving.is_empty() {
+            let count = self.slots.held.len();
+            let since = earlier.filter(|(before, _)| *before == count).map_or(now, |(_, since)| since);
+            if now.since(since) < self.settings.spread_wait {
+                self.moving.spread = Some((count, since));
+                return;
+            }
+            (ReshapeKind::Spread, format!("to {count} slots"))
+        } else {
+            (ReshapeKind::Drain, format!("of {}", self.names_of(leaving).join(", ")))
+        };
+        self.decide_reshape(ReshapeCommand::Move { kind, description }, actions);
     }
 
     /// Returns the live subtasks on draining task managers. Finished subtasks need not move.
-    fn leaving(&self) -> BTreeSet<ExecutionVertexId> {
+    pub(super) fn leaving(&self) -> BTreeSet<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return BTreeSet::new() };
         let live = |vertex: &ExecutionVertexId| self.attempts.is_live(*vertex);
         let drains = schedule.attempts.iter().filter(|(_, at)| self.hosts.is_draining(at.slot.task_manager));
         drains.map(|(&vertex, _)| vertex).filter(live).collect()
     }
 
-    /// Returns a message that names the task managers of the `leaving` subtasks.
-    fn draining_names(&self, leaving: &BTreeSet<ExecutionVertexId>) -> String {
+    fn names_of(&self, leaving: &BTreeSet<ExecutionVertexId>) -> Vec<String> {
         let attempts = self.job.schedule.iter().flat_map(|schedule| &schedule.attempts);
         let hosts: BTreeSet<TaskManagerId> =
             attempts.filter(|(vertex, _)| leaving.contains(vertex)).map(|(_, at)| at.slot.task_manager).collect();
-        let names: Vec<String> = hosts.into_iter().filter_map(|id| self.name_of(id)).map(ToString::to_string).collect();
+        hosts.into_iter().filter_map(|id| self.name_of(id)).map(ToString::to_string).collect()
+    }
+
+    /// Returns a message that names the task managers of the `leaving` subtasks.
+    pub(super) fn draining_names(&self, leaving: &BTreeSet<ExecutionVertexId>) -> String {
+        let names = self.names_of(leaving);
         match &names[..] {
             [name] => format!("task manager {name} is draining"),
             _ => format!("task managers {} are draining", names.join(", ")),

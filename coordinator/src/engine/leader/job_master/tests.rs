@@ -37,6 +37,8 @@ const SETTINGS: JobMasterSettings = JobMasterSettings {
     reconcile_timeout: Duration::from_secs(10),
     history_size: 10,
     late_writes: Duration::from_secs(2),
+    slot_wait: None,
+    spread_wait: Duration::from_secs(10),
 };
 
 /// Two pipelines side by side, one on each task manager: `v0[i]` forwards to `v1[i]`.

@@ -60,6 +60,11 @@ pub enum ResourceManagerEvent {
         /// Last task manager of each slot's subtasks, in grant order; `None`: unknown.
         former: Vec<Option<TaskManagerId>>,
     },
+    /// The job's pending request may be granted in part, with at least `count` slots.
+    FewerSlotsSuffice {
+        job: JobId,
+        count: usize,
+    },
     SlotsReturned {
         job: JobId,
         /// Each slot with the request that obtained it.

@@ -68,6 +68,10 @@ impl ResourceManager {
                 let event = JobMasterEvent::CheckpointReported { report };
                 self.tell_or_release(session, id, job, event, actions);
             }
+            TaskManagerMessage::Prepared(report) => {
+                let job = report.job;
+                self.tell_or_release(session, id, job, JobMasterEvent::Prepared { task_manager: id, report }, actions);
+            }
             TaskManagerMessage::Executor(executor) => {
                 let job = executor.job;
                 let event = JobMasterEvent::ExecutorStarted { task_manager: id, executor };
@@ -103,12 +107,13 @@ impl ResourceManager {
         for report in checkpoints {
             shares.entry(report.attempt.job).or_default().checkpoints.push(report);
         }
-        let Some(location) = self.task_managers.get(&id).map(|known| known.hello.location.clone()) else { return };
+        let Some(hello) = self.task_managers.get(&id).map(|known| &known.hello) else { return };
         for (job, report) in shares {
+            let report = JobReport { hands_over: hello.hands_over, ..report };
             if self.jobs.contains_key(&job) {
                 actions.push(ResourceManagerAction::Tell(
                     job,
-                    JobMasterEvent::TaskManagerRegistered { location: location.clone(), report },
+                    JobMasterEvent::TaskManagerRegistered { location: hello.location.clone(), report },
                 ));
             } else {
                 release_straggler(session, id, job, actions);
@@ -153,7 +158,7 @@ impl ResourceManager {
         for known in self.task_managers.values() {
             if matches!(known.link, SessionState::Registered { .. }) {
                 let location = known.hello.location.clone();
-                let report = JobReport::default();
+                let report = JobReport { hands_over: known.hello.hands_over, ..JobReport::default() };
                 actions
                     .push(ResourceManagerAction::Tell(job, JobMasterEvent::TaskManagerRegistered { location, report }));
             }

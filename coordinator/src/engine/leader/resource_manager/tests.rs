@@ -24,8 +24,14 @@ fn manager() -> ResourceManager {
 
 fn hello(n: u128, session: u64) -> Event {
     let slots = SlotOffer { count: 2, memory_bytes: 1024 };
-    let hello =
-        TaskManagerHello { location: task_manager(n), slots, process_id: 7, fence: LeaderEpoch(0), reports_jobs: true };
+    let hello = TaskManagerHello {
+        location: task_manager(n),
+        slots,
+        process_id: 7,
+        fence: LeaderEpoch(0),
+        reports_jobs: true,
+        hands_over: false,
+    };
     Event::Hello { session: SessionId(session), hello }
 }
 

@@ -51,6 +51,7 @@ impl JobState {
         }
         let retained = settings.retained;
         self.checkpoints.complete(CheckpointCompletion { id, kind, states: states.clone(), duration, retained }, now);
+        self.confirm_shape(now);
         // One entry completes the savepoint and starts cancelling, so no failover can restore the savepoint in between.
         if kind == CheckpointKind::Savepoint && self.stop == Some(StopMode::Suspend) {
             self.suspended_at = Some(id);
@@ -79,6 +80,7 @@ impl JobState {
         let retained = settings.retained;
         let states = self.last_states();
         self.checkpoints.complete(CheckpointCompletion { id, kind, states, duration, retained }, now);
+        self.confirm_shape(now);
         self.checkpoints.final_checkpoint = Some(id);
         true
     }
@@ -112,6 +114,10 @@ impl JobState {
         let Some(found) = found.iter().map(completed).collect::<Option<Vec<_>>>() else { return false };
         let Some(latest) = found.last().map(|newest| newest.id) else { return false };
         if self.checkpoints.latest() >= Some(latest) {
+            return false;
+        }
+        // The backup cannot tell whether the predecessor or the successor wrote these checkpoints.
+        if self.reshaping.switch().is_some() {
             return false;
         }
         self.checkpoints.replace(found, highest);

@@ -64,6 +64,20 @@ impl Node {
         Err(self.forbid(call, format!("job {job} belongs to another user; its owner can run `tidemill job give`")))
     }
 
+    /// Keeps a job's new owner from running other code with the former owner's secrets.
+    pub(crate) fn check_secret_holder(&self, call: &CallerContext, job: JobId) -> Result<(), Status> {
+        let holder = self.secured(|state| state.secret_holders.get(&job).cloned()).flatten();
+        match (call.limited_to(), holder) {
+            (Some(user), Some(holder)) if *user != holder => Err(self.forbid(
+                call,
+                format!(
+                    "job {job} opens the secrets of {holder}; ask an administrator, or stop the job and run your own"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Limits a submitter to the results of own jobs. Viewers see the ids of all results.
     pub(crate) async fn check_blob(&self, call: &CallerContext, blob: BlobId) -> Result<(), Status> {
         let Some(user) = call.limited_to() else { return Ok(()) };

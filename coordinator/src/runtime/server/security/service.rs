@@ -285,7 +285,7 @@ impl pb::security_server::Security for SecurityService {
     }
 
     async fn open_secrets(&self, request: Request<pb::OpenSecretsRequest>) -> Answer<pb::OpenedSecrets> {
-        let (replica, _) = self.node.leading()?;
+        let (replica, handle) = self.node.leading()?;
         let call = CallerContext::of(&request)?;
         let job = convert::job_id(&request.get_ref().job_id, "OpenSecretsRequest.job_id")?;
         let sealed = self.node.secured(|state| {
@@ -293,8 +293,10 @@ impl pb::security_server::Security for SecurityService {
             Some((holder.clone(), state.secrets.get(holder)?.clone()))
         });
         let Some((holder, sealed)) = sealed.flatten() else { return Ok(Response::new(pb::OpenedSecrets::default())) };
+        let reshape = handle.observe_job(job).await.and_then(|observation| observation.reshape);
         let hosts = |name: &String| {
-            replica.log.state().read(|state| state.jobs.get(&job).is_some_and(|job| may_host(job, name)))
+            reshape.iter().flat_map(|reshape| &reshape.hosts).any(|host| host.0 == *name)
+                || replica.log.state().read(|state| state.jobs.get(&job).is_some_and(|job| may_host(job, name)))
         };
         if !call.task_manager().is_some_and(hosts) {
             return Err(self

@@ -1,39 +1,22 @@
 //! Extracts Tidemill's arguments from a program's command line.
 
-use crate::error::Error;
-
-/// Fallback for `--coordinators`.
-const COORDINATORS_VARIABLE: &str = "TIDEMILL_COORDINATORS";
-
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// Addresses to submit to. If empty, jobs run in this process.
-    pub(crate) coordinators: Vec<String>,
-    pub(crate) parallelism: Option<u32>,
+    pub coordinators: Vec<String>,
+    pub parallelism: Option<u32>,
     /// `-D key=value`.
-    pub(crate) overrides: Vec<String>,
-    pub(crate) detached: bool,
+    pub overrides: Vec<String>,
+    pub detached: bool,
     /// Whether to print the plan instead of running the job.
-    pub(crate) plan: bool,
+    pub plan: bool,
     /// Arguments left for the user's program.
-    pub(crate) rest: Vec<String>,
+    pub rest: Vec<String>,
 }
 
 impl Arguments {
-    /// Reads this process's command line and variables.
-    pub(crate) fn of_process() -> Result<Self, Error> {
-        let mut arguments =
-            Self::parse(std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()))?;
-        if arguments.coordinators.is_empty()
-            && let Ok(addresses) = std::env::var(COORDINATORS_VARIABLE)
-        {
-            arguments.coordinators = split_addresses(&addresses);
-        }
-        Ok(arguments)
-    }
-
     /// Leaves all arguments after `--` to the user's program.
-    pub(crate) fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, Error> {
+    pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, String> {
         let mut parsed = Self::default();
         let mut arguments = arguments.into_iter();
         while let Some(argument) = arguments.next() {
@@ -43,7 +26,7 @@ impl Arguments {
             };
             let value = |arguments: &mut dyn Iterator<Item = String>| {
                 let value = attached.clone().or_else(|| arguments.next());
-                value.ok_or_else(|| Error::Arguments(format!("{name} needs a value")))
+                value.ok_or_else(|| format!("{name} needs a value"))
             };
             match name {
                 "--coordinators" => parsed.coordinators = split_addresses(&value(&mut arguments)?),
@@ -63,20 +46,20 @@ impl Arguments {
 }
 
 /// Splits a comma-separated list of `host:port` addresses.
-pub(crate) fn split_addresses(text: &str) -> Vec<String> {
+pub fn split_addresses(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|address| !address.is_empty()).map(str::to_owned).collect()
 }
 
-fn parallelism(text: &str) -> Result<u32, Error> {
+fn parallelism(text: &str) -> Result<u32, String> {
     let parsed = text.parse().ok().filter(|parallelism| *parallelism > 0);
-    parsed.ok_or_else(|| Error::Arguments(format!("--parallelism {text:?} is not a whole number of at least 1")))
+    parsed.ok_or_else(|| format!("--parallelism {text:?} is not a whole number of at least 1"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Arguments, Error> {
+    fn parse(line: &str) -> Result<Arguments, String> {
         Arguments::parse(line.split_whitespace().map(str::to_owned))
     }
 

@@ -1,0 +1,109 @@
+//! Has a task manager build a changed program's graph, and checks the result.
+
+use std::collections::BTreeSet;
+
+use tidemill_model::id::CheckpointId;
+use tidemill_model::job::{JobSettings, JobSpec, Program};
+use tidemill_model::protocol::JobPlan;
+use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
+use tidemill_model::savepoint::SavepointRestore;
+
+use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
+use crate::engine::replicated::{JobState, Successor};
+
+impl JobMaster {
+    /// Returns whether the successor is known. An upgrade is tried on `sample`, or else on a new savepoint.
+    pub(super) fn plan(&mut self, mut sample: Option<CheckpointId>, actions: &mut Vec<JobMasterAction>) -> bool {
+        if self.reshape.current.successor.is_some() {
+            return true;
+        }
+        let Some(pending) = self.job.reshaping.pending.as_ref().filter(|_| self.reshape.standby.is_none()) else {
+            return false;
+        };
+        let Some(request) = &pending.request else {
+            self.reshape.current.successor = Some(Successor { spec: self.job.spec.clone(), has_same_state: true });
+            return true;
+        };
+        if sample.is_none() && !matches!(request.target, ReshapeTarget::Parallelism(_)) {
+            sample = self.job.checkpoints.savepoint().map(|savepoint| savepoint.id).filter(|id| *id > pending.after);
+            if sample.is_none() {
+                self.savepoint_wanted(Some(pending.after));
+                return false;
+            }
+        }
+        let mut spec = JobSpec { program: target_program(&self.job, request), ..self.job.spec.clone() };
+        spec.settings.savepoint =
+            spec.settings.checkpointing.as_ref().zip(sample).map(|(settings, sample)| SavepointRestore {
+                path: format!("{}/{}/{sample}", settings.directory.trim_end_matches('/'), spec.id),
+                unclaimed: request.unclaimed,
+            });
+        // The job's own task managers are known to reach its files.
+        let is_own = |id| self.job.schedule.iter().any(|schedule| schedule.task_managers.contains_key(id));
+        match self.hosts.registered().max_by_key(|id| (is_own(id), self.hosts.is_usable(**id))).copied() {
+            Some(host) if self.hosts.hands_over(host) => {
+                self.start_standby(&spec, BTreeSet::from([host]), None, sample, actions)
+            }
+            Some(host) => self.reshape.current.obstacle = Some(self.needs_upgrade(host)),
+            None => {}
+        }
+        false
+    }
+
+    pub(super) fn planned(&mut self, plan: JobPlan) {
+        let Some(request) = self.job.reshaping.pending.as_ref().and_then(|pending| pending.request.as_ref()) else {
+            return;
+        };
+        match successor(&self.job, request, plan) {
+            Ok(successor) => self.reshape.current.successor = Some(successor),
+            Err(reason) => self.reshape.current.obstacle = Some(reason),
+        }
+    }
+}
+
+fn target_program(job: &JobState, request: &ReshapeRequest) -> Program {
+    let Program::Artifact(current) = &job.spec.program else { return Program::InProcess };
+    let mut program = current.clone();
+    match &request.target {
+        ReshapeTarget::Parallelism(parallelism) => program.set_parallelism(*parallelism),
+        ReshapeTarget::Program(change) => program.apply(change),
+        ReshapeTarget::PreviousProgram => {
+            if let Some(Program::Artifact(previous)) =
+                job.reshaping.last_upgrade.as_ref().map(|it| &it.previous.program)
+            {
+                program = previous.clone();
+            }
+            current.reshaped_parallelism().into_iter().for_each(|parallelism| program.set_parallelism(parallelism));
+        }
+    }
+    Program::Artifact(program)
+}
+
+fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<Successor, String> {
+    let JobPlan { graph, settings, mut has_same_state } = plan;
+    graph.validate().map_err(|error| error.to_string())?;
+    let folder = |settings: &JobSettings| Some(settings.checkpointing.as_ref()?.directory.clone());
+    if settings.checkpointing.is_none() {
+        return Err(
+            "the new program takes no checkpoints; set execution.checkpointing.interval, and use streaming mode"
+                .to_owned(),
+        );
+    }
+    if folder(&settings) != folder(&job.spec.settings) {
+        return Err("a job cannot change execution.checkpointing.dir; stop it, and start from its savepoint".to_owned());
+    }
+    if let ReshapeTarget::Parallelism(wanted) = request.target {
+        if graph == job.spec.graph && graph.vertices.iter().all(|vertex| vertex.parallelism != wanted) {
+            return Err(
+                "the program fixes the parallelism of all its operators; change the program, and upgrade the job"
+                    .to_owned(),
+            );
+        }
+        has_same_state = true;
+    }
+    // Only a savepoint's form suits both state backends.
+    has_same_state &=
+        std::mem::discriminant(&settings.state_backend) == std::mem::discriminant(&job.spec.settings.state_backend);
+    let settings = JobSettings { savepoint: job.spec.settings.savepoint.clone(), ..settings };
+    let spec = JobSpec { graph, settings, program: target_program(job, request), ..job.spec.clone() };
+    Ok(Successor { spec, has_same_state })
+}

@@ -1,0 +1,130 @@
+//! Holds a job at a barrier, hands it over, and watches the successor's start.
+
+use std::time::Duration;
+
+use tidemill_model::checkpoint::CheckpointKind;
+use tidemill_model::execution::Schedule;
+use tidemill_model::id::CheckpointId;
+use tidemill_model::job::{JobSpec, JobStatus};
+use tidemill_model::job_graph::JobGraph;
+use tidemill_model::savepoint::UnclaimedStatePolicy;
+use tidemill_model::time::Instant;
+
+use crate::engine::leader::checkpoint_coordinator::Hold;
+use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
+use crate::engine::leader::placement::slot_keys;
+use crate::engine::replicated::{CommandBody, ReshapeCommand};
+
+/// Time for the sinks to commit the held checkpoint.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Delay of the first checkpoint of a program with other state. Afterwards, a failure cannot be rolled back.
+const FIRST_CHECKPOINT_DELAY: Duration = Duration::from_secs(5);
+
+/// A job counts as stuck after this many restarts without a checkpoint, or after this time without slots.
+const STUCK_RESTARTS: usize = 3;
+const STUCK_WITHOUT_SLOTS: Duration = Duration::from_secs(10);
+
+impl JobMaster {
+    /// Hands over once the sinks have committed the held checkpoint, because the successor may have other sinks.
+    pub(super) fn switch(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
+        let current = &mut self.reshape.current;
+        let (Some(checkpoints), Some(successor)) = (&mut self.checkpoints, &current.successor) else { return };
+        let Some(Hold::Triggered { id, at }) = checkpoints.hold else {
+            let is_alike = successor.has_same_state && has_same_chains(&successor.spec.graph, &self.job.spec.graph);
+            checkpoints.hold =
+                Some(Hold::Wanted(if is_alike { CheckpointKind::Periodic } else { CheckpointKind::Savepoint }));
+            return;
+        };
+        current.held = Some(at);
+        if checkpoints.is_confirmed(id) {
+            let schedule = self.reshape.standby.as_ref().and_then(|standby| standby.schedule.clone());
+            self.hand_over(id, schedule, actions);
+        } else if self.job.checkpoints.latest() == Some(id)
+            && now.since(*current.saved.get_or_insert(now)) >= COMMIT_TIMEOUT
+        {
+            current.obstacle = Some(format!("the sinks did not commit checkpoint {id} within {COMMIT_TIMEOUT:?}"));
+        }
+    }
+
+    fn hand_over(&mut self, checkpoint: CheckpointId, schedule: Option<Schedule>, actions: &mut Vec<JobMasterAction>) {
+        let Some(successor) = self.reshape.current.successor.clone().map(Box::new) else { return };
+        let number = self.reshape.current.number;
+        self.decide_reshape(ReshapeCommand::HandOver { number, checkpoint, successor, schedule }, actions);
+    }
+
+    /// Lets the successor of a job that reaches no barrier start from the newest checkpoint. Returns whether the restart must
+    /// wait.
+    pub(super) fn replace_stuck_job(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
+        let Some(newest) = self.job.checkpoints.completed.values().next_back() else { return false };
+        let since = self.job.history.windows(2).filter(|pair| pair[1].at >= newest.completed);
+        let restarts = since.filter(|pair| pair[0].status == JobStatus::Running.name()).count();
+        let lacks_slots = self.slots.waiting_since.is_some_and(|since| now.since(since) >= STUCK_WITHOUT_SLOTS);
+        // A removed sink may not have committed that checkpoint.
+        let request = self.job.reshaping.pending.as_ref().and_then(|pending| pending.request.as_ref());
+        let drops_state = request.is_none_or(|request| request.unclaimed == UnclaimedStatePolicy::Leave);
+        if drops_state || restarts < STUCK_RESTARTS && !lacks_slots {
+            return false;
+        }
+        let checkpoint = newest.id;
+        if self.plan(Some(checkpoint), actions) {
+            self.hand_over(checkpoint, None, actions);
+        }
+        true
+    }
+
+    /// Handles an applied command that may have replaced attempts or the spec.
+    pub(in crate::engine::leader::job_master) fn replaced(
+        &mut self,
+        now: Instant,
+        spec: &JobSpec,
+        schedule: &Schedule,
+        actions: &mut Vec<JobMasterAction>,
+    ) {
+        let Some(current) = self.job.schedule.clone() else { return };
+        let is_handed_over = self.job.status == JobStatus::Running && current != *schedule;
+        let has_other_spec = *spec != self.job.spec;
+        if is_handed_over {
+            self.reshape.standby = None;
+            let replaced = self.stop_replaced(schedule, actions);
+            self.checkpoints_superseded(now, &replaced, actions);
+            self.slots.follow_schedule(&self.job);
+            self.deploy_all(&current, actions);
+        } else if self.job.status == JobStatus::Restarting {
+            if has_other_spec {
+                self.slots.start_at = None;
+                self.slots.assign(slot_keys(&self.job.spec.graph), |slot| self.hosts.is_usable(slot.task_manager));
+                self.withdraw_request(actions);
+            }
+            self.failed_over(now, schedule, actions);
+            self.end_preparation(actions);
+            self.reshape.current.started = None;
+        }
+        if (is_handed_over || has_other_spec)
+            && let (Some(checkpoints), Some(settings)) = (&mut self.checkpoints, &self.job.spec.settings.checkpointing)
+        {
+            checkpoints.reconfigure(settings.clone());
+        }
+    }
+
+    /// Records the pause once the successor runs. Returns whether its first checkpoint must wait.
+    pub(super) fn watch_successor(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
+        if self.job.status != JobStatus::Running || self.finished_of_ready().is_none() {
+            return false;
+        }
+        let current = &mut self.reshape.current;
+        if let Some(held) = current.held.take() {
+            let command = ReshapeCommand::RecordPause { number: current.number, pause: now.since(held) };
+            actions.push(JobMasterAction::Propose(CommandBody::Reshape { job: self.job.spec.id, command }));
+        }
+        let is_final = self.job.reshaping.switch().is_some_and(|switch| !switch.has_same_state);
+        let request = self.job.reshaping.pending.as_ref().and_then(|pending| pending.request.as_ref());
+        let delay = request.map(|request| request.trial.min(FIRST_CHECKPOINT_DELAY)).unwrap_or_default();
+        is_final && now.since(*current.started.get_or_insert(now)) < delay
+    }
+}
+
+/// Tells whether the same operators share vertices. A checkpoint holds one RocksDB store for a whole vertex.
+fn has_same_chains(one: &JobGraph, other: &JobGraph) -> bool {
+    one.vertices.iter().map(|vertex| &vertex.operators).eq(other.vertices.iter().map(|vertex| &vertex.operators))
+}

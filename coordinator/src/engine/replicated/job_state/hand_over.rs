@@ -1,0 +1,225 @@
+//! Applies the commands that reshape a job, and decides about rollbacks.
+
+use std::collections::BTreeSet;
+
+use tidemill_model::execution::{Failure, FailureKind, Inheritance, Schedule};
+use tidemill_model::id::CheckpointId;
+use tidemill_model::job::{JobSpec, JobStatus};
+use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
+use tidemill_model::savepoint::UnclaimedStatePolicy;
+use tidemill_model::status::{ReshapeKind, ReshapePhase};
+use tidemill_model::time::Timestamp;
+
+use super::JobState;
+use crate::engine::replicated::command::Response;
+use crate::engine::replicated::reshaping::{CompletedUpgrade, PendingReshape, ReshapeCommand, Successor, Switch};
+
+/// Restarts that a successor may need for its first checkpoint. The first report of a crash is often a peer's lost
+/// connection, so a failure's kind does not tell whether the successor is at fault.
+const SUCCESSOR_RESTARTS_MAX: u32 = 2;
+
+pub const CANCELLED: &str = "a user cancelled the change";
+
+impl JobState {
+    /// Returns the spec whose subtasks wrote a retained checkpoint.
+    pub fn writer_of(&self, checkpoint: CheckpointId) -> &JobSpec {
+        self.reshaping.writers.range(checkpoint..).next().map_or(&self.spec, |(_, spec)| spec)
+    }
+
+    /// Returns what attempts inherit if they start from `checkpoint`.
+    pub fn inheritance(&self, checkpoint: Option<CheckpointId>) -> Inheritance {
+        Inheritance {
+            checkpoint: checkpoint.filter(|id| *self.writer_of(*id) != self.spec),
+            unclaimed: self.reshaping.unclaimed,
+            parallelism_max: self.reshaping.parallelism_max,
+        }
+    }
+
+    pub(super) fn reshape(&mut self, command: &ReshapeCommand, now: Timestamp) -> Response {
+        let is_pending = |number: &u32| self.reshaping.pending.as_ref().is_some_and(|it| it.number == *number);
+        if command.is_decision() && !matches!(self.status, JobStatus::Running | JobStatus::Restarting) {
+            return self.refused();
+        }
+        match command {
+            ReshapeCommand::Request(request) => return self.request_reshape(request, now),
+            ReshapeCommand::Cancel { number } if is_pending(number) => self.cancel_reshape(now),
+            ReshapeCommand::Cancel { .. } => {}
+            ReshapeCommand::Move { kind, description } if self.reshaping.pending.is_none() && self.stop.is_none() => {
+                self.reshaping.begin(*kind, description.clone(), None, CheckpointId::default(), now);
+            }
+            ReshapeCommand::HandOver { number, checkpoint, successor, schedule } if is_pending(number) => {
+                return self.hand_over(*checkpoint, successor, schedule.as_ref());
+            }
+            ReshapeCommand::RecordPause { number, pause } => {
+                self.reshaping.numbered(*number).into_iter().for_each(|reshape| reshape.pause = Some(*pause));
+            }
+            ReshapeCommand::Abandon { number, reason } if is_pending(number) => {
+                self.abandon_reshape(reason.clone(), None, now)
+            }
+            ReshapeCommand::Move { .. } | ReshapeCommand::HandOver { .. } | ReshapeCommand::Abandon { .. } => {
+                return Response::Superseded;
+            }
+        }
+        Response::Done
+    }
+
+    fn request_reshape(&mut self, request: &ReshapeRequest, now: Timestamp) -> Response {
+        if self.reshaping.history.iter().any(|known| known.request == Some(request.id)) {
+            return Response::Done;
+        }
+        if let Some(reason) = self.reshape_obstacle(&request.target) {
+            return Response::Rejected(reason);
+        }
+        let (kind, description) = match &request.target {
+            ReshapeTarget::Parallelism(parallelism) => (ReshapeKind::Rescale, format!("to parallelism {parallelism}")),
+            ReshapeTarget::Program(change) => match &change.executable {
+                Some((artifact, name)) => (ReshapeKind::Upgrade, format!("to {name} ({:.12})", artifact.to_string())),
+                None => (ReshapeKind::Upgrade, "to other arguments or options".to_owned()),
+            },
+            ReshapeTarget::PreviousProgram => (ReshapeKind::Upgrade, "back to the previous program".to_owned()),
+        };
+        let after = self.checkpoints.latest().unwrap_or_default();
+        self.reshaping.begin(kind, description, Some(request.clone()), after, now);
+        Response::Done
+    }
+
+    /// Explains why a request cannot work, as far as that shows without running the program.
+    fn reshape_obstacle(&self, target: &ReshapeTarget) -> Option<String> {
+        let key_groups = self.spec.graph.vertices.iter().map(|vertex| vertex.max_parallelism).max().unwrap_or(1);
+        Some(if self.status == JobStatus::Created {
+            "the job has not started yet; cancel it, and submit it as you want it".to_owned()
+        } else if !matches!(self.status, JobStatus::Running | JobStatus::Restarting) {
+            format!("the job is {}", self.status)
+        } else if self.stop.is_some() {
+            "the job is stopping".to_owned()
+        } else if self.spec.settings.checkpointing.is_none() {
+            "the job takes no checkpoints; run it in streaming mode, with execution.checkpointing.interval and .dir"
+                .to_owned()
+        } else if let Some(other) = self.reshaping.history.back().filter(|last| !last.phase.has_ended()) {
+            format!("the {} {} is under way; wait for it, or cancel it", other.kind.name(), other.description)
+        } else if matches!(target, ReshapeTarget::Parallelism(count) if !(1..=key_groups).contains(count)) {
+            format!(
+                "the job has {key_groups} key groups, and that number is fixed; choose a parallelism from 1 to {key_groups}"
+            )
+        } else if *target == ReshapeTarget::PreviousProgram && self.reshaping.last_upgrade.is_none() {
+            "the job has no previous program; name the program to run".to_owned()
+        } else {
+            return None;
+        })
+    }
+
+    /// Leaves a rollback to the job master, which must know of each change to the schedule beforehand.
+    fn cancel_reshape(&mut self, now: Timestamp) {
+        match self.reshaping.pending.as_mut().and_then(|pending| pending.switch.as_mut()) {
+            Some(switch) => switch.is_cancelled = true,
+            None => self.abandon_reshape(CANCELLED.to_owned(), None, now),
+        }
+    }
+
+    /// Guarantee `one-writer`: this one entry voids the predecessor's checkpoints and schedules the successor.
+    fn hand_over(&mut self, checkpoint: CheckpointId, successor: &Successor, schedule: Option<&Schedule>) -> Response {
+        let next = self.next_attempt();
+        let subtasks: BTreeSet<_> = successor.spec.graph.execution_vertices().collect();
+        let fits = schedule.map_or(self.status == JobStatus::Restarting, |schedule| {
+            let is_fresh = schedule.attempts.values().all(|scheduled| scheduled.attempt == next);
+            self.status == JobStatus::Running && is_fresh && schedule.attempts.keys().eq(&subtasks)
+        });
+        if !fits || self.checkpoints.latest() != Some(checkpoint) || self.reshaping.switch().is_some() {
+            return Response::Superseded;
+        }
+        let predecessor = self.replace_spec(successor.spec.clone());
+        if let Some(schedule) = schedule {
+            self.schedule = Some(schedule.clone());
+            self.last_attempt = Some(next);
+            self.awaiting.clear();
+        }
+        if let Some(pending) = &mut self.reshaping.pending {
+            let has_same_state = successor.has_same_state;
+            pending.switch = Some(Switch { predecessor, has_same_state, restarts: self.restarts, is_cancelled: false });
+            self.reshaping.unclaimed = pending.request.as_ref().map(|request| request.unclaimed).unwrap_or_default();
+        }
+        self.reshaping.history.back_mut().into_iter().for_each(|reshape| reshape.phase = ReshapePhase::Starting);
+        Response::Done
+    }
+
+    /// Unschedules all attempts, and lets the subtasks of `spec` await theirs. Returns the replaced spec.
+    fn replace_spec(&mut self, spec: JobSpec) -> JobSpec {
+        let replaced = std::mem::replace(&mut self.spec, spec);
+        if let Some(latest) = self.checkpoints.latest() {
+            self.reshaping.writers.entry(latest).or_insert_with(|| replaced.clone());
+        }
+        let parallelism = replaced.graph.vertices.iter().map(|vertex| vertex.parallelism);
+        self.reshaping.parallelism_max = parallelism.fold(self.reshaping.parallelism_max, u32::max);
+        self.reshaping.unclaimed = UnclaimedStatePolicy::Refuse;
+        self.schedule = Some(Schedule::default());
+        self.terminal.clear();
+        self.awaiting.clear();
+        self.restore_from.clear();
+        self.pause = std::time::Duration::ZERO;
+        self.replace(&self.spec.graph.execution_vertices().collect());
+        replaced
+    }
+
+    /// Ends the pending reshape, if any. A moved job has nothing to roll back.
+    pub(super) fn abandon_reshape(&mut self, reason: String, cause: Option<&Failure>, now: Timestamp) {
+        match &self.reshaping.pending {
+            None | Some(PendingReshape { switch: None, .. }) => {
+                self.reshaping.end(ReshapePhase::Abandoned, Some(reason), now);
+            }
+            Some(PendingReshape { request: None, .. }) => {
+                self.reshaping.end(ReshapePhase::Completed, None, now);
+            }
+            Some(PendingReshape { switch: Some(switch), .. }) => {
+                let predecessor = switch.predecessor.clone();
+                self.reshaping.end(ReshapePhase::RolledBack, Some(reason), now);
+                self.restart_as(predecessor, cause, now);
+            }
+        }
+    }
+
+    fn restart_as(&mut self, spec: JobSpec, cause: Option<&Failure>, now: Timestamp) {
+        self.replace_spec(spec);
+        self.restarts += 1;
+        self.enter(JobStatus::Restarting, cause.cloned(), now);
+    }
+
+    /// Answers a failure with a rollback if a reshape may have caused it. `is_fatal`: the job would fail otherwise.
+    pub(super) fn rolls_back(&mut self, cause: &Failure, is_fatal: bool, now: Timestamp) -> bool {
+        if self.reshaping.pending.as_ref().is_some_and(|pending| pending.request.is_none()) {
+            self.abandon_reshape(format!("the job restarted first: {cause}"), None, now);
+        }
+        if let Some(switch) = self.reshaping.switch() {
+            let has_failed = is_fatal || !self.recovers() && self.restarts - switch.restarts >= SUCCESSOR_RESTARTS_MAX;
+            if has_failed {
+                self.abandon_reshape(cause.to_string(), Some(cause), now);
+            }
+            return has_failed;
+        }
+        let is_of_cluster =
+            matches!(cause.kind, FailureKind::TaskManagerLost | FailureKind::ConnectionLost | FailureKind::Restore);
+        let has_failed = |upgrade: &mut CompletedUpgrade| is_fatal && !is_of_cluster && Some(now) < upgrade.trial_end;
+        let Some(upgrade) = self.reshaping.last_upgrade.take_if(has_failed) else { return false };
+        self.abandon_reshape("an earlier upgrade was rolled back".to_owned(), None, now);
+        self.reshaping.record_end(upgrade.number, ReshapePhase::RolledBack, Some(cause.to_string()), now);
+        self.restart_as(upgrade.previous, Some(cause), now);
+        true
+    }
+
+    /// Notes that the job's current spec has completed a checkpoint.
+    pub(super) fn confirm_shape(&mut self, now: Timestamp) {
+        let reshaping = &mut self.reshaping;
+        let writer = |id: &CheckpointId| reshaping.writers.range(id..).next().map(|(last, _)| *last);
+        let needed: BTreeSet<CheckpointId> = self.checkpoints.completed.keys().filter_map(writer).collect();
+        reshaping.writers.retain(|last, _| needed.contains(last));
+        reshaping.parallelism_max = 0;
+        if reshaping.switch().is_some()
+&& let Some(PendingReshape { number, request: Some(request), switch: Some(switch), .. }) = reshaping.end(ReshapePhase::Completed, None, now)
+&& !matches!(request.target, ReshapeTarget::Parallelism(_))
+// A repeated deployment must not make the job its own previous version.
+&& switch.predecessor.program != self.spec.program
+        {
+            let trial_end = switch.has_same_state.then(|| now + request.trial);
+            reshaping.last_upgrade = Some(CompletedUpgrade { number, previous: switch.predecessor, trial_end });
+        }
+    }
+}

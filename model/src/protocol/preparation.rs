@@ -1,0 +1,46 @@
+//! Messages by which the leader prepares a job's successor.
+
+use crate::execution::{Failure, Schedule};
+use crate::id::{AttemptNumber, JobId};
+use crate::job::{JobSettings, JobSpec};
+use crate::job_graph::JobGraph;
+
+/// Starts a standby executor, which opens no source or sink. It replaces the job's earlier standby, and ends with the
+/// task manager's next report unless a deployment has taken it over.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Preparation {
+    /// Repeated in the report, so that the leader can ignore outdated ones.
+    pub serial: u64,
+    pub spec: JobSpec,
+    /// The job's next attempt number.
+    pub attempt: AttemptNumber,
+    /// The schedule of the expected deployment. `None` asks for a [`JobPlan`] instead: `spec` then has the new program
+    /// with the running graph and settings, and its `savepoint` names the state to try, if any.
+    pub schedule: Option<Schedule>,
+}
+
+/// The job that a changed program builds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JobPlan {
+    pub graph: JobGraph,
+    pub settings: JobSettings,
+    /// Whether the program has exactly the states of the savepoint that it tried, with the same types. Both programs
+    /// then read each other's checkpoints.
+    pub has_same_state: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PreparationReport {
+    pub job: JobId,
+    pub serial: u64,
+    pub outcome: PreparationOutcome,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PreparationOutcome {
+    Planned(Box<JobPlan>),
+    /// The executor has built the graph, and awaits its deployment.
+    Ready,
+    /// The executor is gone. This may follow `Ready`.
+    Failed(Failure),
+}

@@ -1,0 +1,144 @@
+//! Requests to change a running job, and the program that each asks for.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::arguments::Arguments;
+use crate::config::PARALLELISM_DEFAULT;
+use crate::id::BlobId;
+use crate::job::ArtifactProgram;
+use crate::savepoint::UnclaimedStatePolicy;
+
+/// Recorded variable with the options that reshapes have set, one `key=value` per line. They override the program's
+/// arguments, and `parallelism.default` also overrides `--parallelism`.
+const OPTIONS_VARIABLE: &str = "TIDEMILL_RESHAPE_OPTIONS";
+
+/// A request to rescale or upgrade a running job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReshapeRequest {
+    /// Chosen by the caller. A repeated request with the same id has no further effect.
+    pub id: Uuid,
+    pub target: ReshapeTarget,
+    /// The handling of state that no operator of the target takes.
+    pub unclaimed: UnclaimedStatePolicy,
+    /// Time after which the leader gives up. A new leader counts from its takeover.
+    pub timeout: Duration,
+    /// Time after an upgrade in which a fatal failure returns the job to the previous program.
+    pub trial: Duration,
+}
+
+impl ReshapeRequest {
+    /// Creates a request that refuses unclaimed state, with a timeout of an hour and a trial of five minutes.
+    #[must_use]
+    pub fn new(id: Uuid, target: ReshapeTarget) -> Self {
+        let unclaimed = UnclaimedStatePolicy::Refuse;
+        Self { id, target, unclaimed, timeout: Duration::from_secs(3600), trial: Duration::from_secs(300) }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReshapeTarget {
+    /// The same program, as if it had been started with this `--parallelism`.
+    Parallelism(u32),
+    Program(ProgramChange),
+    /// The program, arguments and options from before the last upgrade.
+    PreviousProgram,
+}
+
+/// The differences between a job's program and its next version. The default changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct ProgramChange {
+    /// An uploaded executable and its file name; `None` retains the job's.
+    pub executable: Option<(BlobId, String)>,
+    /// The program's own arguments; `None` retains the job's.
+    pub arguments: Option<Vec<String>>,
+    /// The base of relative paths; `None` retains the job's.
+    pub working_directory: Option<String>,
+    /// Options to set, as `key=value`. `parallelism.default` rescales the job too.
+    pub options: Vec<String>,
+    /// Recorded variables to set.
+    pub variables: BTreeMap<String, String>,
+}
+
+impl ArtifactProgram {
+    /// Returns the options that reshapes have set, as `key=value`.
+    pub fn reshape_options(&self) -> impl Iterator<Item = &str> {
+        self.environment.get(OPTIONS_VARIABLE).into_iter().flat_map(|lines| lines.lines())
+    }
+
+    /// Returns the parallelism that a reshape has set, or `None` if the job has its original one.
+    #[must_use]
+    pub fn reshaped_parallelism(&self) -> Option<u32> {
+        let option = self.reshape_options().find(|option| key_of(option) == PARALLELISM_DEFAULT.key())?;
+        option.split_once('=')?.1.trim().parse().ok()
+    }
+
+    pub fn set_parallelism(&mut self, parallelism: u32) {
+        self.set_option(&format!("{}={parallelism}", PARALLELISM_DEFAULT.key()));
+    }
+
+    pub fn apply(&mut self, change: &ProgramChange) {
+        if let Some((artifact, name)) = &change.executable {
+            self.artifact = *artifact;
+            self.name.clone_from(name);
+        }
+        if let Some(own) = &change.arguments {
+            let Arguments { parallelism, overrides, .. } = Arguments::parse(self.args.clone()).unwrap_or_default();
+            let parallelism = parallelism.into_iter().flat_map(|count| ["--parallelism".to_owned(), count.to_string()]);
+            let options = overrides.into_iter().flat_map(|option| ["-D".to_owned(), option]);
+            self.args = parallelism.chain(options).chain(["--".to_owned()]).chain(own.iter().cloned()).collect();
+        }
+        if let Some(folder) = &change.working_directory {
+            self.working_directory.clone_from(folder);
+        }
+        self.environment.extend(change.variables.clone());
+        change.options.iter().for_each(|option| self.set_option(option));
+    }
+
+    fn set_option(&mut self, option: &str) {
+        let others = self.reshape_options().filter(|other| key_of(other) != key_of(option));
+        let lines = others.chain([option]).collect::<Vec<_>>().join("\n");
+        self.environment.insert(OPTIONS_VARIABLE.to_owned(), lines);
+    }
+}
+
+fn key_of(option: &str) -> &str {
+    option.split_once('=').map_or(option, |(key, _)| key).trim()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn program(args: &str) -> ArtifactProgram {
+        ArtifactProgram {
+            artifact: BlobId([0; 32]),
+            name: "job".to_owned(),
+            args: args.split(' ').map(str::to_owned).collect(),
+            environment: BTreeMap::new(),
+            working_directory: "/".to_owned(),
+            execute_index: 0,
+            earlier_results: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn new_arguments_retain_the_options_of_the_submission() {
+        let mut program = program("in -p 3 -Da=1 --detached -- out");
+        program.apply(&ProgramChange { arguments: Some(vec!["-p".to_owned()]), ..ProgramChange::default() });
+        assert_eq!(program.args.join(" "), "--parallelism 3 -D a=1 -- -p");
+    }
+
+    #[test]
+    fn a_later_option_replaces_an_earlier_one() {
+        let mut program = program("in");
+        program.set_parallelism(2);
+        let options = vec!["a=1".to_owned(), "parallelism.default = 5".to_owned()];
+        program.apply(&ProgramChange { options, ..ProgramChange::default() });
+        assert_eq!(program.reshape_options().count(), 2);
+        assert_eq!(program.reshaped_parallelism(), Some(5));
+    }
+}

@@ -1,0 +1,73 @@
+//! Standby executors, which start before their job is handed over to them.
+
+use tidemill_model::execution::{Failure, FailureKind, Schedule};
+use tidemill_model::id::{AttemptNumber, JobId};
+use tidemill_model::job::JobSpec;
+use tidemill_model::protocol::{JobPlan, Preparation, PreparationOutcome};
+
+use super::agent::Agent;
+use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId};
+use super::generation::Standby;
+use super::outbox::Outbox;
+
+impl Agent {
+    pub(super) fn prepare(&mut self, preparation: Preparation, outbox: &mut Outbox) {
+        let Preparation { serial, spec, attempt, schedule } = preparation;
+        let name = ExecutorGenerationId { job: spec.id, attempt };
+        self.remove_standby(name.job, outbox);
+        let hosted = self.jobs.entry(name.job).or_default();
+        if hosted.newest() >= Some(attempt) {
+            return outbox
+                .refuse(format!("cannot prepare {name}: that attempt or a later one was already deployed here"));
+        }
+        hosted.generation(spec, attempt).standby = Some(Standby { serial, schedule });
+        self.released.remove(&name.job);
+        self.retired.remove(&name);
+        self.ensure_executor(name, outbox);
+    }
+
+    /// Turns the job's standby into an ordinary generation if it was prepared for this deployment. Ends a standby that
+    /// is in the deployment's way.
+    pub(super) fn promote(&mut self, spec: &JobSpec, number: AttemptNumber, schedule: &Schedule, outbox: &mut Outbox) {
+        let Some(generation) = self.generation(ExecutorGenerationId { job: spec.id, attempt: number }) else { return };
+        match &generation.standby {
+            Some(standby) if *generation.spec == *spec && standby.schedule.as_ref() == Some(schedule) => {
+                generation.standby = None
+            }
+            Some(_) => self.remove_standby(spec.id, outbox),
+            None => {}
+        }
+    }
+
+    /// Ends the job's standby, and releases the job if nothing else of it is here.
+    pub(super) fn dismiss(&mut self, job: JobId, outbox: &mut Outbox) {
+        self.remove_standby(job, outbox);
+        if self.jobs.get(&job).is_some_and(|hosted| hosted.generations.is_empty()) {
+            self.release(job, outbox);
+        }
+    }
+
+    pub(super) fn dismiss_all(&mut self, outbox: &mut Outbox) {
+        let jobs: Vec<JobId> = self.generations().filter(|it| it.standby.is_some()).map(|it| it.job()).collect();
+        jobs.into_iter().for_each(|job| self.dismiss(job, outbox));
+    }
+
+    pub(super) fn remove_standby(&mut self, job: JobId, outbox: &mut Outbox) {
+        if let Some(generation) = self.jobs.get_mut(&job).and_then(|hosted| hosted.take_standby()) {
+            self.discard(&generation, outbox);
+        }
+    }
+
+    pub(super) fn planned(&mut self, executor: ExecutorId, plan: Box<JobPlan>, outbox: &mut Outbox) {
+        let Some(generation) = self.served_by(executor).filter(|generation| generation.plans()) else { return };
+        generation.report_preparation(PreparationOutcome::Planned(plan), outbox);
+        let job = generation.job();
+        self.dismiss(job, outbox);
+    }
+}
+
+/// Returns the failure of a program that took the request for a plan as an ordinary start.
+pub(super) fn cannot_plan() -> Failure {
+    let message = "the program was built with a release without hand-overs; rebuild it, and use `tidemill upgrade`";
+    Failure { kind: FailureKind::InvalidArtifact, vertex: None, operator: None, message: message.to_owned() }
+}
