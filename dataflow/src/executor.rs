@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod finalization;
+mod restore;
 mod state;
 mod subtask;
 
@@ -21,7 +22,9 @@ use tidemill_model::savepoint::SavepointRestore;
 use tidemill_storage::LocalCopy;
 
 use self::subtask::run_subtask;
-use crate::checkpoint::{self, CheckpointConfig, CheckpointNotifications, OpenedSavepoint, SnapshotWriter};
+use crate::checkpoint::{
+    CheckpointConfig, CheckpointNotifications, OpenedSavepoint, SnapshotWriter, checkpoint_failure,
+};
 use crate::flow::Flow;
 use crate::network::Network;
 use crate::network::wiring::ChannelRegistry;
@@ -101,6 +104,8 @@ pub struct Executor {
     /// The savepoint to restore until the job has a checkpoint.
     savepoint: Option<SavepointRestore>,
     savepoint_source: Option<OpenedSavepoint>,
+    /// The checkpoint from before a reshape that was opened last, if any.
+    inherited: Option<OpenedSavepoint>,
     state: StateBackend,
     state_folder: PathBuf,
     state_memory_bytes: u64,
@@ -138,6 +143,7 @@ impl Executor {
             writers: BTreeMap::new(),
             savepoint: None,
             savepoint_source: None,
+            inherited: None,
             state: StateBackend::Heap,
             state_folder: std::env::temp_dir(),
             state_memory_bytes: 0,
@@ -235,12 +241,13 @@ impl Executor {
             return reporter.report(failed(FailureKind::GraphMismatch, attempt, message), Vec::new());
         };
         let restore = self.restore_source(attempt, vertex, deployment);
-        let prepared =
-            restore.and_then(|restore| Ok((self.checkpoints(attempt.attempt, &deployment.schedule)?, restore)));
+        let prepared = restore.and_then(|restore| {
+            let checkpoints = self.checkpoints(attempt.attempt, &deployment.schedule);
+            Ok((checkpoints.map_err(|failure| Failure { vertex: Some(attempt.vertex), ..failure })?, restore))
+        });
         let (checkpoints, restore) = match prepared {
             Ok(prepared) => prepared,
             Err(failure) => {
-                let failure = Failure { vertex: Some(attempt.vertex), ..failure };
                 return reporter.report(ExecutionState::Terminal(TerminalState::Failed(failure)), Vec::new());
             }
         };
@@ -255,6 +262,7 @@ impl Executor {
             state: self.state_place(attempt, &deployment.schedule),
             local_folder: self.state_folder.clone(),
             restore,
+            former_parallelism_max: deployment.inheritance.parallelism_max,
         };
         let subtask = SubtaskIndex((attempt.vertex.subtask.0 + 1) % vertex.parallelism);
         let next = deployment.schedule.attempts.get(&ExecutionVertexId { subtask, ..attempt.vertex });
@@ -301,10 +309,6 @@ impl Executor {
 fn failed(kind: FailureKind, attempt: ExecutionAttemptId, message: String) -> ExecutionState {
     let failure = Failure { kind, vertex: Some(attempt.vertex), operator: None, message };
     ExecutionState::Terminal(TerminalState::Failed(failure))
-}
-
-pub(crate) fn checkpoint_failure(error: &checkpoint::Error) -> Failure {
-    Failure { kind: error.kind(), vertex: None, operator: None, message: format!("cannot use checkpoints: {error}") }
 }
 
 #[cfg(test)]

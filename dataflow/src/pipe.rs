@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::Failure;
 
+use crate::engine::snapshot::ValueType;
 use crate::exchange::gate::{ChainElementConsumer, InputGate, InputTask};
 use crate::flow::{FlowBuilder, UnkeyedPartitioning, VertexIndex, exchanging};
 use crate::push::Push;
@@ -141,7 +142,7 @@ impl<T: Data> Pipe for Input<T> {
     type Placed = Self;
 
     fn fuse<N: Push<T> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
-        let gate = InputGate::open(std::any::type_name::<T>(), setup)?;
+        let gate = InputGate::open(ValueType::of::<T>(), setup)?;
         Ok(Box::new(InputTask::new(gate, Box::new(ChainElementConsumer::<T, N>::new(next)))))
     }
 

@@ -1,4 +1,6 @@
-//! The client's check, before submission, that a program can restore a savepoint.
+//! Checks that a program can restore a savepoint, before its submission or an upgrade.
+
+mod upgrade;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -11,8 +13,9 @@ use tidemill_model::key_group::KeyGroupRange;
 use tidemill_model::savepoint::SavepointRestore;
 use uuid::Uuid;
 
-use crate::checkpoint::{OpenedSavepoint, RestoreSourceKind};
-use crate::executor::checkpoint_failure;
+pub(crate) use self::upgrade::check_removed_operators;
+pub use self::upgrade::check_upgrade;
+use crate::checkpoint::{OpenedSavepoint, RestoreSourceKind, checkpoint_failure};
 use crate::flow::Flow;
 use crate::network::NoNetwork;
 use crate::network::wiring::ChannelRegistry;
@@ -30,32 +33,32 @@ use crate::task::{KeyedStateLocation, RestoreSource, TaskContext, TaskEnvironmen
 /// Returns the failure that the job would hit at start-up. It names the operator, the state, both types and the reason.
 pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(), Failure> {
     let source = OpenedSavepoint::open(restore).map_err(|error| checkpoint_failure(&error))?;
-    for vertex in &flow.graph().vertices {
-        let earlier = source.of(vertex).map_err(|error| checkpoint_failure(&error))?;
-        if earlier.is_empty() {
-            continue;
-        }
-        let resources = TaskResources {
-            wiring: Arc::new(ChannelRegistry::new(
-                TaskManagerId(Uuid::nil()),
-                Schedule::default(),
-                Arc::new(NoNetwork),
-            )),
-            side_outputs: flow.side_outputs(),
-            output_bytes: None,
-            state: KeyedStateLocation::Heap,
-            local_folder: std::env::temp_dir(),
-            restore: Some(RestoreSource {
-                earlier,
-                storage: source.storage.clone(),
-                origin: RestoreSourceKind::Sample,
-            }),
-        };
-        let setup = TaskSetup::open(&context(flow, vertex), resources)?;
-        // Ignore panics: the function may need resources that exist only where the job runs.
-        catch_unwind(AssertUnwindSafe(|| flow.check_state(&setup))).unwrap_or(Ok(()))?;
-    }
-    Ok(())
+    let known = |vertex: &&JobVertex| source.savepoint.of(&vertex.operators).next().is_some();
+    let mut vertices = flow.graph().vertices.iter().filter(known);
+    vertices.try_for_each(|vertex| try_vertex(flow, vertex, &source, RestoreSourceKind::Sample).map(drop))
+}
+
+/// Lets a vertex's operators read a sample of their state. Returns `None` if a function panicked.
+fn try_vertex(
+    flow: &Arc<Flow>,
+    vertex: &JobVertex,
+    source: &OpenedSavepoint,
+    origin: RestoreSourceKind,
+) -> Result<Option<TaskSetup>, Failure> {
+    let earlier = source.of(vertex).map_err(|error| checkpoint_failure(&error))?;
+    let resources = TaskResources {
+        wiring: Arc::new(ChannelRegistry::new(TaskManagerId(Uuid::nil()), Schedule::default(), Arc::new(NoNetwork))),
+        side_outputs: flow.side_outputs(),
+        output_bytes: None,
+        state: KeyedStateLocation::Heap,
+        local_folder: std::env::temp_dir(),
+        restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin, predecessor: None }),
+        former_parallelism_max: 0,
+    };
+    let setup = TaskSetup::open(&context(flow, vertex), resources)?;
+    // Ignore panics: the function may need resources that exist only where the job runs.
+    let checked = catch_unwind(AssertUnwindSafe(|| flow.check_state(&setup))).ok().transpose()?;
+    Ok(checked.map(|()| setup))
 }
 
 /// Builds a stand-alone context for a vertex's first subtask. It owns all key groups, so it accepts any sample.

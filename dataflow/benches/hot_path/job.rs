@@ -11,7 +11,9 @@ use crossbeam_channel::{Receiver, bounded, select};
 use tidemill_dataflow::executor::Executor;
 use tidemill_dataflow::flow::Flow;
 use tidemill_dataflow::network::{ExecutorIdentity, Handshake, Network, NoNetwork, TcpNetwork};
-use tidemill_model::execution::{ExecutionState, JobDeployment, Schedule, ScheduledAttempt, TaskManagerLocation};
+use tidemill_model::execution::{
+    ExecutionState, Inheritance, JobDeployment, Schedule, ScheduledAttempt, TaskManagerLocation,
+};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::ExecutorEvent;
 use tidemill_model::slot::SlotId;
@@ -77,7 +79,13 @@ impl Job {
         for (executor, &here) in executors.iter_mut().zip(schedule.task_managers.keys()) {
             let attempts = schedule.attempt_ids(id(2));
             let start = attempts.filter(|(_, slot)| slot.task_manager == here).map(|(attempt, _)| attempt).collect();
-            executor.deploy(&JobDeployment { job: id(2), schedule: schedule.clone(), start, restore: None });
+            executor.deploy(&JobDeployment {
+                job: id(2),
+                schedule: schedule.clone(),
+                start,
+                restore: None,
+                inheritance: Inheritance::default(),
+            });
         }
         Self { blocks: Some(blocks), executors, events, attempts }
     }

@@ -24,18 +24,21 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use tidemill_model::checkpoint::{CheckpointReport, CheckpointSettings};
-use tidemill_model::execution::FailureKind;
+use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::JobId;
 use tidemill_model::protocol::ExecutorEvent;
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
-use crate::engine::snapshot::StateId;
+use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::StateShape;
+use crate::record::StructureDigest;
 use crate::state::{KeyedStateSnapshot, ValueSnapshot};
 
 pub(crate) use notices::CheckpointNotifications;
 pub(crate) use piece::{LocalFileRange, StagedSinkBytes};
-pub(crate) use restore::{PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots};
+pub(crate) use restore::{
+    PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateMatch,
+};
 pub(crate) use savepoint::OpenedSavepoint;
 pub(crate) use text::CheckpointedFilePrefix;
 pub(crate) use writer::{SnapshotWriter, WriterCommand};
@@ -61,6 +64,11 @@ pub(crate) enum Error {
          or start from a savepoint, which allows added fields"
     )]
     Types { state: StateName, old: Vec<String>, new: Vec<String> },
+    #[error(
+        "cannot restore {state}: the fields or variants of {types:?} have changed, and this snapshot stores them by \
+         position; keep the earlier types, or rename the state"
+    )]
+    Structure { state: StateName, types: Vec<String> },
     #[error(
         "cannot restore {state}: the stored type {old:?} cannot be read as {new:?}: {source}; add #[serde(default)] \
          to new fields, or rename the state"
@@ -109,6 +117,11 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    /// Returns whether this machine has another folder at the checkpoints' path.
+    pub(crate) fn lacks_mount(&self) -> bool {
+        matches!(self, Self::Storage(tidemill_storage::Error::OtherFolder { .. }))
+    }
+
     /// Classifies the error as a task failure. Transient errors get a kind that is retried.
     pub(crate) fn kind(&self) -> FailureKind {
         match self {
@@ -128,6 +141,7 @@ impl Error {
             | Self::Record { .. }
             | Self::Content { .. }
             | Self::Types { .. }
+            | Self::Structure { .. }
             | Self::Evolution { .. }
             | Self::Shape { .. }
             | Self::InFlight { .. }
@@ -135,6 +149,10 @@ impl Error {
             | Self::KeyGroups { .. } => FailureKind::InvalidInput,
         }
     }
+}
+
+pub(crate) fn checkpoint_failure(error: &Error) -> Failure {
+    Failure { kind: error.kind(), vertex: None, operator: None, message: format!("cannot use checkpoints: {error}") }
 }
 
 /// Displays a state's id in messages.
@@ -166,7 +184,16 @@ pub(crate) struct StateSnapshotEntry {
     pub(crate) types: Vec<String>,
     /// `None` for non-keyed state.
     pub(crate) shape: Option<StateShape>,
+    /// `None` if the types cannot be traced.
+    pub(crate) digest: Option<StructureDigest>,
     pub(crate) content: SnapshotContent,
+}
+
+impl StateSnapshotEntry {
+    pub(crate) fn new(id: StateId, of: ExpectedStateType<'_>, content: SnapshotContent) -> Self {
+        let types = of.types.iter().map(|name| (*name).to_owned()).collect();
+        Self { id, types, shape: of.shape.cloned(), digest: of.digest, content }
+    }
 }
 
 pub(crate) enum SnapshotContent {

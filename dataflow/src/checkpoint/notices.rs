@@ -14,6 +14,10 @@ pub(crate) struct CheckpointNotifications {
     savepoint: AtomicU64,
     /// Latest savepoint at which the job stops.
     stop: AtomicU64,
+    /// Latest checkpoint behind whose barrier the task waits for the job's successor.
+    hold: AtomicU64,
+    /// Latest hold that was ended without an abort or a trigger.
+    resumed: AtomicU64,
     completed: AtomicU64,
     aborted: AtomicU64,
     draining: AtomicBool,
@@ -29,6 +33,29 @@ impl CheckpointNotifications {
             self.savepoint.fetch_max(checkpoint.0, Ordering::AcqRel);
         }
         self.triggered.fetch_max(checkpoint.0, Ordering::AcqRel);
+    }
+
+    /// Marks a checkpoint as a hold. Call it before the checkpoint's trigger.
+    pub(crate) fn hold(&self, checkpoint: u64) {
+        self.hold.fetch_max(checkpoint, Ordering::AcqRel);
+    }
+
+    /// Ends the holds up to `checkpoint`.
+    pub(crate) fn resume(&self, checkpoint: u64) {
+        self.resumed.fetch_max(checkpoint, Ordering::AcqRel);
+    }
+
+    /// Returns the latest hold, even if it has ended; 0 before the first.
+    pub(crate) fn last_hold(&self) -> u64 {
+        self.hold.load(Ordering::Acquire)
+    }
+
+    /// Returns whether `checkpoint` is a hold that has not ended.
+    pub(crate) fn holds_at(&self, checkpoint: u64) -> bool {
+        self.last_hold() == checkpoint
+            && self.triggered.load(Ordering::Acquire) <= checkpoint
+            && self.aborted().max(self.resumed.load(Ordering::Acquire)) < checkpoint
+            && !self.draining()
     }
 
     /// Marks a checkpoint as completed, which covers all earlier checkpoints.

@@ -14,7 +14,7 @@ use tidemill_storage::JobStorage;
 use super::{Error, StateName, waiting_runtime};
 use crate::engine::snapshot::{
     ExpectedStateType, HandleByteRange, InProgressFileLocation, SnapshotIndex, StateDataLocation, StateId,
-    StateIndexEntry, ValueEncoding,
+    StateIndexEntry, ValueEncoding, ValueType,
 };
 #[cfg(feature = "rocksdb")]
 use crate::engine::snapshot::{StoreFileList, StoredFile};
@@ -23,8 +23,10 @@ use crate::engine::stored_type::stored_names;
 use crate::record;
 use crate::state::{EncodedKeyGroup, EncodedOperatorState};
 
+mod claims;
 mod files;
 
+pub(crate) use claims::StateMatch;
 pub(crate) use files::RestoredInProgressFile;
 
 /// Largest handle that is read whole and cached. Larger handles are read part by part.
@@ -44,12 +46,20 @@ pub(crate) struct PreviousSubtaskSnapshot {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RestoreSourceKind {
-    /// A checkpoint of the job itself.
+    /// A checkpoint of the job itself, possibly from before a reshape.
     Checkpoint,
     /// A savepoint, possibly from another program.
     Savepoint,
     /// A savepoint under a compatibility check. Only the smallest section of each keyed state is read.
     Sample,
+    /// A checkpoint of the job itself, on which an upgrade is tried. It is read like `Sample`.
+    UpgradeSample,
+}
+
+impl RestoreSourceKind {
+    fn is_sample(self) -> bool {
+        matches!(self, Self::Sample | Self::UpgradeSample)
+    }
 }
 
 struct OpenedSubtaskSnapshot {
@@ -73,7 +83,7 @@ impl OpenedSubtaskSnapshot {
         wanted: ExpectedStateType<'_>,
     ) -> Result<Option<(ValueEncoding, &StateDataLocation)>, Error> {
         let Some(state) = self.index.state(id) else { return Ok(None) };
-        let ExpectedStateType { types, shape } = wanted;
+        let ExpectedStateType { types, shape, .. } = wanted;
         let types = stored_names(types);
         let same_type = state.types.last() == types.last();
         if let (Some(old), Some(new)) = (&state.shape, shape)
@@ -105,6 +115,8 @@ pub(crate) struct RestoredSnapshots {
     origin: RestoreSourceKind,
     /// Whether state in earlier stores is restored through this subtask's store.
     store_is_open: Cell<bool>,
+    /// The states that the program has asked for.
+    claims: RefCell<BTreeMap<StateId, StateMatch>>,
 }
 
 /// An earlier subtask's store, which this subtask restores in whole or in part.
@@ -135,8 +147,16 @@ impl RestoredSnapshots {
         };
         let snapshots = earlier.into_iter().map(open).collect::<Result<_, Error>>()?;
         // Sampling skips state that needs a store.
-        let store_is_open = Cell::new(origin == RestoreSourceKind::Sample);
-        Ok(Self { storage: storage.clone(), snapshots, subtask, parallelism, origin, store_is_open })
+        let store_is_open = Cell::new(origin.is_sample());
+        Ok(Self {
+            storage: storage.clone(),
+            snapshots,
+            subtask,
+            parallelism,
+            origin,
+            store_is_open,
+            claims: RefCell::default(),
+        })
     }
 
     /// Opens one subtask's final snapshot.
@@ -177,12 +197,12 @@ impl RestoredSnapshots {
 
     /// Returns the ids of all states in the snapshots, including those of other operators.
     pub(crate) fn states(&self) -> impl Iterator<Item = &StateId> {
-        self.snapshots.iter().flat_map(|snapshot| &snapshot.index.states).map(|state| &state.id)
+        self.entries().map(|state| &state.id)
     }
 
     /// Counts the keys or timers of the states with this name, of any operator. `None` if no state has it.
     pub(crate) fn count(&self, name: &str) -> Option<u64> {
-        let states = self.snapshots.iter().flat_map(|snapshot| &snapshot.index.states);
+        let states = self.entries();
         let count = |state: &StateIndexEntry| {
             if let StateDataLocation::Keyed(groups) = &state.content {
                 Some(groups.iter().map(|group| group.keys).sum::<u64>())
@@ -206,12 +226,13 @@ impl RestoredSnapshots {
         (range, max_parallelism): (&KeyGroupRange, u32),
         take: &mut dyn FnMut(&EncodedKeyGroup) -> Result<(), record::Error>,
     ) -> Result<(), Error> {
+        self.claim(id, wanted)?;
         for snapshot in &self.snapshots {
             match snapshot.content(id, wanted)? {
                 Some((form, StateDataLocation::Keyed(groups))) => {
                     let mut groups: Vec<_> =
                         groups.iter().filter(|group| range.contains(KeyGroup(group.group))).collect();
-                    if self.origin == RestoreSourceKind::Sample {
+                    if self.origin.is_sample() {
                         groups = groups.into_iter().min_by_key(|group| group.location.length).into_iter().collect();
                     }
                     for (index, group) in groups.iter().enumerate() {
@@ -294,19 +315,15 @@ impl RestoredSnapshots {
     }
 
     /// Returns a state's value from each snapshot that this subtask inherits.
-    pub(crate) fn values(&self, id: &StateId, types: &[&str]) -> Result<Vec<EncodedOperatorState>, Error> {
-        self.check_values(id, types)?;
+    pub(crate) fn values(&self, id: &StateId, wanted: ValueType) -> Result<Vec<EncodedOperatorState>, Error> {
+        self.claim(id, wanted.expected())?;
         self.values_of_any_type(id)
     }
 
     /// Returns a state's value from every snapshot, regardless of owner.
-    pub(crate) fn union_values(&self, id: &StateId, types: &[&str]) -> Result<Vec<EncodedOperatorState>, Error> {
-        self.check_values(id, types)?;
+    pub(crate) fn union_values(&self, id: &StateId, wanted: ValueType) -> Result<Vec<EncodedOperatorState>, Error> {
+        self.claim(id, wanted.expected())?;
         self.values_of(id, self.snapshots.iter())
-    }
-
-    fn check_values(&self, id: &StateId, types: &[&str]) -> Result<(), Error> {
-        self.snapshots.iter().try_for_each(|snapshot| snapshot.content(id, ExpectedStateType::value(types)).map(|_| ()))
     }
 
     /// Returns the inherited values without a type check, for callers that already know the type.

@@ -1,7 +1,8 @@
-//! Restores from a savepoint until the job has its own checkpoint.
+//! Matches the state of another graph by operator uid: a savepoint, or a checkpoint from before a reshape.
 
-use tidemill_model::id::SubtaskIndex;
-use tidemill_model::job_graph::JobVertex;
+use tidemill_model::checkpoint::SubtaskState;
+use tidemill_model::id::{CheckpointId, SubtaskIndex};
+use tidemill_model::job_graph::{JobGraph, JobVertex};
 use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex};
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
@@ -11,7 +12,7 @@ use crate::engine::snapshot::SnapshotIndex;
 #[derive(Clone)]
 pub(crate) struct OpenedSavepoint {
     pub(crate) storage: JobStorage,
-    savepoint: Savepoint,
+    pub(crate) savepoint: Savepoint,
 }
 
 impl OpenedSavepoint {
@@ -20,6 +21,24 @@ impl OpenedSavepoint {
         let storage = CheckpointStorage::open_savepoint(&restore.path)?.folder();
         let savepoint = waiting_runtime()?.block_on(storage.read_savepoint())?;
         Ok(Self { storage, savepoint })
+    }
+
+    /// Reads the metadata of a checkpoint in the job's folder. Blocks until done.
+    pub(crate) fn of_checkpoint(storage: JobStorage, checkpoint: CheckpointId) -> Result<Self, Error> {
+        let savepoint = waiting_runtime()?.block_on(storage.read_checkpoint(checkpoint))?;
+        Ok(Self { storage, savepoint })
+    }
+
+    /// Returns the snapshots whose counters a subtask continues. Each goes to one subtask, even if its chain was split or
+    /// removed.
+    pub(crate) fn counted_by(&self, graph: &JobGraph, vertex: &JobVertex, subtask: SubtaskIndex) -> Vec<SubtaskState> {
+        let is_heir = |old: &&SavepointVertex| {
+            let shares =
+                |new: &&JobVertex| new.operators.iter().any(|new| old.operators.iter().any(|old| old.uid == new.uid));
+            graph.vertices.iter().find(shares).or(graph.vertices.first()).is_some_and(|heir| heir.id == vertex.id)
+        };
+        let snapshots = self.savepoint.vertices.iter().filter(is_heir).flat_map(|old| (0u32..).zip(&old.subtasks));
+        snapshots.filter(|(index, _)| index % vertex.parallelism == subtask.0).map(|(_, state)| state.clone()).collect()
     }
 
     /// Returns the snapshots that a subtask restores. With unchanged parallelism, a vertex contributes only the

@@ -77,7 +77,14 @@ impl UploadedStoreFiles {
             files.push(StoredFile { name: name.clone(), location });
         }
         let content = StateDataLocation::Store(StoreFileList { next_state: self.next_state, files });
-        Ok(StateIndexEntry { id: StateId::store(), types: Vec::new(), shape: None, form: ValueEncoding::Wire, content })
+        Ok(StateIndexEntry {
+            id: StateId::store(),
+            types: Vec::new(),
+            shape: None,
+            digest: None,
+            form: ValueEncoding::Wire,
+            content,
+        })
     }
 
     /// Returns the tables' locations, for reuse by a later snapshot.

@@ -210,6 +210,7 @@ impl<'a> SnapshotInProgress<'a> {
                             id: part.id.pages(),
                             types: Vec::new(),
                             shape: None,
+                            digest: None,
                             form: ValueEncoding::Wire,
                             content,
                         });
@@ -224,6 +225,7 @@ impl<'a> SnapshotInProgress<'a> {
             id: id.clone(),
             types: stored_names(types),
             shape: shape.clone(),
+            digest: part.digest,
             form,
             content,
         });

@@ -6,8 +6,9 @@ use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 
 use super::columns::InferredColumns;
 use super::named::Writer;
+use super::structure::{StructureDigest, trace};
 use super::texts::SampleStrings;
-use super::trial::{TypeRoundTripOutcome, attempt, explore};
+use super::trial::{TypeRoundTripOutcome, attempt, catching, explore, invent};
 use crate::record::{Data, Error};
 
 /// Maximum number of values sampled per list while the encoding is undecided.
@@ -36,6 +37,7 @@ struct EncodingCacheEntry {
     is_begun: OnceLock<()>,
     /// Samples collected while the encoding is undecided.
     seen: Mutex<ObservedValueSamples>,
+    digest: OnceLock<Option<StructureDigest>>,
 }
 
 #[derive(Debug, Default)]
@@ -108,6 +110,11 @@ pub(crate) fn check<T: Data>() -> Result<(), Error> {
         Some(Err(reason)) => Err(lost::<T>(reason)),
         Some(Ok(_)) | None => Ok(()),
     }
+}
+
+/// Returns the digest of a type's structure, or `None` if generated values do not cover the type.
+pub(crate) fn digest<T: Data>() -> Option<StructureDigest> {
+    *kind(TypeId::of::<T>()).digest.get_or_init(|| trace(|from| catching(|| invent::<T>(from).map(drop))))
 }
 
 /// Returns the encoding of a type, sampling `values` if undecided.

@@ -14,13 +14,15 @@ mod columns;
 mod inventor;
 mod kind;
 mod named;
+mod structure;
 mod texts;
 mod trial;
 
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
-pub(crate) use self::kind::{TypeEncoding, carrier, check};
+pub(crate) use self::kind::{TypeEncoding, carrier, check, digest};
+pub use self::structure::StructureDigest;
 pub(crate) use self::trial::example;
 use crate::erased::Error;
 

@@ -12,7 +12,7 @@ use super::texts::SampleStrings;
 use crate::erased::{ErasedDeserializer, ErasedSeed, Error, SeedWithResult};
 
 /// Maximum number of values generated per style. A type that reaches the limit counts as covered.
-const VALUES_MAX: usize = 2048;
+pub(super) const VALUES_MAX: usize = 2048;
 
 #[derive(Debug)]
 pub(super) enum SampleRoundTripOutcome {
@@ -98,13 +98,13 @@ pub(super) fn attempt<T: Serialize + DeserializeOwned>(
     catching(|| Ok(trip(&invent::<T>(from)?, columns)))
 }
 
-fn invent<T: DeserializeOwned>(from: &mut dyn ErasedDeserializer<'static>) -> Result<T, Error> {
+pub(super) fn invent<T: DeserializeOwned>(from: &mut dyn ErasedDeserializer<'static>) -> Result<T, Error> {
     let mut value = SeedWithResult::new(std::marker::PhantomData::<T>);
     value.read(from)?;
     value.take()
 }
 
-fn catching<R>(work: impl FnOnce() -> Result<R, Error>) -> Result<R, Error> {
+pub(super) fn catching<R>(work: impl FnOnce() -> Result<R, Error>) -> Result<R, Error> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(Error::custom("the type panicked")))
 }
 

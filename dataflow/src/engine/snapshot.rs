@@ -4,15 +4,16 @@
 //! written bytes, or ranges of older checkpoint files with unchanged key groups.
 //!
 //! ```text
-//! table := version (1 byte) | SnapshotIndex | shape of each state        both in postcard; shapes are optional
+//! table := version (1 byte) | SnapshotIndex | shape of each state | digest of each state
 //! ```
 //!
-//! Releases without shape support stop after the index, which has all they need.
+//! The last three parts are in postcard, and the last two are optional. Earlier releases stop after the parts they know.
 
 use serde::{Deserialize, Serialize};
 use tidemill_model::checkpoint::StateHandle;
 
 use super::state_shape::StateShape;
+use crate::record::{Data, StructureDigest, digest};
 
 /// The version of snapshots without pages, which every release reads.
 const VERSION: u8 = 2;
@@ -71,6 +72,9 @@ pub struct StateIndexEntry {
     /// Shape, stored after the index. `None`: non-keyed state, or not recorded by an earlier release.
     #[serde(skip)]
     pub shape: Option<StateShape>,
+    /// Digest of the types, stored after the shapes. `None`: not traceable, or not recorded by an earlier release.
+    #[serde(skip)]
+    pub digest: Option<StructureDigest>,
     /// Encoding of the values.
     pub form: ValueEncoding,
     /// Location of the data.
@@ -84,13 +88,37 @@ pub struct ExpectedStateType<'a> {
     pub types: &'a [&'a str],
     /// Expected shape. `None`: non-keyed state.
     pub shape: Option<&'a StateShape>,
+    /// Digest of the types. `None`: they cannot be traced.
+    pub digest: Option<StructureDigest>,
 }
 
 impl<'a> ExpectedStateType<'a> {
-    /// Describes non-keyed state.
+    /// Describes non-keyed state without a digest.
     #[must_use]
     pub fn value(types: &'a [&'a str]) -> Self {
-        Self { types, shape: None }
+        Self { types, shape: None, digest: None }
+    }
+
+    /// Describes a state with a `V` for each `K`.
+    pub(crate) fn keyed<K: Data, V: Data>(types: &'a [&'a str], shape: &'a StateShape) -> Self {
+        Self { types, shape: Some(shape), digest: StructureDigest::of_parts([digest::<K>(), digest::<V>()]) }
+    }
+}
+
+/// The type of a non-keyed state.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ValueType {
+    pub(crate) name: &'static str,
+    pub(crate) digest: Option<StructureDigest>,
+}
+
+impl ValueType {
+    pub(crate) fn of<T: Data>() -> Self {
+        Self { name: std::any::type_name::<T>(), digest: digest::<T>() }
+    }
+
+    pub(crate) fn expected(&self) -> ExpectedStateType<'_> {
+        ExpectedStateType { digest: self.digest, ..ExpectedStateType::value(std::slice::from_ref(&self.name)) }
     }
 }
 
@@ -221,6 +249,10 @@ impl SnapshotIndex {
         let version = if has_pages { VERSION_WITH_PAGES } else { VERSION };
         let bytes = postcard::to_extend(self, vec![version]).map_err(failed)?;
         let shapes: Vec<_> = self.states.iter().map(|state| state.shape.as_ref()).collect();
+        let digests: Vec<_> = self.states.iter().map(|state| state.digest).collect();
+        if digests.iter().any(Option::is_some) {
+            return postcard::to_extend(&(shapes, digests), bytes).map_err(failed);
+        }
         if shapes.iter().all(Option::is_none) {
             return Ok(bytes);
         }
@@ -235,14 +267,19 @@ impl SnapshotIndex {
             None => return Err(Error::Damaged),
         };
         let (mut index, rest) = postcard::take_from_bytes::<Self>(body).map_err(|_| Error::Damaged)?;
-        let shapes: Vec<Option<StateShape>> = match rest {
-            [] => index.states.iter().map(|state| StateShape::of_types(&state.types)).collect(),
+        let (shapes, rest): (Vec<Option<StateShape>>, _) = match rest {
+            [] => (index.states.iter().map(|state| StateShape::of_types(&state.types)).collect(), rest),
+            rest => postcard::take_from_bytes(rest).map_err(|_| Error::Damaged)?,
+        };
+        let digests: Vec<Option<StructureDigest>> = match rest {
+            [] => vec![None; shapes.len()],
             rest => postcard::from_bytes(rest).map_err(|_| Error::Damaged)?,
         };
-        if shapes.len() != index.states.len() {
+        if shapes.len() != index.states.len() || digests.len() != shapes.len() {
             return Err(Error::Damaged);
         }
         index.states.iter_mut().zip(shapes).for_each(|(state, shape)| state.shape = shape);
+        index.states.iter_mut().zip(digests).for_each(|(state, digest)| state.digest = digest);
         Ok(index)
     }
 
@@ -299,7 +336,7 @@ mod tests {
 
     fn state(id: StateId, types: &[&str], form: ValueEncoding, content: StateDataLocation) -> StateIndexEntry {
         let types = types.iter().map(|name| (*name).to_owned()).collect();
-        StateIndexEntry { id, types, shape: None, form, content }
+        StateIndexEntry { id, types, shape: None, digest: None, form, content }
     }
 
     fn hex(bytes: &[u8]) -> String {

@@ -21,6 +21,7 @@ use self::overtaking::UnalignedSnapshot;
 use crate::engine::alignment::{GateAlignment, InFlightElementKind};
 use crate::engine::pieces::AdaptiveChunkSize;
 use crate::engine::read_order::{ChannelReadOrder, PollResult};
+use crate::engine::snapshot::ValueType;
 use crate::engine::width::ChannelCount;
 use crate::figures::ThreadActivity;
 use crate::network::doorbell::{InputGateWakeup, WakeCondition};
@@ -46,8 +47,8 @@ const LENT_RECORDS_MIN: usize = 32;
 /// The input channels of one subtask.
 pub struct InputGate {
     channels: Vec<InputChannel>,
-    /// Name of the record type, for checkpoints.
-    record_type: &'static str,
+    /// The record type, for checkpoints.
+    record_type: ValueType,
     alignment: GateAlignment,
     /// The unaligned snapshot in progress, if any.
     overtaking: Option<UnalignedSnapshot>,
@@ -67,7 +68,7 @@ pub struct InputGate {
 
 impl InputGate {
     /// Opens the channels from all producers. Elements that were in flight at the restored checkpoint come first.
-    pub(crate) fn open(record_type: &'static str, setup: &TaskSetup) -> Result<Self, Failure> {
+    pub(crate) fn open(record_type: ValueType, setup: &TaskSetup) -> Result<Self, Failure> {
         let context = setup.context().clone();
         let mut channels = Vec::new();
         let edges = || context.plan().input_edges(context.attempt().vertex.vertex);
@@ -321,7 +322,10 @@ impl InputTask {
                 })?;
                 self.batch(channel, batch, Some(bytes.len()))
             }
-            Ok(element) => element.control().map_or(Ok(()), |control| self.control(channel, control)),
+            Ok(element) => {
+                element.hold().into_iter().for_each(|checkpoint| self.gate.context.note_hold(checkpoint));
+                element.control().map_or(Ok(()), |control| self.control(channel, control))
+            }
             Err(lost) => Err(self.gate.lost(lost)),
         }
     }
@@ -395,7 +399,11 @@ impl InputTask {
     }
 
     /// Forwards the result of a merge.
-    fn forward(&mut self, controls: Vec<ControlElement>) -> Result<(), TaskStopped> {
+    fn forward(&mut self, mut controls: Vec<ControlElement>) -> Result<(), TaskStopped> {
+        // These watermarks preceded the barrier on their channels. Behind a hold, they would fire timers twice.
+        if matches!(controls[..], [ControlElement::Barrier(checkpoint), ..] if self.gate.context.holds_at(checkpoint)) {
+            controls.rotate_left(1);
+        }
         self.gate.unmerged = 0;
         for control in controls {
             if let ControlElement::Barrier(checkpoint) = control {

@@ -11,6 +11,9 @@ use crate::record::{ControlElement, END_OF_TIME};
 use crate::support::any_batch::StreamElement;
 use crate::task::TaskContext;
 
+/// Marks the barrier of a hold on a channel, because it may reach another process before the leader's command.
+pub(super) const HOLD_BIT: u64 = 1 << 63;
+
 /// Returns whether a control signal propagates beyond its chain.
 pub(crate) fn travels(control: ControlElement) -> bool {
     !matches!(
@@ -44,7 +47,12 @@ impl SendingHalf {
     }
 
     /// Sends a control signal that [travels](travels). Returns whether sending had to wait for capacity.
-    pub(crate) fn control(&mut self, control: ControlElement, context: &TaskContext) -> Result<bool, TaskStopped> {
+    pub(crate) fn control(&mut self, mut control: ControlElement, context: &TaskContext) -> Result<bool, TaskStopped> {
+        if let ControlElement::Barrier(checkpoint) = &mut control
+            && context.holds_at(*checkpoint)
+        {
+            *checkpoint |= HOLD_BIT;
+        }
         let element = match control {
             ControlElement::Watermark(time) => WireElement::Watermark(time),
             ControlElement::Barrier(checkpoint) => WireElement::Barrier(checkpoint),

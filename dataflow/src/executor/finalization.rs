@@ -74,19 +74,27 @@ impl Executor {
                 result = result.and(Err(failure));
             }
         }
-        result
+        // Only now, because outputs may share a folder.
+        result.map(|()| self.flow.outputs().for_each(|(output, _)| output.remove_leftovers(self.job)))
     }
 
-    /// Opens the snapshots of the subtasks that run an operator.
+    /// Opens the snapshots with state of an operator. After a reshape, they may belong to the subtasks of another graph.
     fn snapshots_of(&self, uid: &str, last: &RestoreFrom) -> Result<Vec<RestoredSnapshots>, Failure> {
         let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(Vec::new()) };
         let runs = |subtask: &ExecutionVertexId| {
             let vertex = self.flow.graph().vertex(subtask.vertex);
             vertex.is_some_and(|vertex| vertex.operators.iter().any(|operator| operator.uid == uid))
         };
-        let states = last.states.iter().filter(|(subtask, _)| runs(subtask));
-        let snapshots = states.map(|(_, state)| RestoredSnapshots::of_one(state.clone(), &checkpointing.storage));
-        snapshots.collect::<Result<_, _>>().map_err(|error| checkpoint_failure(&error))
+        let mut snapshots = Vec::new();
+        for (subtask, state) in &last.states {
+            match RestoredSnapshots::of_one(state.clone(), &checkpointing.storage) {
+                Ok(snapshot) if snapshot.states().any(|id| id.operator == uid) => snapshots.push(snapshot),
+                Err(error) if runs(subtask) || error.kind().recoverable() => return Err(checkpoint_failure(&error)),
+                // Damage to another operator's state must not withhold this output.
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(snapshots)
     }
 
     /// Commits the user sinks' transactions in the job's final checkpoint. One sink's failure does not stop the others.
@@ -114,19 +122,12 @@ impl Executor {
         subtasks: &[ExecutionVertexId],
         last: &RestoreFrom,
     ) -> Result<(), Failure> {
-        let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(()) };
-        for subtask in subtasks {
-            let (Some(state), Some(vertex)) = (last.states.get(subtask), self.flow.graph().vertex(subtask.vertex))
-            else {
-                continue;
-            };
-            let Some(sink) = vertex.operators.last() else { continue };
-            let id = StateId { operator: sink.uid.clone(), name: FILES.to_owned() };
-            let restored = RestoredSnapshots::of_one(state.clone(), &checkpointing.storage)
-                .map_err(|error| checkpoint_failure(&error))?;
-            output.commit_last(self.job, &id, &restored)?;
-        }
-        Ok(())
+        let vertex = subtasks.first().and_then(|subtask| self.flow.graph().vertex(subtask.vertex));
+        let Some(sink) = vertex.and_then(|vertex| vertex.operators.last()).filter(|_| output.is_rolling()) else {
+            return Ok(());
+        };
+        let id = StateId { operator: sink.uid.clone(), name: FILES.to_owned() };
+        self.snapshots_of(&sink.uid, last)?.iter().try_for_each(|restored| output.commit_last(self.job, &id, restored))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use tidemill_model::checkpoint::{
     CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport, RestoreFrom, SubtaskState,
 };
-use tidemill_model::execution::{Finalization, Schedule, ScheduledAttempt, TaskManagerLocation};
+use tidemill_model::execution::{Finalization, Inheritance, Schedule, ScheduledAttempt, TaskManagerLocation};
 use tidemill_model::id::{ExecutionVertexId, SubtaskIndex, TaskManagerName};
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::protocol::Progress;
@@ -80,7 +80,7 @@ fn deployment(flow: &Flow, attempt: AttemptNumber) -> JobDeployment {
         task_managers: BTreeMap::from([(task_manager, location)]),
     };
     let start = schedule.attempt_ids(job()).map(|(attempt, _)| attempt).collect();
-    JobDeployment { job: job(), schedule, start, restore: None }
+    JobDeployment { job: job(), schedule, start, restore: None, inheritance: Inheritance::default() }
 }
 
 fn executor(flow: Flow) -> (Executor, Receiver<ExecutorEvent>) {

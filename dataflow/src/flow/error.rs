@@ -9,6 +9,17 @@ use crate::engine::window;
 /// An error in a program's definition.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// A change of a running job needs another number of key groups.
+    #[error(
+        "operator {operator:?} has {groups} key groups, and that number is fixed; give the operator at most {groups} \
+         subtasks, and leave pipeline.max-parallelism as it was"
+    )]
+    FixedKeyGroups {
+        /// The operator's uid.
+        operator: String,
+        /// The number of key groups in the running job.
+        groups: u32,
+    },
     /// No path leads from a source to a sink, or a parallelism is out of range.
     #[error(transparent)]
     Graph(#[from] job_graph::Error),

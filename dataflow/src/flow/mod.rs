@@ -17,7 +17,7 @@ use std::sync::Arc;
 use tidemill_model::execution::Failure;
 use tidemill_model::id::{ExecutionVertexId, JobId, JobVertexId, SubtaskIndex};
 use tidemill_model::job::RuntimeMode;
-use tidemill_model::job_graph::{JobGraph, JobVertex};
+use tidemill_model::job_graph::{JobGraph, JobVertex, Partitioning};
 
 use crate::files::sink::OutputLock;
 use crate::plan::Plan;
@@ -75,6 +75,38 @@ impl Flow {
             vertex.max_parallelism = number(vertex).unwrap_or(vertex.max_parallelism);
         }
         Ok(self.plan.graph.validate()?)
+    }
+
+    /// Gives each vertex the key groups that its operators have in the `running` graph. Vertices without keyed state
+    /// there prefer the `wanted` number.
+    ///
+    /// # Errors
+    /// Keyed state would need another number of key groups.
+    pub fn keep_key_groups(&mut self, running: &JobGraph, wanted: Option<u32>) -> Result<(), Error> {
+        let is_keyed = |old: &&JobVertex| {
+            running.edges.iter().any(|edge| edge.target == old.id && edge.partitioning == Partitioning::Hash)
+        };
+        let mut numbers = BTreeMap::new();
+        for vertex in &self.graph().vertices {
+            let shared = |old: &JobVertex| {
+                vertex.operators.iter().find(|new| old.operators.iter().any(|old| old.uid == new.uid))
+            };
+            let earlier = || running.vertices.iter().filter(|old| shared(old).is_some());
+            let keyed = earlier().find(is_keyed);
+            if let Some((old, operator)) = keyed.zip(keyed.and_then(shared))
+                && (old.max_parallelism < vertex.parallelism
+                    || wanted.is_some_and(|wanted| wanted != old.max_parallelism))
+            {
+                return Err(Error::FixedKeyGroups { operator: operator.uid.clone(), groups: old.max_parallelism });
+            }
+            let kept = keyed
+                .into_iter()
+                .chain(earlier())
+                .map(|old| old.max_parallelism)
+                .find(|groups| *groups >= vertex.parallelism);
+            numbers.insert(vertex.id, wanted.or(kept));
+        }
+        self.set_key_groups(|vertex| numbers[&vertex.id])
     }
 
     /// Returns the resolved runtime mode: `Batch` or `Streaming`.

@@ -52,11 +52,12 @@ struct EnumeratorFactory<S> {
 impl<S: Source> SubtaskFactory for EnumeratorFactory<S> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let attempt = setup.context().attempt();
-        let submitted = attempt.job.unix_ms().filter(|_| attempt.attempt.0 > 0);
+        let submitted = attempt.job.unix_ms().filter(|_| attempt.attempt.0 > 0).map(u64::cast_signed);
+        let submitted = setup.reshaped_at().or(submitted);
         let make = |readers, restored: Option<_>| {
             let mut source = self.source.clone();
             if let Some(submitted) = submitted.filter(|_| restored.is_none()) {
-                source.set_early_restart(submitted.cast_signed());
+                source.set_early_restart(submitted);
             }
             source.enumerator(readers, restored)
         };

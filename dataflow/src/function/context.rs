@@ -297,7 +297,8 @@ impl<K: Key> KeyedOperatorServices<K> {
         {
             let frozen =
                 TimersSnapshot::new(queue, self.timers_kept, self.task.key_groups().0, self.task.max_parallelism());
-            let of = ExpectedStateType { types: &timer_types::<K>(), shape: Some(&timers) };
+            let types = timer_types::<K>();
+            let of = ExpectedStateType::keyed::<K, Timestamp>(&types, &timers);
             self.task.keep_keyed(self.uid.state(name), of, Box::new(frozen));
         }
         self.keep_watermark();
@@ -309,7 +310,8 @@ impl<K: Key> KeyedOperatorServices<K> {
         let timers = StateShape::of(StateKind::Timers);
         for (name, queue) in [(EVENT_TIMERS, &mut self.event_timers), (PROCESSING_TIMERS, &mut self.processing_timers)]
         {
-            let of = ExpectedStateType { types: &timer_types::<K>(), shape: Some(&timers) };
+            let types = timer_types::<K>();
+            let of = ExpectedStateType::keyed::<K, Timestamp>(&types, &timers);
             setup.restore_keyed(&self.uid.state(name), of, |section| {
                 decode_entries(section, |key: K, time| queue.set(time, key.key_hash(), key))
             })?;

@@ -17,7 +17,7 @@ use crossbeam_channel::{Receiver, Sender, bounded, select};
 use crossbeam_utils::sync::WaitGroup;
 use tidemill_model::checkpoint::{CheckpointOutcome, CheckpointReport, CheckpointSettings, SubtaskState};
 use tidemill_model::execution::{
-    ExecutionState, Failure, JobDeployment, Schedule, ScheduledAttempt, TaskManagerLocation, TerminalState,
+    ExecutionState, Failure, Inheritance, JobDeployment, Schedule, ScheduledAttempt, TaskManagerLocation, TerminalState,
 };
 use tidemill_model::id::{AttemptNumber, ExecutionVertexId, JobId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::JobSettings;
@@ -345,5 +345,5 @@ fn deployment(flow: &Flow) -> JobDeployment {
     let attempts = flow.graph().execution_vertices().map(place).collect();
     let schedule = Schedule { attempts, task_managers: BTreeMap::from([(id, location)]) };
     let start = schedule.attempt_ids(job).map(|(attempt, _)| attempt).collect();
-    JobDeployment { job, schedule, start, restore: None }
+    JobDeployment { job, schedule, start, restore: None, inheritance: Inheritance::default() }
 }

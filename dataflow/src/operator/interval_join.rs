@@ -117,10 +117,10 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
     /// Passes the description that snapshots store with the state.
     fn typed<T>(with: impl FnOnce(ExpectedStateType<'_>) -> T) -> T {
         let shape = StateShape::of(StateKind::Value);
-        with(ExpectedStateType {
-            types: &[&shape.first_type(), type_name::<K>(), type_name::<Buffers<L, R>>()],
-            shape: Some(&shape),
-        })
+        with(ExpectedStateType::keyed::<K, Buffers<L, R>>(
+            &[&shape.first_type(), type_name::<K>(), type_name::<Buffers<L, R>>()],
+            &shape,
+        ))
     }
 
     /// Moves the live records of a slice into the table.

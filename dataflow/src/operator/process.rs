@@ -85,6 +85,7 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
         self.open_lists(&mut self.function.clone(), setup)?;
+        setup.restored_values::<Bytes>(&setup.context().operator_uid(self.operator).state(FUNCTION))?;
         self.upstream.check_state(setup)
     }
 

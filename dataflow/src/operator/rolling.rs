@@ -173,7 +173,8 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Rolling<T, S, R>
     }
 
     fn open_table(&self, setup: &TaskSetup) -> Result<KeyedTable<S::Key, R::Value>, Failure> {
-        let of = ExpectedStateType { types: &value_types::<S::Key, R::Value>(), shape: Some(&StateShape::of(R::KIND)) };
+        let (types, shape) = (value_types::<S::Key, R::Value>(), StateShape::of(R::KIND));
+        let of = ExpectedStateType::keyed::<S::Key, R::Value>(&types, &shape);
         setup.open_table(&self.state(setup.context()), of)
     }
 }
@@ -315,8 +316,8 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         if matches!(control, ControlElement::Barrier(_)) && self.context.takes_checkpoints() {
             let frozen = self.table.freeze();
             self.settle()?;
-            let of =
-                ExpectedStateType { types: &value_types::<S::Key, R::Value>(), shape: Some(&StateShape::of(R::KIND)) };
+            let (types, shape) = (value_types::<S::Key, R::Value>(), StateShape::of(R::KIND));
+            let of = ExpectedStateType::keyed::<S::Key, R::Value>(&types, &shape);
             self.context.keep_keyed(self.state.clone(), of, frozen);
         }
         if self.updates {

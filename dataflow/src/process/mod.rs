@@ -20,14 +20,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tidemill_model::execution::{Failure, FailureKind};
-use tidemill_model::job::{JobSpec, Program};
-use tidemill_model::protocol::{ExecutorLaunchConfig, ExecutorMessage};
+use tidemill_model::job::{JobSettings, JobSpec, Program};
+use tidemill_model::protocol::{ExecutorLaunchConfig, ExecutorMessage, JobPlan};
 use tidemill_model::security::SecretValue;
 
 use self::control::ControlSocket;
 use self::descriptor::InheritedSockets;
 use crate::flow::Flow;
 use crate::network::message;
+use crate::state_check::check_upgrade;
 
 /// The first bytes on descriptor 3 of an executor.
 pub const MAGIC: &[u8] = b"TIDEMILL-EXECUTOR-1\n";
@@ -143,13 +144,31 @@ impl ExecutorRole {
         if let Some(failure) = mismatch(self.spec(), &flow).or_else(|| lost_files(self.spec(), &flow)) {
             self.refuse(failure);
         }
-        match service::serve(self, flow) {
-            Ok(()) => std::process::exit(0),
-            Err(error) => {
-                eprintln!("tidemill executor: {error}");
-                std::process::exit(EXIT_FAILURE)
-            }
-        }
+        exit(service::serve(self, flow))
+    }
+
+    /// Returns whether the task manager only asks for the job that this program builds.
+    #[must_use]
+    pub fn plans(&self) -> bool {
+        self.start.plans
+    }
+
+    /// Tries `flow` on the running job's state, and reports the plan. Exits once the task manager closes the socket.
+    pub fn plan(self, flow: &Arc<Flow>, settings: JobSettings) -> ! {
+        let spec = self.spec();
+        let check = || {
+            lost_files(spec, flow).map_or(Ok(()), Err)?;
+            spec.settings.savepoint.as_ref().map_or(Ok(false), |sample| check_upgrade(flow, &spec.graph, sample))
+        };
+        // The check blocks, which the program's own asynchronous runtime would forbid on this thread.
+        let checked = std::thread::scope(|scope| scope.spawn(check).join());
+        let has_same_state = match checked.unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
+            Ok(has_same_state) => has_same_state,
+            Err(failure) => self.refuse(Failure { vertex: None, ..failure }),
+        };
+        let plan = JobPlan { graph: flow.graph().clone(), settings, has_same_state };
+        // An earlier exit could reach the task manager before the plan.
+        exit(self.control.write(ExecutorMessage::Planned(Box::new(plan))).and_then(|()| self.control.read()).map(drop))
     }
 
     /// Reports that the program cannot run the submitted job, and exits.
@@ -159,6 +178,16 @@ impl ExecutorRole {
             eprintln!("tidemill executor: {error}");
         }
         std::process::exit(EXIT_FAILURE)
+    }
+}
+
+fn exit(outcome: Result<(), Error>) -> ! {
+    match outcome {
+        Ok(()) => std::process::exit(0),
+        Err(error) => {
+            eprintln!("tidemill executor: {error}");
+            std::process::exit(EXIT_FAILURE)
+        }
     }
 }
 

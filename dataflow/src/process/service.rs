@@ -54,7 +54,7 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
         }
     })
     .map_err(Error::set_up("start a thread"))?;
-    control.write(ExecutorMessage::Ready(fingerprint))?;
+    control.write(ExecutorMessage::Ready { fingerprint, hands_over: true })?;
     while let Some(command) = control.read()? {
         match command {
             ExecutorCommand::Deploy(deployment) => service.deploy(&deployment, &events)?,

@@ -17,8 +17,8 @@ use prost::Message;
 use rustix::net::{AddressFamily, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType};
 use tidemill_model::checkpoint::SubtaskState;
 use tidemill_model::execution::{
-    AttemptReport, ExecutionState, Finalization, JobDeployment, Schedule, ScheduledAttempt, TaskManagerLocation,
-    TerminalState,
+    AttemptReport, ExecutionState, Finalization, Inheritance, JobDeployment, Schedule, ScheduledAttempt,
+    TaskManagerLocation, TerminalState,
 };
 use tidemill_model::id::{
     AttemptNumber, BlobId, ClusterId, ExecutionAttemptId, JobId, SubtaskIndex, TaskManagerId, TaskManagerName,
@@ -99,7 +99,7 @@ fn deployment(graph: &JobGraph, addresses: &[String], index: usize) -> JobDeploy
         let location = TaskManagerLocation { id: id(100 + place), name, data_address: data_address.clone() };
         schedule.task_managers.insert(location.id, location);
     }
-    JobDeployment { job: id(1), schedule, start, restore: None }
+    JobDeployment { job: id(1), schedule, start, restore: None, inheritance: Inheritance::default() }
 }
 
 struct FakeTaskManager {
@@ -142,7 +142,7 @@ impl FakeTaskManager {
         let flow = Arc::clone(flow);
         let fingerprint = convert::fingerprint_bytes(flow.graph().fingerprint());
         let served = std::thread::spawn(move || service::serve(role, flow));
-        assert_eq!(agent.hear(), PbEvent::Ready(pb::executor_event::Ready { fingerprint }));
+        assert_eq!(agent.hear(), PbEvent::Ready(pb::executor_event::Ready { fingerprint, hands_over: true }));
         (agent, served)
     }
 

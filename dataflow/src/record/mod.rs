@@ -12,7 +12,8 @@ pub use self::batch::{Batch, batch_capacity};
 pub(crate) use self::batch::{BatchRecords, learned_capacity};
 pub use self::wire::{decode, decode_batch, encode, encode_batch};
 pub(crate) use self::wire::{encode_batch_for, encoded_length, not_decoded, not_encoded};
-pub(crate) use crate::codec::check;
+pub use crate::codec::StructureDigest;
+pub(crate) use crate::codec::{check, digest};
 
 /// A value usable as a record, key or state. It can be cloned, sent to another thread and encoded for another process.
 /// It must be `Sync` because snapshots are written concurrently with the task.

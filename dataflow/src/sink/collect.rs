@@ -57,7 +57,7 @@ impl<T> Clone for CollectSink<T> {
 }
 
 /// Name of the state that holds the collected records.
-const COLLECTED: &str = "collected";
+pub(super) const COLLECTED: &str = "collected";
 
 /// Encoded records, in a snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -75,6 +75,10 @@ pub struct CollectWriter<T> {
 
 impl<T: Data> Sink<T> for CollectSink<T> {
     type Writer = CollectWriter<T>;
+
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        setup.restored_values::<Collected>(&setup.context().operator_uid(self.operator).state(COLLECTED)).map(drop)
+    }
 
     fn open(&self, setup: &TaskSetup) -> Result<CollectWriter<T>, Failure> {
         let context = setup.context();

@@ -23,7 +23,7 @@ use self::backlog::UnwrittenPieceQueue;
 pub use self::contract::{Gathering, MarkedSink, SinkStart};
 use self::delivery::{SinkCommitProgress, SinkCommitThread};
 pub(super) use self::recovery::UNWRITTEN;
-use self::recovery::{WriterState, writers};
+use self::recovery::{WriterState, recover, writers};
 use super::Sink;
 use super::transactional::{Committer, OPEN, OpenTransactions, commit_failure_kind};
 use crate::engine::snapshot::StateId;
@@ -59,8 +59,9 @@ impl<F> MarkedSinkAdapter<F> {
         Arc::new(move |uid, restored| {
             let id = StateId { operator: uid.to_owned(), name: UNWRITTEN.to_owned() };
             // The checkpoint's writers were checked when they opened.
-            let mut unwritten = writers(restored, &id)?.into_iter().filter(|(state, _)| !state.marks.is_empty());
-            unwritten.try_for_each(|(state, snapshot)| state.recover(function.clone(), &snapshot))
+            let mut unwritten = writers(restored, &id)?;
+            unwritten.retain(|(state, _)| !state.marks.is_empty());
+            recover(&unwritten, &function)
         })
     }
 }
@@ -88,11 +89,8 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkedSinkAdapter<F> {
         // No checkpoint completes before every subtask has opened. Old records therefore precede new records with the
         // same key, even if the key has moved to another subtask.
         let state = context.operator_uid(self.operator).state(UNWRITTEN);
-        if let Some(restored) = setup.restored() {
-            for (earlier, snapshot) in writers(restored, &state).map_err(failed)? {
-                blame(&operator, || earlier.recover(self.function.clone(), &snapshot)).map_err(failed)?;
-            }
-        }
+        let earlier = setup.restored().map_or(Ok(Vec::new()), |restored| writers(restored, &state)).map_err(failed)?;
+        blame(&operator, || recover(&earlier, &self.function)).map_err(failed)?;
         // The random part separates a job's sinks, and attempts that recur after a cluster is restored from a backup.
         let (attempt, (_, random)) = (context.attempt(), uuid::Uuid::new_v4().as_u64_pair());
         let writer = if context.takes_checkpoints() {
@@ -122,7 +120,9 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkedSinkAdapter<F> {
         }
         let folder = writing.shared_folder().filter(|_| context.takes_checkpoints());
         let prefix = format!("{}-{}-", attempt.job, self.operator.0);
-        let folder_check = folder.map(|folder| SharedFolderCheck::start(&folder, prefix, &operator, setup));
+        let is_inherited = earlier.iter().any(|(earlier, _)| earlier.destination == destination);
+        let folder_check =
+            folder.map(|folder| SharedFolderCheck::start(&folder, prefix, is_inherited, &operator, setup));
         let folder_check = folder_check.transpose()?;
         let stored = WriterState { writer, marks: Vec::new(), written: 0, destination, bookmark: writing.bookmark() };
         let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark).map(|()| writing.bookmark()));
@@ -236,6 +236,11 @@ impl UntypedSinkWriter {
                 self.seal()?;
                 self.backlog.barrier(checkpoint);
                 self.keep();
+            }
+            // The successor may have other sinks, and this process may be killed once the task has confirmed.
+            ControlElement::Completed(checkpoint) if self.context.may_hand_over_at(checkpoint) => {
+                self.release(checkpoint, Gathering { age: Duration::ZERO, ..self.gathering });
+                self.follow(|progress| progress.waiting == 0)?;
             }
             ControlElement::Completed(checkpoint) => self.release(checkpoint, self.gathering),
             ControlElement::EndOfInput | ControlElement::FinishedBefore => {

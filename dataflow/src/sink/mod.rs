@@ -23,6 +23,7 @@ pub use discard::DiscardSink;
 pub use function::{FunctionSink, SinkFunction};
 pub use marked::{Gathering, MarkedSink, MarkedSinkAdapter, SinkStart};
 pub use pending::{PendingTransaction, pending_transactions, writes_later};
+pub(crate) use pending::{holds_output, loss_without};
 pub use print::{OUTPUT_CLOSED, PrintSink};
 pub(crate) use transactional::{Committer, commit_failure_kind};
 pub use transactional::{SinkAttempt, TransactionWriter, TransactionalSink, TransactionalSinkAdapter};

@@ -2,9 +2,11 @@
 
 use tidemill_model::id::CheckpointId;
 
+use super::collect::COLLECTED;
 use super::marked::UNWRITTEN;
-use super::transactional::{OPEN, OpenTransactions};
-use crate::engine::snapshot::{SnapshotIndex, StateIndexEntry};
+use super::transactional::{OPEN, OpenTransactions, TRANSACTIONS};
+use crate::checkpoint::{self, RestoredSnapshots};
+use crate::engine::snapshot::{SnapshotIndex, StateIndexEntry, ValueEncoding};
 use crate::engine::stored_type::stored_name;
 use crate::files::sink::FILES;
 use crate::files::sink::rolling::PartsState;
@@ -49,6 +51,41 @@ pub fn pending_transactions(
         }
         _ => None,
     })
+}
+
+/// Returns whether a state holds a sink's uncommitted output.
+pub(crate) fn holds_output(state: &StateIndexEntry) -> bool {
+    state.shape.is_none() && [FILES, TRANSACTIONS, UNWRITTEN, COLLECTED].contains(&state.id.name.as_str())
+}
+
+/// Explains why output would be lost if a hand-over left this state behind. `None`: the hold commits all of it.
+pub(crate) fn loss_without(
+    state: &StateIndexEntry,
+    snapshot: &RestoredSnapshots,
+) -> Result<Option<&'static str>, checkpoint::Error> {
+    let (id, name) = (&state.id, state.id.name.as_str());
+    if !holds_output(state) && !snapshot.is_stored_as::<OpenTransactions>(id) {
+        return Ok(None);
+    }
+    if name == COLLECTED || snapshot.is_stored_as::<StagedPosition>(id) {
+        return Ok(Some("it publishes its output only when the job ends"));
+    }
+    // Digests and holds belong to the same release.
+    if name == UNWRITTEN && state.digest.is_none() {
+        return Ok(Some("the running program's release cannot write out its last records at a hand-over"));
+    }
+    // A hold that drops state has the described form, except for the subtasks that had finished.
+    if state.form == ValueEncoding::Described {
+        return Ok(None);
+    }
+    for value in snapshot.values_of_any_type(id)? {
+        let pending =
+            pending_transactions(state, &value.bytes).map_err(|source| snapshot.unreadable(id, &[], source))?;
+        if pending.is_some_and(|pending| !pending.is_empty()) {
+            return Ok(Some("a subtask has ended with output that is not yet committed"));
+        }
+    }
+    Ok(None)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! User-defined transactional sinks: two-phase commit, coordinated by checkpoints.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -90,6 +91,9 @@ pub trait TransactionalSink<T>: Clone + Send + Sync + 'static {
     /// Aborts all uncommitted transactions of this subtask's earlier attempts. Called after a restart, once the
     /// restored checkpoint's transactions are committed.
     ///
+    /// After a rescale, upgrade or move, further clones are opened only for this call. They stand for the subtasks that
+    /// may have vanished, up to the job's highest earlier parallelism.
+    ///
     /// # Errors
     /// A transaction cannot be aborted; the task fails.
     fn abort_abandoned(&mut self) -> Result<(), UserError> {
@@ -135,7 +139,7 @@ impl<F> TransactionalSinkAdapter<F> {
 }
 
 /// Name of the state that holds prepared transactions.
-const TRANSACTIONS: &str = "transactions";
+pub(super) const TRANSACTIONS: &str = "transactions";
 
 /// Name of the state that describes prepared transactions for tools that lack their type.
 pub(super) const OPEN: &str = "open transactions";
@@ -179,6 +183,7 @@ impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionalSinkAdapter<F> {
             // The restored checkpoint is complete, so all its transactions must be committed.
             let committed = restored.into_iter().flat_map(Transactions::into_committed);
             committed.into_iter().try_for_each(|transaction| function.commit(&transaction))?;
+            abort_for_vanished(&self.function, attempt, &state, setup)?;
             if attempt.attempt > 0 { function.abort_abandoned() } else { Ok(()) }
         });
         opened.map_err(|error| failure(context, &operator, &error))?;
@@ -187,6 +192,35 @@ impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionalSinkAdapter<F> {
         let context = context.clone();
         Ok(TransactionWriter { function, open, prepared, state, operator, context })
     }
+}
+
+/// Aborts the transactions of the vanished subtasks whose restored transactions this subtask has committed.
+fn abort_for_vanished<T>(
+    sink: &impl TransactionalSink<T>,
+    own: SinkAttempt,
+    state: &StateId,
+    setup: &TaskSetup,
+) -> Result<(), UserError> {
+    let parallelism = setup.former_parallelism_max();
+    for subtask in (own.subtask..parallelism).step_by(own.parallelism as usize).skip(1) {
+        let mut sink = sink.clone();
+        if let Some(parallelism) = setup.other_parallelism(state).filter(|before| subtask < *before) {
+            sink.open(SinkAttempt { subtask, parallelism, ..own })?;
+        } else if !matches!(
+            catch_unwind(AssertUnwindSafe(|| sink.open(SinkAttempt { subtask, parallelism, ..own }))),
+            Ok(Ok(()))
+        ) {
+            // The bound is the whole job's, so a sink with a fixed parallelism may rightly refuse.
+            tracing::warn!(
+                sink = state.operator,
+                subtask,
+                "cannot open a subtask to abort its transactions, if it had any"
+            );
+            continue;
+        }
+        sink.abort_abandoned()?;
+    }
+    Ok(())
 }
 
 #[cold]

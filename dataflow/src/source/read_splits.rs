@@ -21,6 +21,7 @@ use super::enumerate::count_unread;
 use super::split_output::{DownstreamOutputs, Output, OutputStopReason};
 use super::upgrade::UpgradeStateScope;
 use super::{Error, Reading, Source, SplitReader, SplitStatus, SplitTimeAssigner, StateUpgrade};
+use crate::engine::snapshot::ValueType;
 use crate::engine::split_watermarks::SplitWatermarks;
 use crate::exchange::gate::{ChainElementConsumer, InputGate, InputTask};
 use crate::function::SideOutputs;
@@ -59,7 +60,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
     pub(crate) fn open<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
         let waiting = Rc::new(RefCell::new(self.restored_splits(setup)?));
-        let gate = InputGate::open(std::any::type_name::<S::Split>(), setup)?;
+        let gate = InputGate::open(ValueType::of::<S::Split>(), setup)?;
         let input = InputTask::new(gate, Box::new(ChainElementConsumer::new(Rc::clone(&waiting))));
         let mut source = self.source.clone();
         source.set_job(&context.attempt().job.to_string());
@@ -123,8 +124,10 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
     }
 
     pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        let state = setup.context().first_uid().state(SPLITS);
-        StateUpgrade::splits(self.source.upgrade(), setup, &state, UpgradeStateScope::Inherited).map(drop)
+        std::iter::once(SPLITS).chain(self.source.confirms().then_some(ENDED)).try_for_each(|name| {
+            let state = setup.context().first_uid().state(name);
+            StateUpgrade::splits(self.source.upgrade(), setup, &state, UpgradeStateScope::Inherited).map(drop)
+        })
     }
 }
 
@@ -226,7 +229,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N
         }
         self.target.say(vec![ControlElement::Barrier(checkpoint)])?;
         self.context.barrier_passed(checkpoint);
-        Ok(())
+        self.poll_checkpoints()
     }
 
     fn keep_ended(&self) {

@@ -93,7 +93,7 @@ pub trait Source: Clone + Send + Sync + 'static {
 
     /// Learns, before [`enumerator`](Self::enumerator) is called on this clone, that the job has restarted without a
     /// snapshot of the source. A source that begins at "now" should go back to the job's submission, which is given in
-    /// milliseconds since the epoch.
+    /// milliseconds since the epoch. A source that an upgrade adds gets the time of the hand-over.
     fn set_early_restart(&mut self, _submitted: i64) {}
 
     /// Returns whether the job's end must call [`confirm`](Self::confirm). Snapshots then retain ended splits too.

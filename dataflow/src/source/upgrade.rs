@@ -65,6 +65,9 @@ impl<Split: Data, State: Data> StateUpgrade<Split, State> {
 fn converting<Old: Data, New>(convert: impl Fn(Old) -> New + 'static) -> Read<New> {
     Box::new(move |setup, id, scope| {
         let old = setup.is_stored_as::<Old>(id).then(|| scope.read(setup, id)).transpose()?;
+        if old.is_some() {
+            setup.note_change(id);
+        }
         Ok(old.map(|old| old.into_iter().map(&convert).collect()))
     })
 }

@@ -2,6 +2,7 @@
 
 use super::TimeToLive;
 use crate::engine::state_shape::StateKind;
+use crate::record::StructureDigest;
 
 /// A state's name and time to live.
 ///
@@ -47,4 +48,6 @@ pub struct StateSchema {
     pub kind: StateKind,
     /// The Rust types of the contents. For a map, the key and value types.
     pub types: Vec<&'static str>,
+    /// The digest of the stored contents. `None`: they cannot be traced.
+    pub digest: Option<StructureDigest>,
 }

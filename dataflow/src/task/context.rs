@@ -29,6 +29,7 @@ use crate::support::progress::{OutageReport, ProgressCounters, WatermarkReport};
 use crate::support::watermark_group::WatermarkAlignedSubtask;
 
 mod checkpoints;
+mod hold;
 
 pub(crate) use checkpoints::OperatorUid;
 pub(super) use checkpoints::{COUNTERS, IN_FLIGHT};

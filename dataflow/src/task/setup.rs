@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidemill_failpoint::FailPoint;
+use tidemill_model::checkpoint::SubtaskState;
 use tidemill_model::execution::{Accumulators, Failure, FailureKind};
 use tidemill_model::id::{ExecutionVertexId, SubtaskIndex};
 use tidemill_model::key::Key;
@@ -17,7 +18,7 @@ use tidemill_storage::JobStorage;
 pub(crate) use self::store::KeyedStateLocation;
 use super::context::{COUNTERS, TaskContext};
 use crate::checkpoint::{PreviousSubtaskSnapshot, RestoreSourceKind, RestoredSnapshots};
-use crate::engine::snapshot::{ExpectedStateType, StateId};
+use crate::engine::snapshot::{ExpectedStateType, StateId, ValueType};
 use crate::engine::width::{BatchByteLimits, ChannelCount};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::network::ChannelId;
@@ -25,7 +26,7 @@ use crate::network::doorbell::ChannelNotifier;
 use crate::network::local_channel::SharedProducerState;
 use crate::network::wiring::{ChannelRegistry, ReceivingHalf, SendingHalf};
 use crate::push::TaskStopped;
-use crate::record::{self, ControlElement, Data};
+use crate::record::{self, ControlElement, Data, Timestamp};
 use crate::state::{KeyedTable, StateBackend};
 
 /// Opens the parts of one subtask's chain. It is dropped before the first record, and the restored snapshot with it.
@@ -38,6 +39,9 @@ pub struct TaskSetup {
     local_folder: PathBuf,
     /// `None`: the subtask starts without state.
     restored: Option<RestoredSnapshots>,
+    /// The time of the restored checkpoint. `None` unless another shape of this job took it.
+    reshaped_at: Option<Timestamp>,
+    former_parallelism_max: u32,
 }
 
 pub(crate) struct TaskResources {
@@ -49,6 +53,8 @@ pub(crate) struct TaskResources {
     pub(crate) local_folder: PathBuf,
     /// `None`: the subtask starts without state.
     pub(crate) restore: Option<RestoreSource>,
+    /// The highest parallelism of the shapes that were replaced since the last checkpoint, or 0.
+    pub(crate) former_parallelism_max: u32,
 }
 
 /// The snapshots to restore, and their storage.
@@ -56,6 +62,14 @@ pub(crate) struct RestoreSource {
     pub(crate) earlier: Vec<PreviousSubtaskSnapshot>,
     pub(crate) storage: JobStorage,
     pub(crate) origin: RestoreSourceKind,
+    /// `None` unless another shape of this job wrote the snapshots.
+    pub(crate) predecessor: Option<PredecessorCheckpoint>,
+}
+
+pub(crate) struct PredecessorCheckpoint {
+    pub(crate) completed: Timestamp,
+    /// The snapshots whose counters this subtask continues.
+    pub(crate) counted: Vec<SubtaskState>,
 }
 
 pub(crate) struct OutputEdge {
@@ -90,7 +104,8 @@ pub(crate) trait SideOutputSender {
 impl TaskSetup {
     /// Opens the snapshot to restore and the store of keyed state.
     pub(crate) fn open(context: &TaskContext, resources: TaskResources) -> Result<Self, Failure> {
-        let TaskResources { wiring, side_outputs, output_bytes, state, local_folder, restore } = resources;
+        let TaskResources { wiring, side_outputs, output_bytes, state, local_folder, restore, former_parallelism_max } =
+            resources;
         let backend = StateBackend::heap(context.key_groups(), context.max_parallelism());
         let mut setup = Self {
             context: context.clone(),
@@ -100,6 +115,8 @@ impl TaskSetup {
             backend,
             local_folder,
             restored: None,
+            reshaped_at: None,
+            former_parallelism_max,
         };
         if let Some(source) = restore {
             setup.open_snapshot(source)?;
@@ -109,18 +126,35 @@ impl TaskSetup {
         Ok(setup)
     }
 
-    fn open_snapshot(&mut self, RestoreSource { earlier, storage, origin }: RestoreSource) -> Result<(), Failure> {
+    fn open_snapshot(&mut self, source: RestoreSource) -> Result<(), Failure> {
+        let RestoreSource { earlier, storage, origin, predecessor } = source;
         FailPoint::RestorePre.hit();
         let context = &self.context;
         let place = (context.subtask().0, context.parallelism());
         let restored = RestoredSnapshots::open(earlier, &storage, place, origin)
             .map_err(|error| context.restore_failure(&error))?;
         self.check_in_flight(&restored).map_err(|error| context.restore_failure(&error))?;
-        self.restored = Some(restored);
-        if origin == RestoreSourceKind::Checkpoint {
-            for counted in self.restored_values::<Accumulators>(&context.first_uid().state(COUNTERS))? {
-                context.plan().counters.go_on(context.attempt(), counted);
+        if let Some(PredecessorCheckpoint { completed, counted }) = predecessor {
+            self.reshaped_at = Some(completed);
+            for state in counted {
+                self.continue_counters(
+                    &RestoredSnapshots::of_one(state, &storage).map_err(|error| context.restore_failure(&error))?,
+                )?;
             }
+        } else if origin == RestoreSourceKind::Checkpoint {
+            self.continue_counters(&restored)?;
+        }
+        self.restored = Some(restored);
+        Ok(())
+    }
+
+    fn continue_counters(&self, snapshot: &RestoredSnapshots) -> Result<(), Failure> {
+        let context = &self.context;
+        let Some(id) = snapshot.states().find(|id| id.name == COUNTERS) else { return Ok(()) };
+        let values =
+            snapshot.values(id, ValueType::of::<Accumulators>()).map_err(|error| context.restore_failure(&error))?;
+        for counted in self.decode_all(id, &values)? {
+            context.plan().counters.go_on(context.attempt(), counted);
         }
         Ok(())
     }

@@ -35,13 +35,27 @@ pub(crate) trait ChainHead {
         self.context().take_due().map_or(Ok(()), |now| self.on_time(now))
     }
 
+    /// Handles notifications. Behind the barrier of a hold, it returns only when that hold ends.
     #[inline]
     fn poll_checkpoints(&mut self) -> Result<(), TaskStopped> {
-        if self.context().has_checkpoint_news() { handle_notices(self) } else { Ok(()) }
+        if self.context().has_checkpoint_news() { handle_notices_and_hold(self) } else { Ok(()) }
     }
 }
 
+/// A held task reads neither its input nor its clock. Its barrier has flushed all outputs.
 #[cold]
+fn handle_notices_and_hold(task: &mut (impl ChainHead + ?Sized)) -> Result<(), TaskStopped> {
+    handle_notices(task)?;
+    while task.context().is_held() {
+        // A sink may have consumed a wake-up while it committed.
+        if !task.context().has_checkpoint_news() {
+            task.context().wait_in_hold()?;
+        }
+        handle_notices(task)?;
+    }
+    Ok(())
+}
+
 fn handle_notices(task: &mut (impl ChainHead + ?Sized)) -> Result<(), TaskStopped> {
     task.on_abort(task.context().aborted());
     if let Some(checkpoint) = task.context().take_completed() {

@@ -24,6 +24,12 @@ impl JobStorage {
         self.write_description(&description(checkpoint.checkpoint), checkpoint, RelativePathBase::FolderAbove).await
     }
 
+    /// Reads a checkpoint's metadata. Its paths are relative to this folder, as those of local copies are.
+    pub async fn read_checkpoint(&self, checkpoint: CheckpointId) -> Result<Savepoint, Error> {
+        let path = description(checkpoint);
+        Ok(metadata::decode(&self.name(&path), &self.read_whole(&path).await?)?.0)
+    }
+
     pub(super) async fn write_description(
         &self,
         path: &str,

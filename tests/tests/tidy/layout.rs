@@ -32,7 +32,7 @@ const ROWS: [&[&str]; 12] = [
     &["function/"],
     &["files/", "sink/", "source/"],
     &["boxed.rs", "ending.rs", "flow/", "operator/", "pipe.rs"],
-    &["harness/", "executor.rs", "executor/", "process/", "runtime.rs", "state_check.rs"],
+    &["harness/", "executor.rs", "executor/", "process/", "runtime.rs", "state_check.rs", "state_check/"],
 ];
 
 /// The most files that may import each other in a circle.

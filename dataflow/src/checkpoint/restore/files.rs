@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::{
-    EncodedOperatorState, Error, ExpectedStateType, HandleByteRange, InProgressFileLocation, OpenedSubtaskSnapshot,
-    RestoreSourceKind, RestoredSnapshots, StateDataLocation, StateId, beyond,
+    EncodedOperatorState, Error, HandleByteRange, InProgressFileLocation, OpenedSubtaskSnapshot, RestoreSourceKind,
+    RestoredSnapshots, StateDataLocation, StateId, ValueType, beyond,
 };
 
 pub(crate) struct RestoredInProgressFile<'a> {
@@ -38,11 +38,12 @@ impl RestoredSnapshots {
     pub(crate) fn files<'a>(
         &'a self,
         id: &'a StateId,
-        types: &[&str],
+        wanted: ValueType,
     ) -> Result<Vec<RestoredInProgressFile<'a>>, Error> {
+        self.claim(id, wanted.expected())?;
         let mut files = Vec::new();
         for snapshot in self.snapshots.iter().filter(|snapshot| self.owns(snapshot)) {
-            let pieces = match snapshot.content(id, ExpectedStateType::value(types))? {
+            let pieces = match snapshot.content(id, wanted.expected())? {
                 Some((_, StateDataLocation::File(InProgressFileLocation { pieces, .. }))) => pieces.as_slice(),
                 Some(_) | None => &[],
             };

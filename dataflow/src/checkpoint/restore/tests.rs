@@ -19,6 +19,7 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
             id: id.clone(),
             types,
             shape: None,
+            digest: None,
             form: ValueEncoding::Wire,
             content: StateDataLocation::Value(location),
         }];
@@ -36,7 +37,7 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
                 RestoreSourceKind::Savepoint,
             )
             .unwrap();
-            restored.values(&id, &["u8"]).unwrap()
+            restored.values(&id, ValueType::of::<u8>()).unwrap()
         };
         let mut owned: Vec<Bytes> = (0..parallelism).flat_map(of).map(|value| value.bytes).collect();
         owned.sort();
@@ -47,8 +48,14 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
 /// Builds a snapshot with one state of this shape and these types.
 fn kept(shape: Option<StateShape>, types: &[&str], form: ValueEncoding) -> PreviousSubtaskSnapshot {
     let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
-    let state =
-        StateIndexEntry { id, types: stored_names(types), shape, form, content: StateDataLocation::Keyed(Vec::new()) };
+    let state = StateIndexEntry {
+        id,
+        types: stored_names(types),
+        shape,
+        digest: None,
+        form,
+        content: StateDataLocation::Keyed(Vec::new()),
+    };
     let index = SnapshotIndex { finished: false, states: vec![state] }.encode().unwrap();
     PreviousSubtaskSnapshot { subtask: 0, parallelism: 1, state: SubtaskState(vec![StateHandle::Inline(index)]) }
 }
@@ -62,7 +69,7 @@ fn restoring_list_state_as_another_kind_is_refused() {
         let restored = RestoredSnapshots::open(vec![state], &storage, (0, 1), RestoreSourceKind::Savepoint).unwrap();
         let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
         let wanted = StateShape::of(kind);
-        let wanted = ExpectedStateType { types, shape: Some(&wanted) };
+        let wanted = ExpectedStateType { types, shape: Some(&wanted), digest: None };
         let opened = restored.sections(&id, wanted, (&KeyGroupRange(0..1), 1), &mut |_| Ok(()));
         opened.map_err(|error| error.to_string())
     };

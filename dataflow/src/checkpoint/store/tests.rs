@@ -60,6 +60,7 @@ impl StoreFixture {
             id: id(),
             types: vec!["text".to_owned()],
             shape: None,
+            digest: None,
             content: SnapshotContent::Keyed(frozen),
         }];
         let runtime = super::super::waiting_runtime().unwrap();

@@ -39,6 +39,7 @@ impl SubtaskFixture {
             id: StateId { operator: "source".to_owned(), name: "position".to_owned() },
             types: vec!["u64".to_owned()],
             shape: None,
+            digest: None,
             content: SnapshotContent::Value(Box::new(ClonedValueSnapshot(state))),
         }];
         self.messages.push(WriterCommand::Snapshot { attempt, checkpoint, parts });
@@ -136,6 +137,7 @@ fn staged(path: &std::path::Path, length: u64) -> Vec<StateSnapshotEntry> {
         id: StateId { operator: "sink".to_owned(), name: "files".to_owned() },
         types: vec!["u64".to_owned()],
         shape: None,
+        digest: None,
         content: SnapshotContent::File(Box::new(ClonedValueSnapshot(length)), file, None),
     }]
 }

@@ -5,6 +5,7 @@ mod parts;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::Error as _;
+use tidemill_model::key::KeyBytes;
 
 use self::parts::{ElementAccess, SampleEnumAccess, SampleFieldAccess};
 use super::texts::{SampleStrings, lengths};
@@ -73,6 +74,8 @@ pub(super) struct SampleGenerator<'a> {
     pub(super) asks: bool,
     /// Whether a list has zero-sized elements, whose number the codec limits.
     pub(super) is_thin: bool,
+    /// The requests for the current value. `None` unless a digest is being computed.
+    pub(super) trace: Option<KeyBytes>,
     /// Number of requests for values of non-zero size.
     asked: usize,
     path: Path,
@@ -103,6 +106,7 @@ impl<'a> SampleGenerator<'a> {
             ends: BTreeMap::new(),
             asks: false,
             is_thin: false,
+            trace: None,
             asked: 0,
             path: Path::new(),
             count: 0,
@@ -180,6 +184,13 @@ impl<'a> SampleGenerator<'a> {
         true
     }
 
+    /// Adds a step at the current position to the trace.
+    fn note(&mut self, step: impl FnOnce() -> String) {
+        if let Some(trace) = &mut self.trace {
+            trace.write_delimited(format!("{:?} {}", self.path, step()).as_bytes());
+        }
+    }
+
     fn number(&mut self) -> u8 {
         self.count = if self.count >= self.style.most { 1 } else { self.count + 1 };
         self.count.min(self.style.most)
@@ -215,7 +226,9 @@ impl<'a> SampleGenerator<'a> {
         fill: impl FnOnce(&mut Self, &mut dyn ErasedVisitor<'static>, bool) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let of = into.value_type();
-        if !self.style.is_filled || self.open.contains(&of) || self.empty.contains(&self.path) {
+        let recursion = self.open.iter().position(|open| *open == of);
+        recursion.into_iter().for_each(|level| self.note(|| format!("as at level {level}")));
+        if !self.style.is_filled || recursion.is_some() || self.empty.contains(&self.path) {
             return fill(self, into, false);
         }
         self.open.push(of);
@@ -266,7 +279,8 @@ impl<'a> SampleGenerator<'a> {
         let before = (self.is_deep, self.field);
         self.is_deep = is_deep;
         self.field = names[index];
-        into.visit(Item::Enum(&mut SampleEnumAccess { inventor: self, name: names[index] }))?;
+        self.note(String::new);
+        into.visit(Item::Enum(&mut SampleEnumAccess { inventor: self, name: names[index], index }))?;
         (self.is_deep, self.field) = before;
         self.path.pop();
         self.enums.pop();
@@ -283,6 +297,7 @@ impl<'a> SampleGenerator<'a> {
 
 impl ErasedDeserializer<'static> for SampleGenerator<'_> {
     fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
+        self.note(|| without_type_name(wanted));
         let has_no_room = matches!(
             wanted,
             RequestedKind::Unit
@@ -342,5 +357,18 @@ impl ErasedDeserializer<'static> for SampleGenerator<'_> {
     fn is_human_readable(&self) -> bool {
         // Matches the wire codec.
         false
+    }
+}
+
+/// Describes a request for a trace.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other requests contain no names")]
+fn without_type_name(wanted: RequestedKind) -> String {
+    match wanted {
+        RequestedKind::UnitStruct(_) => "Unit".to_owned(),
+        RequestedKind::NewtypeStruct(_) => "Newtype".to_owned(),
+        RequestedKind::TupleStruct(_, count) => format!("Tuple({count})"),
+        RequestedKind::Struct(_, fields) => format!("Struct{fields:?}"),
+        RequestedKind::Enum(_, variants) => format!("Enum{variants:?}"),
+        other => format!("{other:?}"),
     }
 }

@@ -80,10 +80,15 @@ impl ErasedMapAccess<'static> for SampleFieldAccess<'_, '_> {
 pub(super) struct SampleEnumAccess<'a, 'b> {
     pub(super) inventor: &'a mut SampleGenerator<'b>,
     pub(super) name: &'static str,
+    pub(super) index: usize,
 }
 
 impl ErasedEnumAccess<'static> for SampleEnumAccess<'_, '_> {
     fn name(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
+        // By name, an alias would pass for a variant, although it takes no number in the wire form.
+        if self.inventor.trace.is_some() {
+            return seed.read(&mut VariantNumber(self.index as u64));
+        }
         seed.read(&mut IdentifierDeserializer(self.name))
     }
 
@@ -106,6 +111,18 @@ struct IdentifierDeserializer(&'static str);
 impl ErasedDeserializer<'static> for IdentifierDeserializer {
     fn read(&mut self, _wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         into.visit(Item::Str(self.0))
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+struct VariantNumber(u64);
+
+impl ErasedDeserializer<'static> for VariantNumber {
+    fn read(&mut self, _wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
+        into.visit(Item::U64(self.0))
     }
 
     fn is_human_readable(&self) -> bool {

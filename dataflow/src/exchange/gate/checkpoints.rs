@@ -35,6 +35,7 @@ impl InputTask {
                     self.element(channel, taken)?;
                     if let Some(checkpoint) = self.take_reached() {
                         self.gate.context.barrier_passed(checkpoint);
+                        self.poll_checkpoints()?;
                     }
                     return Ok(false);
                 }

@@ -2,6 +2,7 @@
 
 use crossbeam_channel::TryRecvError;
 
+use crate::exchange::sending::HOLD_BIT;
 use crate::network::wiring::ReceivingHalf;
 use crate::network::{ConnectionLost, WireElement};
 use crate::record::{ControlElement, Error};
@@ -37,6 +38,16 @@ pub(super) enum ChannelReadMode {
 impl Element {
     /// Returns the control signal, or `None` for a batch.
     pub(super) fn control(&self) -> Option<ControlElement> {
+        self.hold().map(ControlElement::Barrier).or_else(|| self.control_as_sent())
+    }
+
+    /// Returns the checkpoint of a hold's barrier, or `None` for any other element.
+    pub(super) fn hold(&self) -> Option<u64> {
+        let ControlElement::Barrier(marked) = self.control_as_sent()? else { return None };
+        marked.checked_sub(HOLD_BIT)
+    }
+
+    fn control_as_sent(&self) -> Option<ControlElement> {
         match self {
             Self::Local(StreamElement::Batch(_)) | Self::Encoded(WireElement::Batch(_)) => None,
             Self::Local(StreamElement::Control(control)) => Some(*control),

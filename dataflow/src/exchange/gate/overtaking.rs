@@ -7,6 +7,7 @@ use tidemill_model::mutant::{self, Mutant};
 use super::element::Element;
 use crate::checkpoint::{SnapshotContent, StateSnapshotEntry};
 use crate::engine::in_flight::InFlightElements;
+use crate::engine::snapshot::ValueType;
 use crate::network::ChannelId;
 use crate::task::TaskContext;
 
@@ -46,7 +47,7 @@ impl UnalignedSnapshot {
     }
 
     /// Submits the snapshot to the writer, after all barriers have arrived.
-    pub(super) fn leave(self, record_type: &str, context: &TaskContext) {
+    pub(super) fn leave(self, record_type: ValueType, context: &TaskContext) {
         let Self { checkpoint, mut parts, in_flight } = self;
         for (edge, in_flight) in in_flight {
             if mutant::active(Mutant::InFlightForgotten) {
@@ -54,7 +55,7 @@ impl UnalignedSnapshot {
             }
             let id = context.in_flight_state(edge);
             let content = SnapshotContent::InFlight(in_flight.into_bytes());
-            parts.push(StateSnapshotEntry { id, types: vec![record_type.to_owned()], shape: None, content });
+            parts.push(StateSnapshotEntry::new(id, record_type.expected(), content));
         }
         context.leave_snapshot(checkpoint, parts);
     }

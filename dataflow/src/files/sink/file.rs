@@ -22,7 +22,19 @@ use crate::task::{TaskContext, TaskSetup};
 
 const TEXT_BYTES: usize = 128 * 1024;
 
+/// Name of the state that tells an upgraded program where the sink wrote.
+const PLACE: &str = "$output-place";
+
+/// An output's absolute path, and the number in the names of its hidden files.
+type OutputPlace = (String, usize);
+
 impl FileOutput {
+    fn place(&self) -> OutputPlace {
+        let path = std::path::absolute(self.path()).unwrap_or_else(|_| self.path().to_owned());
+        let number = if let Self::Rolling(output) = self { output.output.0 } else { 0 };
+        (path.components().as_path().display().to_string(), number)
+    }
+
     /// Opens one subtask's files and restores their state.
     fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<SubtaskPartWriter, Failure> {
         let context = setup.context();
@@ -39,8 +51,16 @@ impl FileOutput {
                 Ok(SubtaskPartWriter::Staged(part))
             }
             Self::Rolling(output) if context.takes_checkpoints() => {
-                let restored = setup.restored_values::<PartsState>(state)?;
-                let parts = RollingPartWriter::open_transactional(output, id, restored).map_err(failed)?;
+                let mut restored = setup.restored_values::<PartsState>(state)?;
+                let is_reshaped = setup.reshaped_at().is_some();
+                if is_reshaped {
+                    // A subtask that returns must not reuse the names of parts that a consumer has taken away.
+                    restored.extend(setup.union_values(state)?.into_iter().map(PartsState::without_parts));
+                }
+                // Under a new number, hidden parts may be those that another sink has yet to publish.
+                let owns_hidden = !is_reshaped || earlier_place(state, setup)? == Some(self.place());
+                let replaces = |subtask| owns_hidden && subtask % context.parallelism() == context.subtask().0;
+                let parts = RollingPartWriter::open_transactional(output, id, restored, replaces).map_err(failed)?;
                 Ok(SubtaskPartWriter::Rolling(Box::new(parts)))
             }
             Self::Rolling(output) => {
@@ -48,6 +68,15 @@ impl FileOutput {
             }
         }
     }
+}
+
+fn place_state(files: &StateId) -> StateId {
+    StateId { name: PLACE.to_owned(), ..files.clone() }
+}
+
+/// Returns `None` for a new sink, and for snapshots of earlier releases.
+fn earlier_place(files: &StateId, setup: &TaskSetup) -> Result<Option<OutputPlace>, Failure> {
+    Ok(setup.union_values(&place_state(files))?.pop())
 }
 
 /// Appends an earlier subtask's staged text to `part`, from the snapshot or from the file that it names.
@@ -170,6 +199,7 @@ pub struct FileWriter<T, F> {
     /// `None` after the first barrier. Staged output is checked when it is published.
     folder_check: Option<SharedFolderCheck>,
     state: StateId,
+    place: OutputPlace,
     text: Vec<u8>,
     /// Buffer size that triggers a write.
     text_bytes: usize,
@@ -183,15 +213,43 @@ pub struct FileWriter<T, F> {
 impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
     type Writer = FileWriter<T, F>;
 
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        if !setup.tries_upgrade() {
+            return Ok(());
+        }
+        let context = setup.context();
+        let (state, output) = (context.operator_uid(self.operator).state(FILES), context.plan().output(self.output));
+        // A state of the other kind stays unclaimed, which refuses the upgrade.
+        match output {
+            FileOutput::Rolling(_) if setup.is_stored_as::<StagedPosition>(&state) => return Ok(()),
+            FileOutput::Staged(_) if setup.is_stored_as::<PartsState>(&state) => return Ok(()),
+            FileOutput::Rolling(_) => drop(setup.restored_values::<PartsState>(&state)?),
+            FileOutput::Staged(_) => drop(setup.restored_values::<StagedPosition>(&state)?),
+        }
+        let (new, _) = output.place();
+        let Some((old, _)) = earlier_place(&state, setup)?.filter(|(old, _)| *old != new) else { return Ok(()) };
+        if output.is_rolling() {
+            setup.note_change(&state);
+            return Ok(());
+        }
+        let message = format!(
+            "cannot change the output {old} to {new}: the job has staged records for it; keep the path, or stop the \
+             job and start from its savepoint"
+        );
+        Err(context.failure(FailureKind::InvalidInput, None, message))
+    }
+
     fn open(&self, setup: &TaskSetup) -> Result<FileWriter<T, F>, Failure> {
         let context = setup.context();
         let operator = context.operator_name(self.operator);
         let state = context.operator_uid(self.operator).state(FILES);
         let output = context.plan().output(self.output);
+        let place = output.place();
         let folder_check = match output {
             FileOutput::Rolling(output) if context.takes_checkpoints() => {
                 let prefix = format!("{}-subtask-", output.mark_name(context.attempt().job));
-                Some(SharedFolderCheck::start(&output.folder, prefix, &operator, setup)?)
+                let is_inherited = earlier_place(&state, setup)?.is_some_and(|(path, _)| path == place.0);
+                Some(SharedFolderCheck::start(&output.folder, prefix, is_inherited, &operator, setup)?)
             }
             FileOutput::Rolling(_) | FileOutput::Staged(_) => None,
         };
@@ -203,6 +261,7 @@ impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
             files,
             folder_check,
             state,
+            place,
             text: Vec::with_capacity(TEXT_BYTES),
             text_bytes: part_bytes.map_or(TEXT_BYTES, |bytes| bytes.clamp(1, TEXT_BYTES)),
             format: self.format.clone(),
@@ -246,6 +305,7 @@ impl<T, F> FileWriter<T, F> {
             self.check(committed)?;
         }
         self.files.keep(&self.state, &self.context);
+        self.context.keep_value(place_state(&self.state), self.place.clone());
         Ok(())
     }
 

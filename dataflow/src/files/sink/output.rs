@@ -5,11 +5,11 @@ use std::path::Path;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::JobId;
 
-use super::owner::OutputLock;
+use super::owner::{OutputLock, StagingLocation};
 use super::rolling::{PartsState, PublishPhase};
 use super::staged::written_through;
 use crate::checkpoint::RestoredSnapshots;
-use crate::engine::snapshot::StateId;
+use crate::engine::snapshot::{StateId, ValueType};
 use crate::plan::FileOutput;
 
 impl FileOutput {
@@ -54,12 +54,21 @@ impl FileOutput {
         }
     }
 
+    /// Removes the hidden files that an ended job's earlier programs have left under other output numbers.
+    pub(crate) fn remove_leftovers(&self, job: JobId) {
+        if let Self::Rolling(output) = self
+            && let Err(error) = output.remove_hidden(job)
+        {
+            tracing::warn!(%error, "cannot remove the hidden files of the job's earlier programs");
+        }
+    }
+
     /// Commits the prepared parts in a subtask's final snapshot.
     pub(crate) fn commit_last(&self, job: JobId, state: &StateId, restored: &RestoredSnapshots) -> Result<(), Failure> {
         let Self::Rolling(output) = self else { return Ok(()) };
         let failure = |kind, message| Failure { kind, vertex: None, operator: None, message };
         let values = restored
-            .values(state, &[std::any::type_name::<PartsState>()])
+            .values(state, ValueType::of::<PartsState>())
             .map_err(|error| failure(error.kind(), format!("cannot publish {}: {error}", output.folder.display())))?;
         for value in values {
             let parts: PartsState = value.decode().map_err(|error| {

@@ -102,17 +102,18 @@ impl RollingPartWriter {
     ) -> Result<Self, Error> {
         let mut parts = Self::begin(output, (job, attempt, subtask))?;
         // Only one attempt of a subtask runs at a time, so unfinished parts of earlier attempts can be deleted.
-        parts.remove_older(job, attempt)?;
+        parts.remove_older(attempt, |of| of == subtask.0)?;
         parts.number = parts.number.max(parts.free_number()?);
         Ok(parts)
     }
 
     /// Opens an output that publishes parts with checkpoints. Publishes the `restored` parts, whose checkpoint is
-    /// complete, and removes earlier attempts' other hidden parts.
+    /// complete, and removes the other hidden parts of the earlier subtasks that it `replaces`.
     pub(super) fn open_transactional(
         output: &RollingOutput,
         (job, attempt, subtask): (JobId, AttemptNumber, SubtaskIndex),
         restored: Vec<PartsState>,
+        replaces: impl Fn(u32) -> bool,
     ) -> Result<Self, Error> {
         // Publish before creating anything, in case this machine has a different folder at this path.
         let number = restored.iter().map(|parts| parts.next_number).max().unwrap_or_default();
@@ -120,7 +121,7 @@ impl RollingPartWriter {
             output.publish(job, &parts, PublishPhase::Running)?;
         }
         let mut parts = Self::begin(output, (job, attempt, subtask))?;
-        parts.remove_older(job, attempt)?;
+        parts.remove_older(attempt, replaces)?;
         parts.number = number.max(parts.free_number()?);
         let mark = output.mark(job, &format!("{}-{attempt}", subtask.0))?;
         let since_barrier = Vec::new();
@@ -142,12 +143,13 @@ impl RollingPartWriter {
         Ok(Self { output, job, prefix, suffix, heading, number: 0, open: None, publishing })
     }
 
-    /// Removes the hidden parts of this subtask's earlier attempts. Later attempts' parts stay, because this attempt
+    /// Removes the hidden parts of some subtasks' earlier attempts. Later attempts' parts stay, because this attempt
     /// may be stale without knowing it.
-    fn remove_older(&self, job: JobId, attempt: AttemptNumber) -> Result<(), Error> {
-        let infix = self.output.infix(job);
+    fn remove_older(&self, attempt: AttemptNumber, replaces: impl Fn(u32) -> bool) -> Result<(), Error> {
+        let infix = self.output.infix(self.job);
         self.output.remove(|name| {
-            let hidden = name.strip_prefix('.').and_then(|name| name.strip_prefix(&self.prefix));
+            let hidden = name.strip_prefix(".part-").and_then(|name| name.split_once('-'));
+            let hidden = hidden.filter(|(subtask, _)| subtask.parse().is_ok_and(&replaces)).map(|(_, rest)| rest);
             let of = hidden.and_then(|name| name.split_once(&infix)).and_then(|(_, of)| of.parse::<u32>().ok());
             of.is_some_and(|of| of < attempt.0)
         })

@@ -6,6 +6,7 @@
 //!
 //! The leader triggers a checkpoint only when all attempts have opened. At its first barrier, each subtask therefore
 //! expects the file of the next subtask, and the last expects the first's. A restarted subtask expects its own file.
+//! A reshape may change prefix and subtasks, so afterwards any file of the job is enough.
 
 use std::fs::{self, File};
 use std::io;
@@ -28,9 +29,12 @@ pub(crate) struct SharedFolderCheck {
 
 impl SharedFolderCheck {
     /// Creates this attempt's file. Call it before any other write to the folder.
+    ///
+    /// `is_inherited` tells after a reshape whether the subtask continues output in this folder.
     pub(crate) fn start(
         folder: &Path,
         prefix: String,
+        is_inherited: bool,
         operator: &OperatorName,
         setup: &TaskSetup,
     ) -> Result<Self, Failure> {
@@ -38,7 +42,12 @@ impl SharedFolderCheck {
         let check = Self { folder: folder.to_owned(), prefix };
         let failed = |error: Error| context.failure(error.kind(), Some(operator), error.to_string());
         let earlier = check.attempts_of(context.subtask()).map_err(failed)?;
-        if earlier.is_empty() && setup.continues_own_checkpoint() {
+        let job = context.attempt().job.to_string();
+        let is_other_folder = match setup.reshaped_at() {
+            Some(_) => is_inherited && !check.names().map_err(failed)?.iter().any(|name| name.contains(&job)),
+            None => earlier.is_empty() && setup.continues_own_checkpoint(),
+        };
+        if is_other_folder {
             let message = format!(
                 "cannot write to {}: this is not the folder that the job has written to, or its hidden files were \
                  removed; mount the shared file system there, or to accept this folder, create the empty file {}",
@@ -78,9 +87,17 @@ impl SharedFolderCheck {
 
     fn attempts_of(&self, subtask: SubtaskIndex) -> Result<Vec<AttemptNumber>, Error> {
         let prefix = format!("{}{}-", self.prefix, subtask.0);
-        let attempt = |entry: fs::DirEntry| entry.file_name().to_str()?.strip_prefix(&prefix)?.parse().ok();
+        Ok(self
+            .names()?
+            .iter()
+            .filter_map(|name| name.strip_prefix(&prefix)?.parse().ok())
+            .map(AttemptNumber)
+            .collect())
+    }
+
+    fn names(&self) -> Result<Vec<String>, Error> {
         match fs::read_dir(&self.folder) {
-            Ok(entries) => Ok(entries.flatten().filter_map(attempt).map(AttemptNumber).collect()),
+            Ok(entries) => Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(io_error("list", &self.folder)(error)),
         }

@@ -12,7 +12,7 @@ use super::merging::{AccumulatorTable, Reduce};
 use crate::engine::snapshot::ExpectedStateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
-use crate::record::{self, Data};
+use crate::record::{self, Data, StructureDigest, digest};
 #[cfg(all(test, feature = "rocksdb"))]
 use crate::state::rocks::tests::TestStore;
 use crate::state::{
@@ -98,7 +98,7 @@ impl<K: Key> StateStore<K> {
     fn register<S: AnyState<K>>(
         &mut self,
         StateDescriptor { name, time_to_live }: StateDescriptor,
-        (kind, types): (StateKind, Vec<&'static str>),
+        (kind, types, digest): (StateKind, Vec<&'static str>, Option<StructureDigest>),
         make: impl FnOnce(&StateTableFactory<'_>, Option<ExpiryChecker>) -> S,
     ) -> Result<usize, Error> {
         record::check::<K>()?;
@@ -107,7 +107,7 @@ impl<K: Key> StateStore<K> {
         }
         let expiry = time_to_live.map(|time_to_live| ExpiryChecker::new(time_to_live, self.clock.clone()));
         let state = Box::new(make(&self.tables(&name), expiry.clone()));
-        self.states.push(NamedState { schema: StateSchema { name, kind, types }, expiry, state });
+        self.states.push(NamedState { schema: StateSchema { name, kind, types, digest }, expiry, state });
         Ok(self.states.len() - 1)
     }
 
@@ -175,7 +175,7 @@ impl<K: Key> StateStore<K> {
 }
 
 /// Calls `show` with the state's type description, which snapshots store and restores compare.
-fn typed<K, R>(
+fn typed<K: Key, R>(
     schema: &StateSchema,
     expiry: Option<&ExpiryChecker>,
     show: impl FnOnce(ExpectedStateType<'_>) -> R,
@@ -183,7 +183,8 @@ fn typed<K, R>(
     let shape = StateShape { time_to_live: expiry.map(ExpiryChecker::stored), ..StateShape::of(schema.kind) };
     let first = shape.first_type();
     let types = [first.as_str(), type_name::<K>()].into_iter().chain(schema.types.iter().copied());
-    show(ExpectedStateType { types: &types.collect::<Vec<_>>(), shape: Some(&shape) })
+    let digest = StructureDigest::of_parts([digest::<K>(), schema.digest]);
+    show(ExpectedStateType { types: &types.collect::<Vec<_>>(), shape: Some(&shape), digest })
 }
 
 /// Registers a function's states during `open`.
@@ -202,7 +203,7 @@ impl<'a, K: Key> StateRegistry<'a, K> {
     /// The operator already has a state with this name, or a type cannot be decoded after encoding.
     pub fn value<V: Data>(&mut self, descriptor: impl Into<StateDescriptor>) -> Result<ValueState<V>, Error> {
         record::check::<V>()?;
-        let shape = (StateKind::Value, vec![type_name::<V>()]);
+        let shape = (StateKind::Value, vec![type_name::<V>()], digest::<V>());
         self.store.register(descriptor.into(), shape, ValueTable::<K, V>::new).map(ValueState::new)
     }
 
@@ -212,7 +213,7 @@ impl<'a, K: Key> StateRegistry<'a, K> {
     /// The operator already has a state with this name, or a type cannot be decoded after encoding.
     pub fn list<T: Data>(&mut self, descriptor: impl Into<StateDescriptor>) -> Result<ListState<T>, Error> {
         record::check::<T>()?;
-        let shape = (StateKind::List, vec![type_name::<T>()]);
+        let shape = (StateKind::List, vec![type_name::<T>()], digest::<T>());
         self.store.register(descriptor.into(), shape, ListTable::<K, T>::new).map(ListState::new)
     }
 
@@ -226,7 +227,8 @@ impl<'a, K: Key> StateRegistry<'a, K> {
     ) -> Result<MapState<U, V>, Error> {
         record::check::<U>()?;
         record::check::<V>()?;
-        let shape = (StateKind::Map, vec![type_name::<U>(), type_name::<V>()]);
+        let digest = StructureDigest::of_parts([digest::<U>(), digest::<V>()]);
+        let shape = (StateKind::Map, vec![type_name::<U>(), type_name::<V>()], digest);
         self.store.register(descriptor.into(), shape, MapStateEntries::<K, U, V>::new).map(MapState::new)
     }
 
@@ -240,7 +242,7 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         reduce: impl FnMut(&mut V, V) + 'static,
     ) -> Result<ReducingState<V>, Error> {
         record::check::<V>()?;
-        let shape = (StateKind::Reducing, vec![type_name::<V>()]);
+        let shape = (StateKind::Reducing, vec![type_name::<V>()], digest::<V>());
         let function: Reduce<V> = Box::new(reduce);
         let make = |tables: &StateTableFactory<'_>, expiry| AccumulatorTable {
             values: ValueTable::<K, V>::new(tables, expiry),
@@ -259,7 +261,8 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         aggregate: A,
     ) -> Result<AggregatingState<T, A>, Error> {
         record::check::<A::Accumulator>()?;
-        let shape = (StateKind::Aggregating, vec![type_name::<T>(), type_name::<A::Accumulator>()]);
+        let shape =
+            (StateKind::Aggregating, vec![type_name::<T>(), type_name::<A::Accumulator>()], digest::<A::Accumulator>());
         let make = |tables: &StateTableFactory<'_>, expiry| AccumulatorTable {
             values: ValueTable::<K, A::Accumulator>::new(tables, expiry),
             function: aggregate,

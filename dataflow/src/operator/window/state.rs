@@ -33,7 +33,10 @@ pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
     show: impl FnOnce(ExpectedStateType<'_>) -> R,
 ) -> R {
     let shape = StateShape { windows: Some(windowing.layout()), ..StateShape::of(F::KIND) };
-    show(ExpectedStateType { types: &[type_name::<K>(), type_name::<F::Contents>()], shape: Some(&shape) })
+    show(ExpectedStateType::keyed::<K, KeyWindows<F::Contents>>(
+        &[type_name::<K>(), type_name::<F::Contents>()],
+        &shape,
+    ))
 }
 
 type Merge<'a, A> = &'a mut dyn FnMut(&mut A, A);

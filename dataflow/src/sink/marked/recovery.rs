@@ -5,7 +5,7 @@ use tidemill_failpoint::FailPoint;
 
 use super::contract::MarkedSink;
 use crate::checkpoint::{RestoredInProgressFile, RestoredSnapshots};
-use crate::engine::snapshot::StateId;
+use crate::engine::snapshot::{StateId, ValueType};
 use crate::user_error::{UserError, permanent};
 
 /// Name of the state that holds a subtask's unwritten pieces.
@@ -39,7 +39,7 @@ pub(super) fn writers<'a>(
     id: &'a StateId,
 ) -> Result<Vec<(WriterState, RestoredInProgressFile<'a>)>, UserError> {
     let is_old = restored.is_stored_as::<Unwritten>(id);
-    let name = if is_old { std::any::type_name::<Unwritten>() } else { std::any::type_name::<WriterState>() };
+    let stored = if is_old { ValueType::of::<Unwritten>() } else { ValueType::of::<WriterState>() };
     let decode = |file: RestoredInProgressFile<'a>| {
         if !is_old {
             return Ok((file.value.decode()?, file));
@@ -49,43 +49,61 @@ pub(super) fn writers<'a>(
         Ok((WriterState { writer, marks, written, destination: None, bookmark: None }, file))
     };
     let damaged = |error: crate::record::Error| permanent(format!("cannot restore the sink's state: {error}"));
-    restored.files(id, &[name])?.into_iter().map(|file| decode(file).map_err(damaged)).collect()
+    restored.files(id, stored)?.into_iter().map(|file| decode(file).map_err(damaged)).collect()
 }
 
-impl WriterState {
-    /// Writes the missing pieces under their writer's name. Any number of processes may try this at the same time.
-    pub(super) fn recover<T>(
-        &self,
-        mut sink: impl MarkedSink<T>,
-        snapshot: &RestoredInProgressFile<'_>,
-    ) -> Result<(), UserError> {
-        if let Some(stored) = &self.destination
-            && let current = sink.destination()?
-            && current.as_ref() != Some(stored)
-        {
-            return self.marks.last().map_or(Ok(()), |_| Err(elsewhere(stored, current)));
-        }
-        let Some(&last) = self.marks.last() else {
-            return self.destination.as_ref().map_or(Ok(()), |_| self.read_mark(&mut sink).map(drop));
-        };
-        // A savepoint's job may still run, and must not be shut out without need. This job's own writer is dead, and its
-        // open transaction could delay the reading of the mark.
-        if !snapshot.is_of_this_job() && self.read_mark(&mut sink)? >= Some(last) {
-            return Ok(());
-        }
-        sink.take_over(&self.writer)?;
-        let written = self.read_mark(&mut sink)?;
+/// Writes the missing pieces under their writers' names. Any number of processes may try this at the same time.
+pub(super) fn recover<T>(
+    writers: &[(WriterState, RestoredInProgressFile<'_>)],
+    sink: &impl MarkedSink<T>,
+) -> Result<(), UserError> {
+    // One writer's open transaction may block the reading of another's mark, so all are taken over at once.
+    let resumed = std::thread::scope(|scope| {
+        let mut calls = writers.iter().map(|(state, snapshot)| {
+            let (mut sink, is_own) = (sink.clone(), snapshot.is_of_this_job());
+            move || state.resume(&mut sink, is_own).map(|present| (sink, present))
+        });
+        let first = calls.next();
+        let others: Vec<_> = calls.map(|call| scope.spawn(call)).collect();
+        let others =
+            others.into_iter().map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        first.map(|call| call()).into_iter().chain(others).collect::<Result<Vec<_>, _>>()
+    })?;
+    for ((state, snapshot), (mut sink, present)) in writers.iter().zip(resumed) {
         let mut staged = Vec::new();
-        for (index, &mark) in self.marks.iter().enumerate().filter(|(_, mark)| Some(**mark) > written) {
+        for (index, &mark) in state.marks.iter().enumerate().skip(present) {
             staged.extend_from_slice(&snapshot.piece(index)?);
-            if staged.len() >= sink.gathering().bytes || mark == last {
+            if staged.len() >= sink.gathering().bytes || index + 1 == state.marks.len() {
                 FailPoint::SinkCommitPre.hit();
                 sink.write(&staged, mark)?;
                 FailPoint::SinkCommitPost.hit();
                 staged.clear();
             }
         }
-        Ok(())
+    }
+    Ok(())
+}
+
+impl WriterState {
+    /// Returns how many of the pieces the destination has. If some are missing, `sink` has taken over the writer.
+    fn resume<T>(&self, sink: &mut impl MarkedSink<T>, is_of_this_job: bool) -> Result<usize, UserError> {
+        if let Some(stored) = &self.destination
+            && let current = sink.destination()?
+            && current.as_ref() != Some(stored)
+        {
+            return self.marks.last().map_or(Ok(0), |_| Err(elsewhere(stored, current)));
+        }
+        let Some(&last) = self.marks.last() else {
+            return self.destination.as_ref().map_or(Ok(0), |_| self.read_mark(sink).map(|_| 0));
+        };
+        // A savepoint's job may still run, and must not be shut out without need. This job's own writer is dead, and its
+        // open transaction could delay the reading of the mark.
+        if !is_of_this_job && self.read_mark(sink)? >= Some(last) {
+            return Ok(self.marks.len());
+        }
+        sink.take_over(&self.writer)?;
+        let written = self.read_mark(sink)?;
+        Ok(self.marks.partition_point(|mark| Some(*mark) <= written))
     }
 
     /// Reads the writer's mark. Fails if the destination has lost what the writer is known to have written.

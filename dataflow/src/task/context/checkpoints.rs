@@ -12,7 +12,7 @@ use crate::checkpoint::{
     CheckpointNotifications, Error, FilePrefix, SnapshotContent, StagedSinkBytes, StateSnapshotEntry,
     TaskCheckpointHandles, WriterCommand,
 };
-use crate::engine::snapshot::{ExpectedStateType, StateId};
+use crate::engine::snapshot::{ExpectedStateType, StateId, ValueType};
 use crate::id::OperatorIndex;
 use crate::push::TaskStopped;
 use crate::record::{Data, Timestamp};
@@ -61,7 +61,12 @@ impl TaskContext {
         self.inner.environment.checkpoints.as_ref().filter(|_| !self.plan().skips_checkpoints.load(Ordering::SeqCst))
     }
 
-    fn notices(&self) -> &CheckpointNotifications {
+    /// Returns the latest checkpoint whose barrier has passed through the chain, or 0.
+    pub(super) fn last_barrier(&self) -> u64 {
+        self.inner.checkpoints.passed.get()
+    }
+
+    pub(super) fn notices(&self) -> &CheckpointNotifications {
         &self.inner.environment.notices
     }
 
@@ -117,8 +122,9 @@ impl TaskContext {
     pub(crate) fn overtaking_time(&self, checkpoint: u64) -> Option<Timestamp> {
         let after = self.checkpoints()?.checkpointing.settings.unaligned_after?;
         let after = Timestamp::try_from(after.as_millis()).unwrap_or(Timestamp::MAX);
-        // Savepoints are always aligned: in-flight data is tied to channels, which another job may not have.
-        (!self.notices().is_savepoint(checkpoint)).then(|| self.processing_time().saturating_add(after))
+        // In-flight data is tied to channels, which another job or a successor may not have.
+        let is_aligned = self.notices().is_savepoint(checkpoint) || self.may_hand_over_at(checkpoint);
+        (!is_aligned).then(|| self.processing_time().saturating_add(after))
     }
 
     /// Returns the latest checkpoint completed since the last call, which sinks must commit.
@@ -144,36 +150,26 @@ impl TaskContext {
     }
 
     /// Adds a keyed state to the current barrier's snapshot.
-    pub(crate) fn keep_keyed(
-        &self,
-        id: StateId,
-        ExpectedStateType { types, shape }: ExpectedStateType<'_>,
-        frozen: Box<dyn KeyedStateSnapshot>,
-    ) {
-        self.keep(StateSnapshotEntry {
-            id,
-            types: owned(types),
-            shape: shape.cloned(),
-            content: SnapshotContent::Keyed(frozen),
-        });
+    pub(crate) fn keep_keyed(&self, id: StateId, of: ExpectedStateType<'_>, frozen: Box<dyn KeyedStateSnapshot>) {
+        self.keep(StateSnapshotEntry::new(id, of, SnapshotContent::Keyed(frozen)));
     }
 
     /// Adds a non-keyed value to the current barrier's snapshot, or to the final snapshot.
     pub(crate) fn keep_value<T: Data>(&self, id: StateId, value: T) {
         let content = SnapshotContent::Value(Box::new(ClonedValueSnapshot(value)));
-        self.keep(StateSnapshotEntry { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
+        self.keep(StateSnapshotEntry::new(id, ValueType::of::<T>().expected(), content));
     }
 
     /// Adds a value that names a file of the job, and that file's prefix, to the current snapshot.
     pub(crate) fn keep_file<T: Data>(&self, id: StateId, value: T, text: FilePrefix) {
         let content = SnapshotContent::File(Box::new(ClonedValueSnapshot(value)), text, None);
-        self.keep(StateSnapshotEntry { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
+        self.keep(StateSnapshotEntry::new(id, ValueType::of::<T>().expected(), content));
     }
 
     /// Adds a value and staged pieces to the current snapshot.
     pub(crate) fn keep_pieces<T: Data>(&self, id: StateId, value: T, pieces: Vec<StagedSinkBytes>) {
         let content = SnapshotContent::Pieces(Box::new(ClonedValueSnapshot(value)), pieces);
-        self.keep(StateSnapshotEntry { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
+        self.keep(StateSnapshotEntry::new(id, ValueType::of::<T>().expected(), content));
     }
 
     fn keep(&self, part: StateSnapshotEntry) {
@@ -186,6 +182,9 @@ impl TaskContext {
     pub(crate) fn barrier_passed(&self, checkpoint: u64) {
         let parts = self.begin_snapshot(checkpoint);
         self.leave_snapshot(checkpoint, parts);
+        if self.is_held() {
+            self.inner.checkpoints.look();
+        }
     }
 
     /// Adds the subtask's counters to the snapshot, after the operators' state.
@@ -274,11 +273,6 @@ impl TaskContext {
     #[cold]
     pub(crate) fn restore_failure(&self, error: &Error) -> Failure {
         let failure = self.failure(error.kind(), None, format!("cannot restore from checkpoint: {error}"));
-        let lacks_mount = matches!(error, Error::Storage(tidemill_storage::Error::OtherFolder { .. }));
-        if lacks_mount { failure.of_machine() } else { failure }
+        if error.lacks_mount() { failure.of_machine() } else { failure }
     }
-}
-
-fn owned(types: &[&str]) -> Vec<String> {
-    types.iter().map(|name| (*name).to_owned()).collect()
 }

@@ -7,7 +7,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use super::TaskSetup;
 use crate::checkpoint::{Error, RestoredSnapshots, StateName};
 use crate::engine::in_flight::InFlightElements;
-use crate::engine::snapshot::StateId;
+use crate::engine::snapshot::{StateId, ValueType};
 use crate::network::{ChannelId, WireElement};
 use crate::task::context::IN_FLIGHT;
 
@@ -31,7 +31,7 @@ impl TaskSetup {
     pub(crate) fn restored_in_flight(
         &self,
         edge: u32,
-        record_type: &str,
+        record_type: ValueType,
     ) -> Result<BTreeMap<u32, Vec<WireElement>>, Failure> {
         let id = self.context.in_flight_state(edge);
         let mut channels: BTreeMap<u32, Vec<WireElement>> = BTreeMap::new();

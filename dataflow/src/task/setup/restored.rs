@@ -3,8 +3,8 @@
 use tidemill_model::execution::Failure;
 
 use super::TaskSetup;
-use crate::checkpoint::{Error, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateName};
-use crate::engine::snapshot::{ExpectedStateType, StateId};
+use crate::checkpoint::{Error, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateMatch, StateName};
+use crate::engine::snapshot::{ExpectedStateType, StateId, ValueType};
 use crate::engine::state_shape::StateShape;
 use crate::record::{Data, END_OF_TIME, Timestamp};
 use crate::state::{EncodedKeyGroup, EncodedOperatorState};
@@ -18,6 +18,26 @@ impl TaskSetup {
     /// Returns whether an earlier attempt of this job has completed a checkpoint.
     pub(crate) fn continues_own_checkpoint(&self) -> bool {
         self.restored.as_ref().is_some_and(|restored| restored.origin() == RestoreSourceKind::Checkpoint)
+    }
+
+    /// Returns the time of the restored checkpoint, or `None` unless another shape of this job took it.
+    pub(crate) fn reshaped_at(&self) -> Option<Timestamp> {
+        self.reshaped_at
+    }
+
+    /// Returns the highest parallelism of the shapes that were replaced since the last checkpoint, or 0.
+    pub(crate) fn former_parallelism_max(&self) -> u32 {
+        self.former_parallelism_max
+    }
+
+    /// Returns whether the state is only read to try an upgrade of the running job.
+    pub(crate) fn tries_upgrade(&self) -> bool {
+        self.restored.as_ref().is_some_and(|restored| restored.origin() == RestoreSourceKind::UpgradeSample)
+    }
+
+    /// Notes that the program will not store a state as it found it.
+    pub(crate) fn note_change(&self, id: &StateId) {
+        self.restored.iter().for_each(|restored| restored.note(id, StateMatch::Changed));
     }
 
     /// Returns whether a restored value has the type `T`, by its name.
@@ -44,7 +64,7 @@ impl TaskSetup {
 
     /// Returns a non-keyed state's values, one from each earlier subtask that this subtask inherits.
     pub(crate) fn restored_values<T: Data>(&self, id: &StateId) -> Result<Vec<T>, Failure> {
-        self.decode_all(id, &self.kept_values(id, std::any::type_name::<T>())?)
+        self.decode_all(id, &self.kept_values(id, ValueType::of::<T>())?)
     }
 
     /// Passes each inherited file to `take`, with the state value that names it.
@@ -55,7 +75,7 @@ impl TaskSetup {
     ) -> Result<(), Failure> {
         let Some(restored) = &self.restored else { return Ok(()) };
         let types = [std::any::type_name::<T>()];
-        for file in restored.files(id, &types).map_err(|error| self.context.restore_failure(&error))? {
+        for file in restored.files(id, ValueType::of::<T>()).map_err(|error| self.context.restore_failure(&error))? {
             take(file.value.decode().map_err(|source| self.unreadable(id, &types, source))?, &file)?;
         }
         Ok(())
@@ -101,19 +121,23 @@ impl TaskSetup {
     /// Returns this subtask's own restored value or, after rescaling, the values of all earlier subtasks.
     pub(crate) fn union_values<T: Data>(&self, id: &StateId) -> Result<Vec<T>, Failure> {
         let Some(restored) = &self.restored else { return Ok(Vec::new()) };
-        let values = restored.union_values(id, &[std::any::type_name::<T>()]);
+        let values = restored.union_values(id, ValueType::of::<T>());
         self.decode_all(id, &values.map_err(|error| self.context.restore_failure(&error))?)
     }
 
-    fn decode_all<T: Data>(&self, id: &StateId, values: &[EncodedOperatorState]) -> Result<Vec<T>, Failure> {
+    pub(super) fn decode_all<T: Data>(&self, id: &StateId, values: &[EncodedOperatorState]) -> Result<Vec<T>, Failure> {
         let types = [std::any::type_name::<T>()];
         values.iter().map(|value| value.decode().map_err(|source| self.unreadable(id, &types, source))).collect()
     }
 
     /// Returns the inherited non-keyed values, still encoded.
-    pub(super) fn kept_values(&self, id: &StateId, value_type: &str) -> Result<Vec<EncodedOperatorState>, Failure> {
+    pub(super) fn kept_values(
+        &self,
+        id: &StateId,
+        value_type: ValueType,
+    ) -> Result<Vec<EncodedOperatorState>, Failure> {
         let Some(restored) = &self.restored else { return Ok(Vec::new()) };
-        restored.values(id, &[value_type]).map_err(|error| self.context.restore_failure(&error))
+        restored.values(id, value_type).map_err(|error| self.context.restore_failure(&error))
     }
 
     #[cold]

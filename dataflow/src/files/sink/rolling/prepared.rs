@@ -22,6 +22,7 @@ use tidemill_model::id::JobId;
 use super::{RollingOutput, io_error};
 use crate::files::sink::durable::{rename, sync_file, sync_folder};
 use crate::files::sink::staged::Error;
+use crate::id::OutputIndex;
 use crate::support::any_path;
 
 /// A complete, hidden part that any executor can publish.
@@ -49,6 +50,12 @@ impl PreparedPart {
     /// Returns the part's published path, assuming that its name is free.
     pub(super) fn place(&self) -> PathBuf {
         self.folder.join(&self.name)
+    }
+
+    /// Returns the output that wrote the part, or `None` if another job did.
+    fn output_of(&self, job: JobId) -> Option<OutputIndex> {
+        let (_, rest) = self.hidden.split_once(&format!(".tidemill-{job}-"))?;
+        rest.split_once('-')?.0.parse().ok().map(OutputIndex)
     }
 }
 
@@ -86,13 +93,14 @@ impl RollingOutput {
     fn check_published(&self, job: JobId, part: &PreparedPart, occasion: PublishPhase) -> Result<(), Error> {
         let path = part.place();
         let is_here = fs::symlink_metadata(&path).is_ok();
-        let of_this_job = part.hidden.contains(&self.infix(job));
-        let published = match self.read_mark(job)? {
+        // An upgrade may have given the sink another folder or number.
+        let writer = part.output_of(job).map(|output| Self { output, folder: part.folder.clone(), ..self.clone() });
+        let published = match writer.map(|writer| writer.read_mark(job)).transpose()? {
             // The savepoint's job published the part and removed its mark when it ended.
-            _ if !of_this_job => true,
-            Some(mark) => mark == part.mark,
+            None => true,
+            Some(Some(mark)) => mark == part.mark,
             // Finalization removes the mark last. Either it is being repeated, or the folder was never here.
-            None => occasion == PublishPhase::End && is_here,
+            Some(None) => occasion == PublishPhase::End && is_here,
         };
         if !published {
             return Err(Error::OtherFolder { path });

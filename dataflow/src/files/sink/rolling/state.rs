@@ -13,6 +13,11 @@ pub(crate) struct PartsState {
 }
 
 impl PartsState {
+    /// Returns only the numbering, for a subtask that must not publish these parts.
+    pub(crate) fn without_parts(self) -> Self {
+        Self { prepared: Transactions::default(), ..self }
+    }
+
     /// Lists each prepared part's checkpoint (`None`: the end of the job), intended path and hidden name.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (Option<u64>, String)> {
         self.prepared.waiting().flat_map(|(waits_for, parts)| {

@@ -87,7 +87,7 @@ fn restore_publishes_checkpointed_parts_and_removes_later_ones() {
     let job = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();
     let open = |attempt, restored| {
         let id = (job, AttemptNumber(attempt), SubtaskIndex(3));
-        RollingPartWriter::open_transactional(&output, id, restored).unwrap()
+        RollingPartWriter::open_transactional(&output, id, restored, |of| of == 3).unwrap()
     };
     let visible = || {
         let parts = names(folder.path()).into_iter().filter(|name| name.starts_with("part-"));
@@ -119,7 +119,7 @@ fn restore_publishes_checkpointed_parts_and_removes_later_ones() {
 /// Writes and prepares one part. Returns the writer and its state at checkpoint 1.
 fn prepare(output: &RollingOutput, job: JobId, subtask: u32) -> (RollingPartWriter, PartsState) {
     let id = (job, AttemptNumber(0), SubtaskIndex(subtask));
-    let mut parts = RollingPartWriter::open_transactional(output, id, Vec::new()).unwrap();
+    let mut parts = RollingPartWriter::open_transactional(output, id, Vec::new(), |of| of == 3).unwrap();
     parts.write(b"text\n", 0).unwrap();
     parts.prepare(Some(1)).unwrap();
     let checkpoint = parts.state().unwrap();
@@ -137,7 +137,10 @@ fn removing_published_parts_fails_no_commit_or_restore() {
     commit(&output, job(1), &checkpoint).unwrap();
     let restored = vec![checkpoint.clone()];
     let mut second =
-        RollingPartWriter::open_transactional(&output, (job(1), AttemptNumber(1), SubtaskIndex(3)), restored).unwrap();
+        RollingPartWriter::open_transactional(&output, (job(1), AttemptNumber(1), SubtaskIndex(3)), restored, |of| {
+            of == 3
+        })
+        .unwrap();
     second.write(b"next\n", 0).unwrap();
     second.prepare(Some(2)).unwrap();
     second.commit(2).unwrap();
@@ -146,8 +149,13 @@ fn removing_published_parts_fails_no_commit_or_restore() {
     assert_eq!(all_names(&output.folder), ["part-3-1"]);
     // Restoring from the finished job's savepoint works even without the folder.
     fs::remove_dir_all(&output.folder).unwrap();
-    RollingPartWriter::open_transactional(&output, (job(2), AttemptNumber(0), SubtaskIndex(3)), vec![checkpoint])
-        .unwrap();
+    RollingPartWriter::open_transactional(
+        &output,
+        (job(2), AttemptNumber(0), SubtaskIndex(3)),
+        vec![checkpoint],
+        |of| of == 3,
+    )
+    .unwrap();
 }
 
 #[test]
@@ -171,7 +179,7 @@ fn parts_on_another_machine_are_not_assumed_published() {
         let refused = commit(machine, job(1), &state).unwrap_err();
         assert!(matches!(refused, Error::OtherFolder { .. }) && refused.kind().recoverable(), "{refused}");
         let id = (job(1), AttemptNumber(1), SubtaskIndex(0));
-        let refused = RollingPartWriter::open_transactional(machine, id, vec![state]).err().unwrap();
+        let refused = RollingPartWriter::open_transactional(machine, id, vec![state], |of| of == 3).err().unwrap();
         assert!(matches!(refused, Error::OtherFolder { .. }), "{refused}");
         assert_eq!(machine.folder.exists(), has_folder, "nothing begins there");
     }
@@ -200,7 +208,7 @@ fn jobs_sharing_a_folder_publish_each_part_once() {
     let output = output(folder.path(), Duration::from_secs(10));
     let open = |number| {
         let id = (job(number), AttemptNumber(0), SubtaskIndex(3));
-        RollingPartWriter::open_transactional(&output, id, Vec::new()).unwrap()
+        RollingPartWriter::open_transactional(&output, id, Vec::new(), |of| of == 3).unwrap()
     };
     let mut jobs = [1, 2, 3].map(open);
     for (parts, text) in jobs.iter_mut().zip(["of one\n", "of two\n", "of three\n"]) {
@@ -222,7 +230,7 @@ fn sinks_sharing_a_folder_keep_each_others_parts() {
         .map(|index| RollingOutput { output: OutputIndex(index), ..output(folder.path(), Duration::from_secs(10)) });
     let open = |output, attempt, restored| {
         let id = (job(1), AttemptNumber(attempt), SubtaskIndex(3));
-        RollingPartWriter::open_transactional(output, id, restored).unwrap()
+        RollingPartWriter::open_transactional(output, id, restored, |of| of == 3).unwrap()
     };
     let mut sinks = outputs.each_ref().map(|output| open(output, 0, Vec::new()));
     for (parts, text) in sinks.iter_mut().zip(["of one\n", "of two\n"]) {
@@ -247,7 +255,10 @@ fn no_part_is_renamed_before_it_is_on_the_disk() {
     let output = output(&folder.path().join("out"), Duration::from_secs(10));
     let job = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();
     let mut parts =
-        RollingPartWriter::open_transactional(&output, (job, AttemptNumber(0), SubtaskIndex(3)), Vec::new()).unwrap();
+        RollingPartWriter::open_transactional(&output, (job, AttemptNumber(0), SubtaskIndex(3)), Vec::new(), |of| {
+            of == 3
+        })
+        .unwrap();
     parts.write(b"x", 0).unwrap();
     parts.prepare(Some(1)).unwrap();
     parts.commit(1).unwrap();

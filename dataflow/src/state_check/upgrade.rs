@@ -1,0 +1,125 @@
+//! Checks that a changed program can take over a running job's state and output.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::job_graph::{JobGraph, JobVertex};
+use tidemill_model::savepoint::{SavepointRestore, UnclaimedStatePolicy};
+
+use super::try_vertex;
+use crate::checkpoint::{OpenedSavepoint, RestoreSourceKind, RestoredSnapshots, StateMatch, checkpoint_failure};
+use crate::engine::snapshot::StateId;
+use crate::flow::Flow;
+use crate::sink::{holds_output, loss_without};
+use crate::task::TaskSetup;
+
+/// Tries a program on a checkpoint of the `running` job, like [`check_savepoint`](super::check_savepoint). Returns
+/// whether both programs certainly have the same states and sinks, and so read each other's checkpoints.
+///
+/// # Errors
+/// The program cannot restore the state, or the hand-over would lose output.
+pub fn check_upgrade(flow: &Arc<Flow>, running: &JobGraph, sample: &SavepointRestore) -> Result<bool, Failure> {
+    let source = OpenedSavepoint::open(sample).map_err(|error| checkpoint_failure(&error))?;
+    let drops_state = check_removed_operators(&source, flow.graph(), sample.unclaimed)?;
+    let mut is_same = !drops_state && sink_names(running) == sink_names(flow.graph());
+    for vertex in &flow.graph().vertices {
+        let setup = try_vertex(flow, vertex, &source, RestoreSourceKind::UpgradeSample)?;
+        is_same &= setup
+            .as_ref()
+            .and_then(TaskSetup::restored)
+            .map_or(Ok(false), |restored| compare_claims(vertex, running, restored))?;
+    }
+    Ok(is_same)
+}
+
+/// Returns whether a vertex has asked for exactly the stored states of its operators.
+fn compare_claims(vertex: &JobVertex, running: &JobGraph, restored: &RestoredSnapshots) -> Result<bool, Failure> {
+    let mut claims = restored.take_claims();
+    claims.retain(|id, _| !id.is_dispensable());
+    let mut is_same = claims.iter().all(|(id, found)| match found {
+        StateMatch::Same => true,
+        StateMatch::Changed => false,
+        // Most operators leave no state at the end of their input.
+        StateMatch::Absent => {
+            has_operator(&running.vertices, &id.operator) && (is_auxiliary(id) || restored.finished())
+        }
+    });
+    let own = restored.entries().filter(|state| has_operator(std::slice::from_ref(vertex), &state.id.operator));
+    for state in own.filter(|state| !claims.contains_key(&state.id)) {
+        if holds_output(state) {
+            return Err(refusal(format!(
+                "cannot replace sink {:?} with another kind of sink: its uncommitted output would be lost; give the \
+                 new sink another uid, and pass --allow-non-restored-state",
+                state.id.operator
+            )));
+        }
+        is_same &= state.shape.is_none() && is_auxiliary(&state.id);
+    }
+    Ok(is_same)
+}
+
+/// Returns whether a state has a type of Tidemill's own, and is either stored only at times or not read by a check.
+fn is_auxiliary(id: &StateId) -> bool {
+    match id.name.as_str() {
+        "$broadcast" | "$event-timers" | "$processing-timers" => false,
+        "function" | "dealt" | "open transactions" => true,
+        name => name.starts_with('$'),
+    }
+}
+
+/// Checks the state of the operators that `graph` lacks. Returns whether there is any.
+///
+/// # Errors
+/// The policy forbids dropping that state, or it holds output that would be lost.
+pub(crate) fn check_removed_operators(
+    source: &OpenedSavepoint,
+    graph: &JobGraph,
+    policy: UnclaimedStatePolicy,
+) -> Result<bool, Failure> {
+    let failed = |error| checkpoint_failure(&error);
+    let mut unclaimed = BTreeSet::new();
+    for old in &source.savepoint.vertices {
+        let removed: Vec<_> =
+            old.operators.iter().filter(|operator| !has_operator(&graph.vertices, &operator.uid)).collect();
+        for subtask in old.subtasks.iter().filter(|_| !removed.is_empty()) {
+            let snapshot = RestoredSnapshots::of_one(subtask.clone(), &source.storage).map_err(failed)?;
+            for state in snapshot.entries().filter(|state| !state.id.is_dispensable()) {
+                let Some(operator) = removed.iter().find(|operator| operator.uid == state.id.operator) else {
+                    continue;
+                };
+                if let Some(reason) = loss_without(state, &snapshot).map_err(failed)? {
+                    return Err(refusal(format!(
+                        "cannot remove sink {:?}: {reason}; keep the sink and its uid in this upgrade",
+                        operator.uid
+                    )));
+                }
+                unclaimed.insert(format!("{:?} ({})", operator.uid, operator.name));
+            }
+        }
+    }
+    if unclaimed.is_empty() || policy == UnclaimedStatePolicy::Leave {
+        return Ok(!unclaimed.is_empty());
+    }
+    Err(refusal(format!(
+        "no operator takes the state of {}; restore the previous uids, or discard that state with \
+         --allow-non-restored-state",
+        Vec::from_iter(unclaimed).join(", ")
+    )))
+}
+
+fn has_operator(vertices: &[JobVertex], uid: &str) -> bool {
+    vertices.iter().flat_map(|vertex| &vertex.operators).any(|operator| operator.uid == uid)
+}
+
+/// Lists the operators in which the graph ends. Sinks without state have no stable uids.
+fn sink_names(graph: &JobGraph) -> Vec<&str> {
+    let last = graph.vertices.iter().filter(|vertex| graph.edges.iter().all(|edge| edge.source != vertex.id));
+    let mut names: Vec<_> = last.filter_map(|vertex| Some(vertex.operators.last()?.name.as_str())).collect();
+    names.sort_unstable();
+    names
+}
+
+fn refusal(message: String) -> Failure {
+    Failure { kind: FailureKind::InvalidInput, vertex: None, operator: None, message }
+}
