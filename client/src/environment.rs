@@ -6,6 +6,7 @@ use tidemill_dataflow::flow::{Flow, FlowBuilder};
 use tidemill_dataflow::process::ExecutorRole;
 use tidemill_dataflow::support::counter::{Counter, Counters};
 use tidemill_dataflow::support::instruments::{Gauge, Histogram};
+use tidemill_model::arguments::Arguments;
 use tidemill_model::config::{
     CLIENT_JOB_KEY, CLIENT_TIMEOUT, COORDINATOR_ADDRESSES, Configuration, EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS,
     PARALLELISM_DEFAULT, PIPELINE_MAX_PARALLELISM, Scope,
@@ -15,7 +16,6 @@ use tidemill_model::job::{JobResult, JobSettings, JobSpec, Program, RuntimeMode,
 use tidemill_storage::CheckpointStorage;
 use uuid::Uuid;
 
-use crate::arguments::Arguments;
 use crate::error::Error;
 use crate::job_handle::{JobResultCache, PreparedJob};
 use crate::notice::{dropped_checkpoints, losses, unconfirmed_input, unseen_output};
@@ -127,13 +127,25 @@ impl Environment {
         Self::builder().with_arguments(arguments)
     }
 
-    pub(crate) fn new(arguments: Arguments, executor: Option<ExecutorRole>) -> Result<Self, Error> {
+    pub(crate) fn new(mut arguments: Arguments, executor: Option<ExecutorRole>) -> Result<Self, Error> {
+        if let Some(Program::Artifact(program)) = executor.as_ref().map(|role| &role.spec().program) {
+            arguments.overrides.extend(program.reshape_options().map(str::to_owned));
+            arguments.parallelism = program.reshaped_parallelism().or(arguments.parallelism);
+        }
         let defaults = match &executor {
             Some(role) => cluster_defaults::of_executor(role),
             None if arguments.plan || arguments.coordinators.is_empty() || is_second_environment() => Vec::new(),
             None => cluster_defaults::of_cluster(&arguments.coordinators),
         };
-        let configuration = Configuration::parse(Scope::Job, [], &[&defaults[..], &arguments.overrides].concat())?;
+        let configuration = match Configuration::parse(Scope::Job, [], &[&defaults[..], &arguments.overrides].concat())
+        {
+            Ok(configuration) => configuration,
+            Err(error) => {
+                let error = error.into();
+                ProgramRole::Executor(executor.map(Box::new)).refuse(&error);
+                return Err(error);
+            }
+        };
         if executor.is_none() {
             let is_default = |warning: &str| {
                 defaults
@@ -444,7 +456,13 @@ impl Environment {
 
     /// Sets each vertex's number of key groups. Executors copy the numbers from the graph that the client submitted.
     pub(crate) fn with_key_groups(&self, mut flow: Flow) -> Result<Flow, Error> {
+        let execute_index = self.execute_index();
         match &self.state().role {
+            // The flow of an earlier job does not run.
+            ProgramRole::Executor(Some(role)) if role::earlier_result(role, execute_index).is_some() => {}
+            ProgramRole::Executor(Some(role)) if role.plans() => {
+                flow.keep_key_groups(&role.spec().graph, self.inner.key_groups)?
+            }
             ProgramRole::Executor(Some(role)) => {
                 let submitted = &role.spec().graph;
                 flow.set_key_groups(|vertex| Some(submitted.vertex(vertex.id)?.max_parallelism))?;
@@ -468,6 +486,7 @@ impl Environment {
         let checkpointing = self.inner.settings.checkpointing.clone().filter(|_| flow.mode() != RuntimeMode::Batch);
         let settings = JobSettings { runtime_mode: flow.mode(), checkpointing, ..self.inner.settings.clone() };
         if cfg!(not(feature = "rocksdb")) && settings.state_backend != StateBackend::Heap {
+            self.state().role.refuse(&Error::NoRocksDb);
             return Err(Error::NoRocksDb);
         }
         let mut state = self.state();
@@ -490,7 +509,9 @@ impl Environment {
                 print!("{}", flow.graph());
                 std::process::exit(0)
             }
-            ProgramRole::Executor(role) => role::run_as_executor(role, execute_index, flow).map(PreparedJob::Earlier),
+            ProgramRole::Executor(role) => {
+                role::run_as_executor(role, execute_index, flow, settings).map(PreparedJob::Earlier)
+            }
             ProgramRole::Client { coordinators, timeout, detached, key } => {
                 let submission = Submission {
                     defaults: self.inner.defaults.clone(),

@@ -8,7 +8,8 @@ use std::time::Duration;
 use tidemill_dataflow::flow::Flow;
 use tidemill_dataflow::process::{ExecutorRole, detect};
 use tidemill_model::execution::{Failure, FailureKind};
-use tidemill_model::job::Program;
+use tidemill_model::job::{JobResult, JobSettings, Program};
+use tidemill_storage::CheckpointStorage;
 
 use crate::error::Error;
 use crate::result::ResultWithRecords;
@@ -40,7 +41,7 @@ impl ProgramRole {
         if let Self::Executor(role) = self
             && let Some(role) = role.take()
         {
-            role.refuse(Failure { kind: FailureKind::GraphMismatch, vertex: None, operator: None, message });
+            role.refuse(refusal(message));
         }
     }
 
@@ -48,6 +49,8 @@ impl ProgramRole {
     pub(crate) fn end(&mut self, calls: usize) {
         let advice = if is_second_environment() {
             "the program created more than one Environment; keep one for the whole program"
+        } else if matches!(self, Self::Executor(Some(role)) if role.plans()) {
+            "check its arguments by running it with --plan"
         } else {
             "the program must depend only on its arguments and its recorded environment"
         };
@@ -78,19 +81,38 @@ pub(crate) fn run_as_executor(
     role: &mut Option<Box<ExecutorRole>>,
     execute_index: u32,
     flow: Arc<Flow>,
+    settings: JobSettings,
 ) -> Result<ResultWithRecords, Error> {
-    let earlier = role.as_ref().and_then(|role| match &role.spec().program {
-        Program::Artifact(program) if execute_index < program.execute_index => {
-            usize::try_from(execute_index).ok().and_then(|index| program.earlier_results.get(index).cloned())
-        }
-        Program::Artifact(_) | Program::InProcess => None,
-    });
+    let earlier = role.as_ref().and_then(|role| earlier_result(role, execute_index)).cloned();
     match (earlier, role.take()) {
         (Some(result), kept) => {
             *role = kept;
             Ok(ResultWithRecords { result, collected: None })
         }
+        (None, Some(role)) if role.plans() => match check_for_cluster(&flow, &settings) {
+            Ok(()) => role.plan(&flow, settings),
+            Err(error) => role.refuse(refusal(error.to_string())),
+        },
         (None, Some(role)) => role.run(flow),
         (None, None) => Err(Error::Arguments("the process's role was already detected".to_owned())),
     }
+}
+
+/// Returns the result of an `execute` call before the executor's own, or `None` for its own.
+pub(crate) fn earlier_result(role: &ExecutorRole, execute_index: u32) -> Option<&JobResult> {
+    let Program::Artifact(program) = &role.spec().program else { return None };
+    program.earlier_results.get(usize::try_from(execute_index).ok()?).filter(|_| execute_index < program.execute_index)
+}
+
+/// Runs a client's checks, because no client runs a changed program.
+fn check_for_cluster(flow: &Flow, settings: &JobSettings) -> Result<(), Error> {
+    if let Some(checkpointing) = &settings.checkpointing {
+        flow.check_uids()?;
+        CheckpointStorage::check_url(&checkpointing.directory)?;
+    }
+    Ok(flow.check_inputs_of_cluster()?)
+}
+
+fn refusal(message: String) -> Failure {
+    Failure { kind: FailureKind::GraphMismatch, vertex: None, operator: None, message }
 }
