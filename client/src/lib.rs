@@ -52,8 +52,6 @@
 
 #![deny(missing_docs, clippy::missing_errors_doc)]
 
-mod arguments;
-
 #[cfg(feature = "cli")]
 pub mod cli;
 mod clock;

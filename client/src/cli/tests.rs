@@ -73,6 +73,7 @@ pub(super) fn details(status: JobStatus) -> JobDetails {
         restored_checkpoint: Some(CheckpointId(6)),
         checkpoints: None,
         executors: Vec::new(),
+        reshapes: Vec::new(),
     }
 }
 

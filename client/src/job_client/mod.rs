@@ -15,6 +15,7 @@ mod membership;
 mod once;
 mod pending_sinks;
 mod reads;
+mod reshape;
 mod savepoint;
 mod savepoint_copy;
 #[cfg(feature = "cli")]
@@ -30,11 +31,13 @@ use std::time::Duration;
 
 pub use tidemill_model::id::{BlobId, CheckpointId, ClusterId, JobId};
 use tidemill_model::job::JobSpec;
+pub use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget};
+pub use tidemill_model::savepoint::UnclaimedStatePolicy;
 pub use tidemill_model::status::{
     AttemptDetails, Cause, CauseKind, CheckpointActivity, CheckpointFailure, CheckpointOverview, ClusterStatus,
     ExecutorDetails, HotKey, InputFigures, JobDetails, JobSummary, MetricValue, NodeStatus, Number, OperatorTime,
-    PendingCheckpoint, ProcessFigures, RetainedCheckpoint, SplitFigures, Spread, SubtaskFigures, SubtaskSnapshot,
-    Takeover, TaskManagerStatus, UserMetric, VertexFigures, Work, diagnose,
+    PendingCheckpoint, ProcessFigures, Reshape, ReshapeKind, ReshapePhase, RetainedCheckpoint, SplitFigures, Spread,
+    SubtaskFigures, SubtaskSnapshot, Takeover, TaskManagerStatus, UserMetric, VertexFigures, Work, diagnose,
 };
 use tidemill_proto::{convert, pb};
 #[cfg(feature = "tls")]
@@ -50,6 +53,9 @@ pub use self::membership::{MemberStatus, MembershipChanged};
 pub use self::once::{Answered, CallError, ChaosAnswer, ChaosOperation, OnceClient};
 pub use self::pending_sinks::{NewestCommit, PendingSink, PendingSinks, PendingSinksError};
 pub use self::reads::{Consistency, Freshness, Read};
+#[cfg(feature = "cli")]
+pub(crate) use self::reshape::reshape_failure;
+pub use self::reshape::reshape_request;
 #[cfg(feature = "cli")]
 pub(crate) use self::savepoint::WHY_NO_CHECKPOINTS;
 pub use self::savepoint::{JobSavepoint, SavepointError, TakenSavepoint, savepoint_folder};

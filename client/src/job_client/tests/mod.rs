@@ -1,5 +1,6 @@
 //! The job client against stand-in coordinators over real connections.
 
+mod reshapes;
 pub(crate) mod standin;
 
 use std::time::Duration;

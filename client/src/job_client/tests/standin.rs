@@ -219,6 +219,21 @@ impl Client for FakeCoordinator {
         Ok(Response::new(pb::StopJobResponse { log_index: 1 }))
     }
 
+    async fn reshape_job(&self, request: Request<pb::ReshapeJobRequest>) -> Answer<pb::Reshape> {
+        self.lead("reshape_job")?;
+        let request = request.into_inner();
+        // A job without a history stands for a cluster of an earlier release.
+        let last = self.job(&request.job_id)?.borrow().reshapes.last().cloned().ok_or(Status::unimplemented(""))?;
+        if last.ended_ms.is_none() {
+            return Err(convert::status(pb::ErrorKind::User, "another change is under way", None));
+        }
+        Ok(Response::new(pb::Reshape { number: last.number + 1, request: request.request.map(|it| it.id), ..last }))
+    }
+
+    async fn cancel_reshape(&self, _: Request<pb::CancelReshapeRequest>) -> Answer<pb::Empty> {
+        unreachable!("the cluster tests make this call")
+    }
+
     async fn watch_job(&self, request: Request<pb::ReadJobRequest>) -> Answer<Self::WatchJobStream> {
         self.lead("watch_job")?;
         let details = WatchStream::new(self.job(&request.into_inner().id)?).map(Ok);
