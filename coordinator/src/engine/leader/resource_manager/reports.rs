@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tidemill_model::execution::ExecutionState;
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{Report, TaskManagerCommand, TaskManagerMessage};
@@ -50,7 +51,9 @@ impl ResourceManager {
             TaskManagerMessage::Attempt(report) => {
                 if report.state.is_terminal() {
                     known.live.remove(&report.attempt);
-                } else if self.jobs.contains_key(&report.attempt.job) {
+                } else if report.state == ExecutionState::Deploying && self.jobs.contains_key(&report.attempt.job) {
+                    // A later report may cross the job's release, after which no end is reported.
+
                     known.live.insert(report.attempt);
                 }
                 self.pool.learn(id, &report);

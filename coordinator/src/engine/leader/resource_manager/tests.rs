@@ -419,6 +419,8 @@ fn job_is_listed_on_a_task_manager_until_its_tasks_stop() {
         manager.step(at(2), Event::Message { session: SessionId(1), message });
         manager.observe(at(2))[0].jobs.len()
     };
+    assert_eq!(jobs_after(ExecutionState::Canceling), 0, "the attempt was released");
+    assert_eq!(jobs_after(ExecutionState::Deploying), 1);
     assert_eq!(jobs_after(ExecutionState::Canceling), 1);
     assert_eq!(jobs_after(ExecutionState::Terminal(TerminalState::Canceled)), 0);
 }
