@@ -1,15 +1,18 @@
 //! Seeded simulations of the control plane check every invariant after each step, and eventual recovery.
 
-use tidemill_tests::sim::{Scenario, TraceMode, play, simulate, simulate_all};
+use tidemill_tests::sim::{Scenario, Strike, TraceMode, play, simulate, simulate_all};
 
 /// Commands that leaders propose in simulations. Publishing never fails permanently there.
-const DECISIONS: [&str; 16] = [
+const DECISIONS: [&str; 20] = [
+    "AbandonReshape",
     "CancelJob",
     "CompleteCheckpoint",
     "EndJob",
     "FailOver",
+    "HandOver",
     "RecordGarbageDeleted",
     "RecordNotified",
+    "RecordPause",
     "RecordSchedule",
     "RecordStraggler",
     "RecordTakeover",
@@ -17,9 +20,31 @@ const DECISIONS: [&str; 16] = [
     "RegisterBlob",
     "Relocate",
     "ReserveCheckpoints",
+    "ReshapeJob",
     "SetDraining",
     "StartCommitting",
     "SubmitJob",
+];
+
+/// Paths of reshapes that random seeds must take. Scenarios cover the rare ones.
+const RESHAPE_PATHS: [&str; 17] = [
+    "abandoned: cancelled",
+    "abandoned: job ends",
+    "abandoned: outdated task manager",
+    "abandoned: restart",
+    "completed: drain",
+    "completed: rescale",
+    "completed: upgrade",
+    "doubled up",
+    "hand-over at a checkpoint",
+    "hand-over at a savepoint",
+    "hand-over of a stuck job",
+    "hand-over of an outdated program",
+    "hand-over to another sink",
+    "move withheld",
+    "rolled back",
+    "task held without a leader",
+    "task resumed",
 ];
 
 #[test]
@@ -38,13 +63,17 @@ fn random_simulations_keep_invariants_and_recover() {
     }
     // Every kind of stale message and command must be rejected. Leases make a stale `Welcome` very rare, so the agent's
     // own tests cover that case.
-    for kind in ["Deploy", "Cancel", "Acknowledge", "Finalize", "Release", "Checkpoint"] {
+    for kind in ["Deploy", "Cancel", "Acknowledge", "Finalize", "Release", "Checkpoint", "Prepare"] {
         assert!(totals.refused.get(kind).is_some_and(|count| *count > 3), "{kind}: {totals}");
     }
     for name in DECISIONS {
         assert!(totals.stale.get(name).is_some_and(|count| *count > 0), "{name}: {totals}");
     }
     assert!(totals.lingered > 0, "{totals}");
+    for path in RESHAPE_PATHS {
+        assert!(totals.reached(path) > 0, "{path}: {totals}");
+    }
+    assert_eq!(totals.reached("abandoned: stalled move"), 0, "{totals}");
 }
 
 #[test]
@@ -62,12 +91,48 @@ fn scripted_scenarios_keep_every_invariant_and_recover() {
         let outcome = play(scenario, TraceMode::Silent);
         assert_eq!(outcome.failure, None, "{scenario}");
         let faults = match scenario {
-            Scenario::LeaderStopped | Scenario::JobEndedMeanwhile | Scenario::DestinationAway => 1..=1,
+            Scenario::LeaderStopped
+            | Scenario::JobEndedMeanwhile
+            | Scenario::SlotsLost
+            | Scenario::StuckAfterCheck
+            | Scenario::DestinationAway => 1..=1,
+            Scenario::AtEachStep(_) => 8..=8,
+            Scenario::FlawedChanges | Scenario::FinishedSinkDropped => 0..=0,
             Scenario::MasterPanicsOverGrant | Scenario::MasterPanicsBesideCheckpoint => 3..=3,
             // Enough panics that the leader gives up and retries.
             Scenario::MasterPanicsOverCommit => 6..=u64::MAX,
         };
         let totals = outcome.totals;
         assert!(faults.contains(&totals.faults) && totals.tasks >= 8, "{scenario}: {totals}");
+        for &(path, count) in reshape_paths(scenario) {
+            assert!(totals.reached(path) >= count, "{scenario}: {path}: {totals}");
+        }
+    }
+}
+
+/// Returns the paths that a scenario's reshapes must take, each with its lowest count.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other scenarios have no reshapes")]
+fn reshape_paths(scenario: Scenario) -> &'static [(&'static str, u64)] {
+    match scenario {
+        Scenario::AtEachStep(Strike::ChangeIsCancelled) => {
+            &[("abandoned: cancelled", 3), ("rolled back: cancelled", 1)]
+        }
+        Scenario::AtEachStep(_) => &[("completed", 8)],
+        Scenario::FlawedChanges => &[
+            ("abandoned: no plan", 1),
+            ("abandoned: no slots", 1),
+            ("abandoned: outdated program", 1),
+            ("abandoned: standby dies", 1),
+            ("abandoned: timeout", 1),
+            ("abandoned: unreadable state", 1),
+            ("completed: back", 1),
+            ("rolled back: at the start", 2),
+            ("rolled back: in the trial", 1),
+            ("rolled back: timeout", 1),
+        ],
+        Scenario::FinishedSinkDropped => &[("abandoned: finished operator", 1)],
+        Scenario::SlotsLost => &[("doubled up", 1), ("completed: spread", 1)],
+        Scenario::StuckAfterCheck => &[("abandoned: unreadable state", 1)],
+        _ => &[],
     }
 }

@@ -260,7 +260,8 @@ impl Agent {
 
     fn tick(&mut self, now: Instant, outbox: &mut Outbox) {
         self.end_overdue(now, outbox);
-        if matches!(self.contact, LeaderConnection::Lost { since } if now.since(since) >= LEADERLESS_HOLD_MAX) {
+        let hold_max = if mutant::active(Mutant::HoldDroppedAtFlap) { Duration::ZERO } else { LEADERLESS_HOLD_MAX };
+        if matches!(self.contact, LeaderConnection::Lost { since } if now.since(since) >= hold_max) {
             self.jobs.values_mut().flat_map(|job| job.generations.values_mut()).for_each(|it| it.resume(outbox));
         }
         if let LeaderConnection::Lost { since } = self.contact

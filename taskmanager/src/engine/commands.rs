@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidemill_model::execution::{ExecutionState, Failure, FailureKind, Finalization, JobDeployment, TerminalState};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, JobId};
 use tidemill_model::job::JobSpec;
+use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManagerCommand, TaskManagerMessage};
 use tidemill_model::time::Instant;
 
@@ -124,7 +125,9 @@ impl Agent {
                 failure,
             }));
         }
-        self.remove_standby(job, outbox);
+        if !mutant::active(Mutant::FinalizedBySuccessor) {
+            self.remove_standby(job, outbox);
+        }
         let hosted = self.jobs.entry(job).or_default();
         let mut number = AttemptNumber::default();
         if let Finalization::Commit { attempts, .. } = &finalization {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId};
 use tidemill_model::job::JobSpec;
+use tidemill_model::mutant::{self, Mutant};
 
 use super::generation::ExecutorGeneration;
 
@@ -36,6 +37,9 @@ impl HostedJob {
     /// Chooses the generation that finalizes the job; `None` if there is none yet. The newest is the most likely to have a
     /// running executor, but after a reshape it may have another program.
     pub(crate) fn finalizer(&self, spec: &JobSpec) -> Option<AttemptNumber> {
+        if mutant::active(Mutant::FinalizedBySuccessor) {
+            return self.generations.keys().next_back().copied();
+        }
         self.newest().map(|newest| if *self.generations[&newest].spec == *spec { newest } else { newest.next() })
     }
 

@@ -3,6 +3,7 @@
 use tidemill_model::execution::{Failure, FailureKind, Schedule};
 use tidemill_model::id::{AttemptNumber, JobId};
 use tidemill_model::job::JobSpec;
+use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{JobPlan, Preparation, PreparationOutcome};
 
 use super::agent::Agent;
@@ -19,6 +20,9 @@ impl Agent {
         if hosted.newest() >= Some(attempt) {
             return outbox
                 .refuse(format!("cannot prepare {name}: that attempt or a later one was already deployed here"));
+        }
+        if let Some(schedule) = schedule.as_ref().filter(|_| mutant::active(Mutant::AbandonedSuccessorKnown)) {
+            hosted.know(&schedule.attempt_ids(name.job).map(|(id, _)| id).collect::<Vec<_>>());
         }
         hosted.generation(spec, attempt).standby = Some(Standby { serial, schedule });
         self.released.remove(&name.job);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tidemill_coordinator::engine::replicated::{CommandBody, Response};
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
@@ -21,6 +22,8 @@ pub enum Violation {
 pub(crate) struct AckedRequestsInvariant {
     submitted: BTreeSet<JobId>,
     canceled: BTreeSet<JobId>,
+    /// Jobs that stopped, and failed because no task manager could complete their output.
+    unpublished: BTreeSet<JobId>,
 }
 
 impl AckedRequestsInvariant {
@@ -29,13 +32,17 @@ impl AckedRequestsInvariant {
             self.submitted.insert(*job);
         } else if let ObservedEvent::CancellationAcknowledged { job } = fact {
             self.canceled.insert(*job);
+        } else if let ObservedEvent::Applied { command, response: Response::Done, .. } = fact
+            && let CommandBody::EndUnpublished { job, .. } = command.body
+        {
+            self.unpublished.insert(job);
         } else if !matches!(fact, ObservedEvent::Applied { .. }) {
             return Ok(());
         }
         if let Some(job) = self.submitted.iter().find(|job| truth.job(**job).is_none()) {
             return Err(Violation::Lost { job: *job });
         }
-        for &job in &self.canceled {
+        for &job in self.canceled.difference(&self.unpublished) {
             let Some(status) = truth.job(job).map(|state| &state.status) else {
                 return Err(Violation::Lost { job });
             };

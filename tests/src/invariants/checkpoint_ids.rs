@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use tidemill_coordinator::engine::replicated::Response;
-use tidemill_model::checkpoint::CheckpointAction;
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch};
 use tidemill_model::protocol::TaskManagerCommand;
 
@@ -43,8 +42,7 @@ impl CheckpointIdInvariant {
         let ObservedEvent::Sent { epoch, command: TaskManagerCommand::Checkpoint(command), state, .. } = fact else {
             return Ok(());
         };
-        let Some(attempt) = command.attempts.first().filter(|_| matches!(command.action, CheckpointAction::Trigger(_)))
-        else {
+        let Some(attempt) = command.attempts.first().filter(|_| command.action.snapshot().is_some()) else {
             return Ok(());
         };
         let job = attempt.job;
@@ -65,7 +63,7 @@ impl CheckpointIdInvariant {
         let ObservedEvent::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
         let Some(job) = command.body.job() else { return Ok(()) };
         let Some(state) = before.jobs.get(&job) else { return Ok(()) };
-        let (checkpoint, attempts) = match CheckpointHistoryChange::of(&command.body) {
+        let (checkpoint, attempts) = match CheckpointHistoryChange::of(&command.body, state) {
             Some(CheckpointHistoryChange::Completed(checkpoint, attempts)) => (checkpoint, attempts),
             Some(CheckpointHistoryChange::Replaced) => {
                 self.void.insert(job, state.checkpoints.reserved);

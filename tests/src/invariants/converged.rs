@@ -21,6 +21,8 @@ pub enum Violation {
     NotLeft { attempt: ExecutionAttemptId, task_manager: TaskManagerId },
     #[error("job {job} has completed no checkpoint since all faults are over")]
     NoCheckpoint { job: JobId },
+    #[error("job {job} stays doubled up, although slots are free")]
+    NotSpread { job: JobId },
     /// The job master's copy of a job differs from the replicated state.
     #[error("the leader takes job {job} for another than the replicas do")]
     CopyDiffers { job: JobId },

@@ -9,6 +9,7 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, JobId, TaskManagerId}
 use tidemill_model::job::JobStatus;
 use tidemill_model::protocol::TaskManagerCommand;
 
+use super::milestone::new_schedule;
 use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -47,7 +48,9 @@ impl PersistBeforeActInvariant {
         match command {
             TaskManagerCommand::Welcome
             | TaskManagerCommand::HeartbeatAnswer { .. }
-            | TaskManagerCommand::ReportJob { .. } => Ok(()),
+            | TaskManagerCommand::ReportJob { .. }
+            | TaskManagerCommand::Prepare(_)
+            | TaskManagerCommand::Dismiss { .. } => Ok(()),
             TaskManagerCommand::Checkpoint(command) => notified(command, state),
             TaskManagerCommand::Deploy { deployment, .. } => {
                 self.deployed.extend(deployment.start.iter().map(|attempt| (task_manager, *attempt)));
@@ -64,8 +67,8 @@ impl PersistBeforeActInvariant {
         if let CommandBody::RecordTerminal { ended, .. } = body {
             self.ended.extend(ended.iter().map(|(attempt, _)| *attempt));
         }
-        if let CommandBody::RecordSchedule { job, schedule } = body {
-            let scheduled = schedule.attempt_ids(*job);
+        if let Some((job, schedule)) = new_schedule(body) {
+            let scheduled = schedule.attempt_ids(job);
             self.scheduled.extend(scheduled.map(|(attempt, slot)| (slot.task_manager, attempt)));
         }
     }

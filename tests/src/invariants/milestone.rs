@@ -1,9 +1,10 @@
-//! Classifies log entries by their effect on a job's checkpoints.
+//! Classifies log entries by their effect on a job's checkpoints and schedule.
 
 use std::collections::BTreeMap;
 
-use tidemill_coordinator::engine::replicated::CommandBody;
-use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionVertexId};
+use tidemill_coordinator::engine::replicated::{CommandBody, JobState, ReshapeCommand};
+use tidemill_model::execution::Schedule;
+use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionVertexId, JobId};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum CheckpointHistoryChange<'a> {
@@ -16,12 +17,30 @@ pub(super) enum CheckpointHistoryChange<'a> {
 impl<'a> CheckpointHistoryChange<'a> {
     /// Returns `None` for a command that is not a milestone.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few commands are milestones")]
-    pub(super) fn of(body: &'a CommandBody) -> Option<Self> {
+    pub(super) fn of(body: &'a CommandBody, before: &JobState) -> Option<Self> {
         match body {
             CommandBody::CompleteCheckpoint { id, attempts, .. } => Some(Self::Completed(*id, Some(attempts))),
             CommandBody::StartCommitting { checkpoint: Some(id), .. } => Some(Self::Completed(*id, None)),
             CommandBody::FailOver { .. } | CommandBody::Relocate { .. } => Some(Self::Replaced),
+            CommandBody::Reshape { command: ReshapeCommand::HandOver { .. }, .. } => Some(Self::Replaced),
+            CommandBody::Reshape { command: ReshapeCommand::Abandon { .. }, .. } => {
+                let pending = before.reshaping.pending.as_ref()?;
+                let rolls_back = pending.switch.is_some() && pending.request.is_some();
+                rolls_back.then_some(Self::Replaced)
+            }
             _ => None,
         }
+    }
+}
+
+/// Returns the attempts that a command schedules, if any.
+#[expect(clippy::wildcard_enum_match_arm, reason = "few commands schedule attempts")]
+pub(super) fn new_schedule(body: &CommandBody) -> Option<(JobId, &Schedule)> {
+    match body {
+        CommandBody::RecordSchedule { job, schedule }
+        | CommandBody::Reshape { job, command: ReshapeCommand::HandOver { schedule: Some(schedule), .. } } => {
+            Some((*job, schedule))
+        }
+        _ => None,
     }
 }

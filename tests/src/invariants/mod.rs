@@ -8,6 +8,7 @@ pub mod checkpoint_ids;
 pub mod converged;
 pub mod decided_first;
 pub mod fence;
+pub mod held_barrier;
 pub mod in_office;
 pub mod job_isolation;
 mod milestone;
@@ -15,13 +16,16 @@ pub mod no_zombie;
 pub mod nothing_left;
 pub mod one_execution;
 pub mod one_leader;
+pub mod one_writer;
 pub mod output;
 pub mod replicas_agree;
+pub mod reshape_ends;
 pub mod restores;
 pub mod result_delivered;
 pub mod terminal;
 pub mod transactions;
 mod truth;
+pub mod understood;
 pub mod undisturbed;
 
 use crate::sim::fact::ObservedEvent;
@@ -40,6 +44,8 @@ pub enum Violation {
     DecidedFirst(#[from] decided_first::Violation),
     #[error("fence: {0}")]
     Fence(#[from] fence::Violation),
+    #[error("held-barrier: {0}")]
+    HeldBarrier(#[from] held_barrier::Violation),
     #[error("in-office: {0}")]
     InOffice(#[from] in_office::Violation),
     #[error("job-isolation: {0}")]
@@ -52,10 +58,14 @@ pub enum Violation {
     OneExecution(#[from] one_execution::Violation),
     #[error("one-leader: {0}")]
     OneLeader(#[from] one_leader::Violation),
+    #[error("one-writer: {0}")]
+    OneWriter(#[from] one_writer::Violation),
     #[error("output: {0}")]
     Output(#[from] output::Violation),
     #[error("replicas-agree: {0}")]
     ReplicasAgree(#[from] replicas_agree::Violation),
+    #[error("reshape-ends: {0}")]
+    ReshapeEnds(#[from] reshape_ends::Violation),
     #[error("restores: {0}")]
     Restores(#[from] restores::Violation),
     #[error("result-delivered: {0}")]
@@ -64,6 +74,8 @@ pub enum Violation {
     Transactions(#[from] transactions::Violation),
     #[error("terminal: {0}")]
     Terminal(#[from] terminal::Violation),
+    #[error("understood: {0}")]
+    Understood(#[from] understood::Violation),
     #[error("undisturbed: {0}")]
     Undisturbed(#[from] undisturbed::Violation),
     /// A client received an invalid response.
@@ -82,18 +94,22 @@ impl Violation {
             Self::Converged(_) => "converged",
             Self::DecidedFirst(_) => "decided-first",
             Self::Fence(_) => "fence",
+            Self::HeldBarrier(_) => "held-barrier",
             Self::InOffice(_) => "in-office",
             Self::JobIsolation(_) => "job-isolation",
             Self::NoZombie(_) => "no-zombie",
             Self::NothingLeft(_) => "nothing-left",
             Self::OneExecution(_) => "one-execution",
             Self::OneLeader(_) => "one-leader",
+            Self::OneWriter(_) => "one-writer",
             Self::Output(_) => "output",
             Self::ReplicasAgree(_) => "replicas-agree",
+            Self::ReshapeEnds(_) => "reshape-ends",
             Self::Restores(_) => "restores",
             Self::Transactions(_) => "transactions",
             Self::ResultDelivered(_) => "result-delivered",
             Self::Terminal(_) => "terminal",
+            Self::Understood(_) => "understood",
             Self::Undisturbed(_) => "undisturbed",
             Self::Answer(_) => "answer",
             Self::Panic(_) => "panic",
@@ -108,11 +124,13 @@ pub(crate) struct Invariants {
     checkpoint_ids: checkpoint_ids::CheckpointIdInvariant,
     decided_first: decided_first::PersistBeforeActInvariant,
     fence: fence::FencingInvariant,
+    held_barrier: held_barrier::HeldBarrierInvariant,
     in_office: in_office::CurrentEpochInvariant,
     job_isolation: job_isolation::JobIsolationInvariant,
     no_zombie: no_zombie::NoZombieInvariant,
     one_execution: one_execution::SingleExecutionInvariant,
     one_leader: one_leader::SingleLeaderInvariant,
+    one_writer: one_writer::SingleWriterInvariant,
     output: output::OutputInvariant,
     replicas_agree: replicas_agree::ReplicaAgreementInvariant,
     restores: restores::RestoreInvariant,
@@ -128,16 +146,20 @@ impl Invariants {
         self.one_leader.observe(fact)?;
         self.in_office.observe(fact)?;
         self.fence.observe(fact)?;
+        self.one_writer.observe(&self.truth, fact)?;
+        self.held_barrier.observe(fact)?;
+        understood::observe(&self.truth, fact)?;
         self.decided_first.observe(fact)?;
         self.one_execution.observe(fact)?;
         self.checkpoint_ids.observe(fact)?;
-        self.restores.observe(fact)?;
+        self.restores.observe(&self.truth, fact)?;
         self.job_isolation.observe(fact)?;
         self.transactions.observe(fact)?;
         self.output.observe(&self.truth, fact)?;
         self.no_zombie.observe(fact);
         if news {
-            self.no_zombie.decided(fact)?;
+            self.no_zombie.decided(&self.truth, fact)?;
+            self.one_writer.decided(fact)?;
             self.checkpoint_ids.decided(fact)?;
             self.restores.decided(fact);
             self.terminal.decided(fact)?;

@@ -7,6 +7,7 @@ use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 use tidemill_model::id::{ExecutionAttemptId, JobId};
 use tidemill_model::job::JobStatus;
 
+use super::NewestReplicaState;
 use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,7 +34,7 @@ impl NoZombieInvariant {
     }
 
     /// Called once per entry, when the first replica applies it.
-    pub(super) fn decided(&self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+    pub(super) fn decided(&self, truth: &NewestReplicaState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         let ObservedEvent::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
         let (CommandBody::FailOver { job, cause, .. } | CommandBody::FailJob { job, cause }) = &command.body else {
             return Ok(());
@@ -54,7 +55,7 @@ impl NoZombieInvariant {
             | FailureKind::Restore => matches!(state.status, JobStatus::Running | JobStatus::Restarting),
         };
         let mut scheduled = state.schedule.iter().flat_map(|schedule| schedule.attempt_ids(*job));
-        if by_attempt && !scheduled.any(|(attempt, _)| self.failed.contains(&attempt)) {
+        if by_attempt && !truth.cannot_deploy(state) && !scheduled.any(|(attempt, _)| self.failed.contains(&attempt)) {
             return Err(Violation::Baseless { job: *job, cause: cause.to_string() });
         }
         Ok(())

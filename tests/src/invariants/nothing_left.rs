@@ -12,6 +12,9 @@ pub enum Violation {
     Executor { job: JobId, task_manager: TaskManagerId },
     #[error("a folder of job {job} is on {task_manager}, and the job has ended")]
     Folder { job: JobId, task_manager: TaskManagerId },
+    /// A drain would wait for this job forever.
+    #[error("the leader lists job {job} on {task_manager}, where nothing of it is scheduled")]
+    Listed { job: JobId, task_manager: TaskManagerId },
     #[error("{free} slots of {task_manager} are free, and all but {used} should be")]
     Slot {
         task_manager: TaskManagerId,

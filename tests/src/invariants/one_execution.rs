@@ -19,7 +19,7 @@ pub(crate) struct SingleExecutionInvariant {
 
 impl SingleExecutionInvariant {
     pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
-        if let ObservedEvent::TaskStarted { attempt, task_manager } = fact
+        if let ObservedEvent::TaskStarted { attempt, task_manager, .. } = fact
             && let Some(first) = self.started.insert(*attempt, *task_manager)
         {
             return Err(Violation::Again { attempt: *attempt, first, second: *task_manager });

@@ -9,7 +9,8 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, Jo
 use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::savepoint::description;
 
-use super::milestone::CheckpointHistoryChange;
+use super::NewestReplicaState;
+use super::milestone::{CheckpointHistoryChange, new_schedule};
 use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -18,6 +19,8 @@ pub enum Violation {
     Missing { attempt: ExecutionAttemptId, checkpoint: CheckpointId, path: String },
     #[error("{attempt} was given the state of another subtask")]
     Foreign { attempt: ExecutionAttemptId },
+    #[error("{attempt} was given checkpoint {checkpoint} in a form that its program cannot read")]
+    Unreadable { attempt: ExecutionAttemptId, checkpoint: CheckpointId },
     #[error("{attempt} was deployed to start from {named:?}, and the newest one was {newest:?}")]
     NotNewest { attempt: ExecutionAttemptId, named: Option<CheckpointId>, newest: Option<CheckpointId> },
     /// A retained checkpoint lacks the metadata needed to restore it without the cluster.
@@ -42,12 +45,14 @@ impl RestoreInvariant {
         let ObservedEvent::Applied { command, response: Response::Done, before, after, .. } = fact else { return };
         let Some(job) = command.body.job() else { return };
         let (Some(before), Some(after)) = (before.jobs.get(&job), after.jobs.get(&job)) else { return };
-        match CheckpointHistoryChange::of(&command.body) {
+        match CheckpointHistoryChange::of(&command.body, before) {
             Some(CheckpointHistoryChange::Completed(id, _)) => {
                 self.newest.insert(job, id);
             }
             Some(CheckpointHistoryChange::Replaced) => {
-                let replaced = after.awaiting.difference(&before.awaiting);
+                let successors =
+                    new_schedule(&command.body).into_iter().flat_map(|(_, schedule)| schedule.attempts.keys());
+                let replaced = after.awaiting.difference(&before.awaiting).chain(successors);
                 for &vertex in replaced {
                     match self.newest.get(&job) {
                         Some(&newest) => self.replaced.insert((job, vertex), newest),
@@ -66,18 +71,22 @@ impl RestoreInvariant {
         self.needed.insert(job, retained);
     }
 
-    pub(super) fn observe(&self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+    pub(super) fn observe(&self, truth: &NewestReplicaState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         if let ObservedEvent::Deleted { job, paths } = fact {
             return self.deleted(*job, paths);
         }
-        let ObservedEvent::Sent { command: TaskManagerCommand::Deploy { deployment, .. }, .. } = fact else {
+        let ObservedEvent::Sent { command: TaskManagerCommand::Deploy { spec, deployment }, .. } = fact else {
             return Ok(());
         };
-        let named = deployment.restore.as_ref().map(|restore| restore.checkpoint);
+        let own = deployment.restore.as_ref().map(|restore| restore.checkpoint);
+        let named = deployment.inheritance.checkpoint.or(own);
         for &attempt in &deployment.start {
             let newest = self.replaced.get(&(attempt.job, attempt.vertex)).copied();
             if named != newest {
                 return Err(Violation::NotNewest { attempt, named, newest });
+            }
+            if let Some(checkpoint) = own.filter(|id| truth.writers.get(&(spec.id, *id)) != Some(spec)) {
+                return Err(Violation::Unreadable { attempt, checkpoint });
             }
         }
         Ok(())

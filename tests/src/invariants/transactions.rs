@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, JobId};
+use tidemill_model::id::{ExecutionAttemptId, JobId};
 
 use crate::sim::fact::{ObservedEvent, WrittenRecord};
 
@@ -13,27 +13,24 @@ pub enum Violation {
     OutOfOrder {
         sink: ExecutionAttemptId,
         record: WrittenRecord,
-        /// The previous record from the same source, if any.
+        /// The previous record with the same split and key, if any.
         before: Option<WrittenRecord>,
     },
 }
 
-/// The last committed record of each source at each sink.
+/// The last committed record of each split and key.
 #[derive(Debug, Default)]
 pub(crate) struct SinkCommitInvariant {
-    last: BTreeMap<(JobId, ExecutionVertexId, u32), WrittenRecord>,
+    last: BTreeMap<(JobId, u32, u32), WrittenRecord>,
 }
 
 impl SinkCommitInvariant {
     pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         let ObservedEvent::Committed { sink, records } = fact else { return Ok(()) };
         for &record in *records {
-            let before = self.last.insert((sink.job, sink.vertex, record.source), record);
-            let follows = match before {
-                None => record.count == 1,
-                Some(before) => record.count == before.count + 1 && record.offset > before.offset,
-            };
-            if !follows {
+            let before = self.last.insert((sink.job, record.split, record.key), record);
+            let next = before.map_or(0, |before| before.position) + 1;
+            if record.position != next || record.count != next {
                 return Err(Violation::OutOfOrder { sink: *sink, record, before });
             }
         }

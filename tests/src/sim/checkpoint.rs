@@ -1,25 +1,22 @@
-//! The task side of checkpoints: triggers, snapshots, pending transactions and restores.
+//! The task side of checkpoints: triggers, snapshots and pending transactions.
 //!
 //! This models the contract of real sources and sinks. A sink's snapshot ends its transaction, which commits on
 //! notification of that checkpoint or a later one. An aborted checkpoint aborts no transaction. Only a restore does: it
 //! aborts transactions that the restored snapshot does not list.
 
 use tidemill_model::checkpoint::{
-    CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport, RestoreFrom, SubtaskState,
+    CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport, SubtaskState,
 };
-use tidemill_model::execution::Failure;
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage};
 use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorId};
 
-use super::executor::io_failure;
 use super::fact::ObservedEvent;
 use super::plan::FaultScope;
 use super::storage::{Snapshot, Transaction};
 use super::task::{SourceOrSinkState, Task, TaskLocation};
 use super::world::World;
-use crate::invariants::{Violation, restores};
 
 /// The id of a task's final snapshot, above all real checkpoint ids.
 const LAST: CheckpointId = CheckpointId(u64::MAX);
@@ -40,15 +37,18 @@ impl World {
 
     fn task_command(&mut self, at: TaskLocation, task: &mut Task, command: &CheckpointCommand) {
         let checkpoint = command.checkpoint;
+        self.follow_hold(task, command);
         match command.action {
-            CheckpointAction::Trigger(_) => self.trigger(at, task, checkpoint),
+            CheckpointAction::Trigger(_) | CheckpointAction::Hold(_) => self.trigger(at, task, checkpoint),
             CheckpointAction::NotifyComplete => {
                 self.notified(task, checkpoint);
+                task.is_notified = true;
+                self.note(&ObservedEvent::Notified { attempt: task.attempt, checkpoint });
                 self.report(at, task.attempt, checkpoint, CheckpointOutcome::Notified);
             }
             CheckpointAction::Abort => self.aborted(task, checkpoint),
             // Simulated clients never drain a job.
-            CheckpointAction::Drain => {}
+            CheckpointAction::Drain | CheckpointAction::Resume => {}
         }
     }
 
@@ -69,7 +69,8 @@ impl World {
 
     /// Snapshots a source immediately. Sinks wait for the barriers instead.
     fn trigger(&mut self, at: TaskLocation, task: &mut Task, checkpoint: CheckpointId) {
-        let SourceOrSinkState::Source { next, .. } = task.work else { return };
+        let SourceOrSinkState::Source { next, .. } = &task.work else { return };
+        let next = next.clone();
         let faulty = self.nemesis.active && self.plan.profile == FaultScope::Everything && self.random.chance(25);
         if !task.running || faulty {
             // Declining restarts the tasks if the job tolerates no failed checkpoint.
@@ -100,7 +101,7 @@ impl World {
     /// Takes a finished task's snapshot, used by every later checkpoint including the final one.
     pub(super) fn last_snapshot(&mut self, task: &mut Task) -> SubtaskState {
         let snapshot = match &mut task.work {
-            SourceOrSinkState::Source { next, .. } => Snapshot::Source { next: *next },
+            SourceOrSinkState::Source { next, .. } => Snapshot::Source { next: next.clone() },
             SourceOrSinkState::Sink(sink) => {
                 sink.open.push((Transaction { sink: task.attempt, number: sink.current }, LAST));
                 Snapshot::Sink { counts: sink.counts.clone(), open: sink.open.clone() }
@@ -156,48 +157,5 @@ impl World {
         if let Some(records) = self.storage.commit(transaction) {
             self.note(&ObservedEvent::Committed { sink: transaction.sink, records: &records });
         }
-    }
-
-    /// Restores a task from a checkpoint, or starts it with empty state if `from` is `None`.
-    pub(super) fn restore(&mut self, task: &mut Task, from: Option<&RestoreFrom>) -> Result<(), Failure> {
-        let attempt = task.attempt;
-        let named = from.and_then(|from| Some((from.checkpoint, from.states.get(&attempt.vertex)?)));
-        let mut loaded = match named {
-            None => None,
-            Some((checkpoint, state)) => match self.storage.load(attempt.job, state) {
-                Ok(loaded) => loaded,
-                Err(path) => {
-                    let schedule = self.watch.truth().jobs.get(&attempt.job).and_then(|job| job.schedule.as_ref());
-                    if schedule.is_some_and(|schedule| schedule.wants(&attempt)) {
-                        let missing = restores::Violation::Missing { attempt, checkpoint, path: path.clone() };
-                        self.watch.wrong(Violation::Restores(missing));
-                    }
-                    return Err(io_failure(&format!("{path} is not there")));
-                }
-            },
-        };
-        if mutant::active(Mutant::RestoresNewestDirectory) {
-            loaded = self.storage.newest(attempt.job, attempt.vertex).or(loaded);
-        }
-        match (&mut task.work, loaded) {
-            (SourceOrSinkState::Source { next, .. }, Some(Snapshot::Source { next: restored })) => *next = restored,
-            (SourceOrSinkState::Sink(sink), Some(Snapshot::Sink { counts, open })) => {
-                sink.counts = counts;
-                let kept: Vec<Transaction> = open.iter().map(|(transaction, _)| *transaction).collect();
-                self.storage.abort_all_but(attempt, &kept);
-                // Commit the transactions that the checkpoint lists, since the notification may have been lost.
-                kept.into_iter().for_each(|transaction| self.commit(transaction));
-            }
-            (SourceOrSinkState::Sink(_), None) => self.storage.abort_all_but(attempt, &[]),
-            (SourceOrSinkState::Source { .. }, None) => {}
-            (SourceOrSinkState::Source { .. }, Some(Snapshot::Sink { .. }))
-            | (SourceOrSinkState::Sink(_), Some(Snapshot::Source { .. })) => {
-                self.watch.wrong(Violation::Restores(restores::Violation::Foreign { attempt }));
-            }
-        }
-        if let SourceOrSinkState::Sink(sink) = &task.work {
-            self.storage.begin(Transaction { sink: attempt, number: sink.current });
-        }
-        Ok(())
     }
 }

@@ -1,11 +1,12 @@
-//! Simulated clients. Each submits one job, may cancel it, and polls it until it ends.
+//! Simulated clients. Each submits one job, may change and cancel it, and polls it until it ends.
 //!
 //! Any reply may be lost. The client then retries on a random coordinator with the same job id.
 
 use tidemill_coordinator::engine::leader::JobMasterEvent;
-use tidemill_coordinator::engine::replicated::{CommandBody, Response};
+use tidemill_coordinator::engine::replicated::{CommandBody, ReshapeCommand, Response, requested_artifact};
 use tidemill_model::id::JobId;
 use tidemill_model::job::{JobStatus, StopMode};
+use tidemill_model::reshape::ReshapeRequest;
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::Proposer;
@@ -27,6 +28,11 @@ pub(crate) enum NextRequestKind {
     Cancel,
     /// Stop the job with a savepoint.
     Suspend,
+    /// Upload the program of the next change.
+    StoreUpgrade,
+    Reshape,
+    /// Cancel the reshape with this number.
+    CancelReshape(u32),
     Watch,
     /// The client has received the job's terminal status.
     Nothing,
@@ -40,6 +46,8 @@ pub(crate) struct Request {
     node: Node,
     pub(crate) job: JobId,
     wish: NextRequestKind,
+    /// The next change, if any.
+    change: Option<ReshapeRequest>,
 }
 
 #[derive(Debug, Clone)]
@@ -124,9 +132,14 @@ impl World {
         if client.wish == NextRequestKind::Watch && client.wants_cancel {
             client.wish = client.way_to_stop();
         }
+        let change = client.job.changes.front();
+        if client.wish == NextRequestKind::Watch && self.nemesis.active && change.is_some_and(|it| it.at <= self.now) {
+            client.wish = NextRequestKind::Reshape;
+        }
+        let change = change.map(|change| change.request.clone());
         let number = client.number;
         let node = client.node;
-        let request = Request { client: index, number, node, job: client.job.spec.id, wish: client.wish };
+        let request = Request { client: index, number, node, job: client.job.spec.id, wish: client.wish, change };
         self.after(CALL_TIMEOUT, Event::ClientTimer { client: index, number });
         for delay in self.network.datagram(Process::Client(index), Process::Coordinator(node)) {
             self.after(delay, Event::Request { to: node, request: Box::new(request.clone()) });
@@ -157,10 +170,30 @@ impl World {
             }
             NextRequestKind::Cancel => CommandBody::CancelJob { job: request.job },
             NextRequestKind::Suspend => CommandBody::StopJob { job: request.job, how: StopMode::Suspend },
+            NextRequestKind::StoreUpgrade => {
+                let blob = request.change.as_ref().and_then(requested_artifact).expect("an upgrade lacked its program");
+                CommandBody::RegisterBlob { blob, size_bytes: 1000, holders: [node_id(to)].into() }
+            }
+            NextRequestKind::Reshape if self.withholds_reshapes() => {
+                return self
+                    .reply_to(&request, Reply::Applied(Response::Rejected("a coordinator is outdated".to_owned())));
+            }
+            NextRequestKind::Reshape => {
+                let change = Box::new(request.change.clone().expect("a change is due"));
+                CommandBody::Reshape { job: request.job, command: ReshapeCommand::Request(change) }
+            }
+            NextRequestKind::CancelReshape(number) => {
+                CommandBody::Reshape { job: request.job, command: ReshapeCommand::Cancel { number } }
+            }
             NextRequestKind::Watch => return self.read(to, Box::new(request)),
             NextRequestKind::Nothing => return,
         };
         self.propose(to, epoch, body, Proposer::Client { epoch, request: Box::new(request) });
+    }
+
+    /// Models `LeaderContext::check_reshapes`.
+    pub(super) fn withholds_reshapes(&self) -> bool {
+        self.now < self.plan.outdated_coordinator_until
     }
 
     fn commits(&self, node: Node, job: JobId) -> bool {
@@ -226,6 +259,18 @@ impl World {
                 client.wish = NextRequestKind::Watch;
                 client.wants_cancel = false;
             }
+            (NextRequestKind::Reshape, Response::Done) => return self.change_accepted(index),
+            (NextRequestKind::Reshape, Response::BlobMissing(_)) => client.wish = NextRequestKind::StoreUpgrade,
+            (NextRequestKind::Reshape, Response::Rejected(_)) => {
+                client.wish = NextRequestKind::Watch;
+                if self.plan.scenario.is_none() && client.random.chance(300) {
+                    client.job.changes.pop_front();
+                }
+                client.job.changes.iter_mut().for_each(|change| change.at = change.at.max(self.now + SECOND / 2));
+            }
+            (NextRequestKind::StoreUpgrade | NextRequestKind::CancelReshape(_), Response::Done) => {
+                client.wish = NextRequestKind::Watch
+            }
             // The job is already ending in another way.
             (NextRequestKind::Cancel | NextRequestKind::Suspend, Response::Refused { .. }) => {
                 client.wish = NextRequestKind::Watch;
@@ -237,6 +282,22 @@ impl World {
             }
         }
         self.ask_later(index, 1, 50);
+    }
+
+    fn change_accepted(&mut self, index: usize) {
+        let client = &mut self.clients[index];
+        let job = client.job.spec.id;
+        let change = client.job.changes.pop_front().expect("a change was requested");
+        let history = &self.watch.truth().jobs[&job].reshaping.history;
+        let Some(reshape) = history.iter().find(|reshape| reshape.request == Some(change.request.id)) else {
+            return self
+                .watch
+                .wrong(Violation::Answer(format!("a change of job {job} was accepted, and is not recorded")));
+        };
+        client.wish =
+            change.withdrawn_after.map_or(NextRequestKind::Watch, |_| NextRequestKind::CancelReshape(reshape.number));
+        let delay = change.withdrawn_after.map_or(1, |time| time / MILLISECOND);
+        self.ask_later(index, delay, delay);
     }
 
     fn status(&mut self, index: usize, status: Option<JobStatus>) {

@@ -14,6 +14,8 @@ use super::clock::Time;
 use super::fault::Fault;
 use super::network::{Direction, Process};
 use super::raft::{self, Node, ProposalId};
+use super::storage::Metadata;
+use super::strike::Strike;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ConnectionId(pub(crate) u64);
@@ -96,7 +98,7 @@ pub(crate) enum ExecutorTimer {
 pub(crate) enum StorageRequest {
     Delete(Garbage),
     List,
-    Describe(CheckpointId),
+    Describe(CheckpointId, Metadata),
 }
 
 #[derive(Debug, Clone)]
@@ -220,6 +222,14 @@ pub(crate) enum Event {
     /// An operator starts or stops draining a task manager.
     Operator,
     Fault,
+
+    /// A fault that is aimed at a step of a reshape.
+    Strike {
+        node: Node,
+        epoch: LeaderEpoch,
+        job: JobId,
+        strike: Strike,
+    },
     Heal(Fault),
     Restart(Process),
     Resume(Process),

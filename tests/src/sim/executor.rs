@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tidemill_model::execution::{
     AttemptReport, ExecutionState, Failure, FailureKind, Finalization, JobDeployment, TerminalState,
 };
-use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, JobId};
+use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, JobId};
 use tidemill_model::job::JobSpec;
 use tidemill_model::protocol::{ExecutorCommand, ExecutorEvent, ExecutorMessage, FinalizationKind};
 use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorExit, ExecutorId, ExecutorStart, ExitStatus};
@@ -27,6 +27,9 @@ const STEP: Time = 40 * MILLISECOND;
 #[derive(Debug)]
 pub(crate) struct Executor {
     pub(crate) spec: Arc<JobSpec>,
+    pub(crate) attempt: AttemptNumber,
+    /// Whether the executor only plans a reshape.
+    pub(crate) plans: bool,
     pub(crate) tasks: BTreeMap<ExecutionVertexId, Task>,
     /// All attempts ever deployed here. Their records in flight are lost when the process dies.
     hosted: BTreeSet<ExecutionAttemptId>,
@@ -54,6 +57,8 @@ impl World {
         self.storage.local.insert((id, job));
         let executor = Executor {
             spec: start.spec,
+            attempt: start.attempt,
+            plans: start.plans,
             tasks: BTreeMap::new(),
             hosted: BTreeSet::new(),
             commands: VecDeque::new(),
@@ -120,15 +125,7 @@ impl World {
                 let delay = self.random.between(5, 120) * MILLISECOND;
                 self.executor_later(place, executor, delay, ExecutorTimer::Ready);
             }
-            ExecutorTimer::Ready => {
-                let Some(process) = self.executor(place, executor) else { return };
-                let fingerprint = process.spec.fingerprint();
-                self.say(
-                    place,
-                    executor,
-                    AgentEvent::ExecutorSent { executor, message: ExecutorMessage::Ready(fingerprint) },
-                );
-            }
+            ExecutorTimer::Ready => self.program_started(place, executor),
             ExecutorTimer::Step => self.step_tasks(place, executor),
             ExecutorTimer::Obey => self.obey(place, executor),
             ExecutorTimer::Exited => self.executor_exited(place, executor),
@@ -195,10 +192,11 @@ impl World {
 
     fn deploy(&mut self, place: usize, executor: ExecutorId, deployment: &JobDeployment) {
         let task_manager = self.places[place].id;
+        let spec = Arc::clone(&self.places[place].executors[&executor].spec);
         for &attempt in &deployment.start {
-            let job = self.plan.jobs.iter().find(|job| job.spec.id == attempt.job).expect("only planned jobs run");
-            let mut task = Task::new(attempt, job, deployment);
-            if let Err(failure) = self.restore(&mut task, deployment.restore.as_ref()) {
+            let mut task = Task::new(attempt, self.plan.job(attempt.job), &spec, deployment);
+            let parallelism = spec.graph.vertex(attempt.vertex.vertex).map_or(1, |vertex| vertex.parallelism);
+            if let Err(failure) = self.restore(&mut task, parallelism, deployment) {
                 let failed = ExecutionState::Terminal(TerminalState::Failed(failure));
                 self.say_state(place, executor, attempt, failed);
                 continue;
@@ -207,7 +205,7 @@ impl World {
             process.hosted.insert(attempt);
             process.tasks.insert(attempt.vertex, task);
             self.excuse_if_ended(attempt);
-            self.note(&ObservedEvent::TaskStarted { attempt, task_manager });
+            self.note(&ObservedEvent::TaskStarted { attempt, task_manager, spec: &spec });
             self.say_state(place, executor, attempt, ExecutionState::Initializing);
         }
         let Some(process) = self.executor(place, executor) else { return };
@@ -258,6 +256,7 @@ impl World {
     fn finalize(&mut self, place: usize, executor: ExecutorId, finalization: Finalization) {
         let Some(process) = self.executor(place, executor) else { return };
         let spec = Arc::clone(&process.spec);
+        self.note(&ObservedEvent::Finalizing { spec: &spec });
         let step = FinalizationKind::of(&finalization);
         let failure = if self.nemesis.active && self.plan.profile == FaultScope::Everything && self.random.chance(60) {
             Some(io_failure("the disk is full"))
@@ -293,9 +292,8 @@ impl World {
                     self.commit(transaction);
                 }
                 self.storage.drop_pending(job);
-                let planned = self.plan.jobs.iter().find(|planned| planned.spec.id == job);
                 let content = self.storage.content(job);
-                let expected = planned.map(expected_output).unwrap_or_default();
+                let expected = expected_output(self.plan.job(job));
                 let attempts = &attempts;
                 self.note(&ObservedEvent::Published { job, attempts, content: &content, expected: &expected });
                 None

@@ -3,8 +3,8 @@
 use tidemill_coordinator::engine::replicated::{ClusterState, Command, Response};
 use tidemill_model::checkpoint::AbortReason;
 use tidemill_model::execution::ExecutionState;
-use tidemill_model::id::{ExecutionAttemptId, JobId, LeaderEpoch, NodeId, TaskManagerId};
-use tidemill_model::job::JobStatus;
+use tidemill_model::id::{CheckpointId, ExecutionAttemptId, JobId, LeaderEpoch, NodeId, TaskManagerId};
+use tidemill_model::job::{JobSpec, JobStatus};
 use tidemill_model::protocol::TaskManagerCommand;
 
 #[derive(Debug)]
@@ -59,6 +59,26 @@ pub enum ObservedEvent<'a> {
     /// An executor has started a task.
     TaskStarted {
         attempt: ExecutionAttemptId,
+        task_manager: TaskManagerId,
+        /// The spec with which the executor was started.
+        spec: &'a JobSpec,
+    },
+    /// A source has read past the barrier of a hold, and no long absence of a leader explains it.
+    HoldPassed {
+        attempt: ExecutionAttemptId,
+        checkpoint: CheckpointId,
+    },
+    /// A task has committed its transactions up to this checkpoint.
+    Notified {
+        attempt: ExecutionAttemptId,
+        checkpoint: CheckpointId,
+    },
+    /// An executor with this spec commits or removes the output of an ending job.
+    Finalizing {
+        spec: &'a JobSpec,
+    },
+    /// A task manager of a release without hand-overs has started.
+    OutdatedStarted {
         task_manager: TaskManagerId,
     },
     TaskStopped {
@@ -127,9 +147,10 @@ pub enum ObservedEvent<'a> {
 /// One record as a sink writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WrittenRecord {
-    pub source: u32,
-    /// The record's position in its source.
-    pub offset: u64,
-    /// The sink's state: its count of this source's records, including this one.
+    pub split: u32,
+    pub key: u32,
+    /// The record's position among those with its split and key, from 1.
+    pub position: u64,
+    /// The sink's state: its count of those records, including this one.
     pub count: u64,
 }

@@ -261,7 +261,7 @@ impl World {
         }
     }
 
-    fn fail_some_task(&mut self, place: usize) {
+    pub(super) fn fail_some_task(&mut self, place: usize) {
         let running = self.places[place]
             .executors
             .iter()
@@ -278,7 +278,7 @@ impl World {
         self.say_state(place, executor, attempt, state);
     }
 
-    fn crash_for(&mut self, process: Process, length: Time) {
+    pub(super) fn crash_for(&mut self, process: Process, length: Time) {
         let dark = self.nemesis.random.chance(300);
         self.crash(process, dark);
         self.after(length, Event::Restart(process));

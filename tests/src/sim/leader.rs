@@ -10,14 +10,18 @@ use tidemill_coordinator::engine::leader::{
     FailureDetectorSettings, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, LeaderClock,
     ResourceManager, ResourceManagerEvent, SessionId, calls_for_master,
 };
-use tidemill_coordinator::engine::replicated::{CommandBody, JobState};
+use tidemill_coordinator::engine::replicated::{CommandBody, JobState, ReshapeCommand};
 use tidemill_model::id::{JobId, LeaderEpoch};
+use tidemill_model::protocol::TaskManagerCommand;
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::{LeadershipLoop, Proposer};
 use super::event::{Actor, ActorMessage, ConnectionId, Event, MessageToTaskManager, StorageRequest};
 use super::fact::ObservedEvent;
+use super::program::Version;
 use super::raft::Node;
+use super::storage::Metadata;
+use super::strike::ReshapeStep;
 use super::world::{World, node_id};
 
 const TICK: Time = 100 * MILLISECOND;
@@ -30,6 +34,7 @@ const DETECTOR: FailureDetectorSettings = FailureDetectorSettings {
 };
 
 const HISTORY: u32 = 100;
+const SPREAD_WAIT: Duration = Duration::from_secs(1);
 
 /// The server's default.
 const LATE_WRITES: Duration = Duration::from_secs(2);
@@ -228,6 +233,9 @@ impl World {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 // Drop commands for a disconnected task manager. The job master reconciles after its next report.
                 if let Some(session) = leadership.resource_manager.session(task_manager) {
+                    if let TaskManagerCommand::Release { job } = command {
+                        leadership.resource_manager.released(task_manager, job);
+                    }
                     self.send_to(node, epoch, session, task_manager, command);
                 }
             }
@@ -307,6 +315,8 @@ impl World {
             reconcile_timeout: self.plan.reconcile_timeout,
             history_size: HISTORY,
             late_writes: LATE_WRITES,
+            slot_wait: self.plan.slot_wait,
+            spread_wait: SPREAD_WAIT,
         };
         let Some(leadership) = coordinator.leadership(epoch) else { return };
         let master = SimulatedJobMaster {
@@ -331,8 +341,24 @@ impl World {
         let now = self.coordinators[node].life.clock.instant(self.now);
         let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
         let Some(master) = leadership.masters.get_mut(&job) else { return };
-        for action in master.engine.step(now, event) {
+        let actions = master.engine.step(now, event);
+        let writer = Version::of(&master.engine.job().spec);
+        if let Some((number, step)) = ReshapeStep::of(&master.engine, &actions) {
+            self.aim(node, epoch, job, number, step);
+        }
+        for action in actions {
             match action {
+                JobMasterAction::Propose(CommandBody::Reshape { command: ReshapeCommand::Move { .. }, .. })
+                    if self.withholds_reshapes() =>
+                {
+                    self.watch.totals.reach("move withheld");
+                    self.post_later(
+                        node,
+                        epoch,
+                        Actor::Master(job),
+                        ActorMessage::Master(JobMasterEvent::MoveWithheld),
+                    );
+                }
                 JobMasterAction::Propose(body) => {
                     self.propose(node, epoch, body, Proposer::Master { epoch, job });
                 }
@@ -345,10 +371,10 @@ impl World {
                     let request = StorageRequest::Delete(garbage);
                     self.after(delay, Event::AskStorage { node, boot, epoch, job, request });
                 }
-                JobMasterAction::Describe { checkpoint, .. } => {
+                JobMasterAction::Describe { checkpoint, states, .. } => {
                     let delay = self.moment();
                     let boot = self.coordinators[node].life.boot;
-                    let request = StorageRequest::Describe(checkpoint);
+                    let request = StorageRequest::Describe(checkpoint, Metadata { writer, states });
                     self.after(delay, Event::AskStorage { node, boot, epoch, job, request });
                 }
                 JobMasterAction::Note(note) => self.noted(job, &note),

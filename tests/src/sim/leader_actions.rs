@@ -4,6 +4,7 @@ use tidemill_coordinator::engine::leader::{
     CheckpointTransition, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId, StorageResponse,
 };
 use tidemill_coordinator::engine::replicated::{CommandBody, Garbage, JobState};
+use tidemill_model::checkpoint::CheckpointKind;
 use tidemill_model::id::{JobId, LeaderEpoch, TaskManagerId};
 use tidemill_model::protocol::{FencedCommand, TaskManagerCommand};
 
@@ -81,13 +82,13 @@ impl World {
             return;
         }
         let answer = match request {
-            StorageRequest::Describe(id) if self.nemesis.active && self.random.chance(20) => {
+            StorageRequest::Describe(id, _) if self.nemesis.active && self.random.chance(20) => {
                 // This failure restarts the tasks if the job tolerates no failed checkpoint.
                 self.watch.observe(&ObservedEvent::WorkersDisturbed { job: Some(job) });
                 StorageResponse::Described(id, Err("the storage is full".to_owned()))
             }
-            StorageRequest::Describe(id) => {
-                self.storage.describe(job, id);
+            StorageRequest::Describe(id, metadata) => {
+                self.storage.describe(job, id, metadata);
                 StorageResponse::Described(id, Ok(()))
             }
             _ if self.nemesis.active && self.random.chance(100) => StorageResponse::Failed,
@@ -122,6 +123,11 @@ impl World {
     ) {
         let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
         let Some(&connection) = leadership.sessions.get(&session) else { return };
+        if let TaskManagerCommand::Checkpoint(command) = &command
+            && command.action.snapshot() == Some(CheckpointKind::Savepoint)
+        {
+            self.storage.savepoints.extend(command.attempts.iter().map(|attempt| (attempt.job, command.checkpoint)));
+        }
         let state = &self.coordinators[node].state;
         self.watch.observe(&ObservedEvent::Sent { epoch, task_manager, command: &command, state });
         self.send_down(connection, MessageToTaskManager::Command(FencedCommand { epoch, task_manager, command }));

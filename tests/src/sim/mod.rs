@@ -7,6 +7,8 @@
 //!
 //! The seed determines every event; [`Outcome::hash`] verifies this.
 
+mod aiming;
+mod change;
 mod checkpoint;
 mod client;
 mod clock;
@@ -17,6 +19,7 @@ mod event;
 mod executor;
 pub mod fact;
 mod fault;
+mod hold;
 mod leader;
 mod leader_actions;
 #[cfg(feature = "mutants")]
@@ -25,12 +28,17 @@ mod network;
 mod operator;
 mod panicking;
 mod plan;
+mod program;
 mod raft;
 mod random;
+mod reshape_paths;
+mod restore;
 mod scenario;
 mod session;
 mod settle;
+mod startup;
 mod storage;
+mod strike;
 mod task;
 mod task_manager;
 mod totals;
@@ -46,6 +54,7 @@ use crate::invariants::{Invariants, Violation};
 
 pub use plan::FaultScope;
 pub use scenario::Scenario;
+pub use strike::Strike;
 pub use totals::SimulationStats;
 
 use self::plan::SimulationPlan;

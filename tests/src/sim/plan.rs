@@ -1,5 +1,6 @@
 //! Derives the cluster, its jobs and the fault profile from a seed.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use tidemill_model::checkpoint::CheckpointSettings;
@@ -9,7 +10,9 @@ use tidemill_model::job_graph::{JobEdge, JobGraph, JobVertex, OperatorDescriptor
 use tidemill_model::restart::RestartStrategy;
 use uuid::Uuid;
 
+use super::change::PlannedChange;
 use super::clock::{BEGINNING, MILLISECOND, SECOND, Time};
+use super::program::{Flaw, Version};
 use super::random::SplitMix64;
 use super::scenario::Scenario;
 
@@ -38,6 +41,7 @@ pub(crate) struct Job {
     pub(crate) poison: Option<u64>,
     pub(crate) submit_at: Time,
     pub(crate) cancel_at: Option<Time>,
+    pub(crate) changes: VecDeque<PlannedChange>,
 }
 
 #[derive(Debug, Clone)]
@@ -54,8 +58,13 @@ pub(crate) struct SimulationPlan {
     pub(crate) reconcile_timeout: Duration,
     pub(crate) orphan_timeout: Duration,
     pub(crate) cancellation_timeout: Duration,
-    /// Whether the first task manager runs an older release, which reports only once per session.
+    /// Whether the first task manager runs an older release, which reports only once per session and has no
+    /// hand-overs.
     pub(crate) outdated: bool,
+    /// Until this time, a coordinator cannot read the entries of reshapes.
+    pub(crate) outdated_coordinator_until: Time,
+    /// `None`: jobs never double up.
+    pub(crate) slot_wait: Option<Duration>,
     /// The directed scenario; `None` means random faults.
     pub(crate) scenario: Option<Scenario>,
     /// Slots left after placing all unbounded jobs and one other job.
@@ -81,7 +90,7 @@ impl SimulationPlan {
                 job.cancel_at = Some(job.submit_at + 5 * SECOND);
             }
         }
-        Self {
+        let mut plan = Self {
             seed,
             profile,
             coordinators,
@@ -100,7 +109,38 @@ impl SimulationPlan {
             outdated: random.chance(200),
             scenario: None,
             spare: capacity.saturating_sub(endless + PARALLELISM),
+            outdated_coordinator_until: if random.chance(150) { random.between(8, 20) * SECOND } else { 0 },
+            slot_wait: random.chance(600).then(|| Duration::from_millis(random.below(1500))),
+        };
+        plan.add_changes(capacity, &mut random);
+        plan
+    }
+
+    fn add_changes(&mut self, capacity: u64, random: &mut SplitMix64) {
+        for job in &mut self.jobs {
+            if !random.chance(if job.spec.settings.checkpointing.is_some() { 700 } else { 30 }) {
+                continue;
+            }
+            let flaw = random.pick(&[Flaw::Outdated, Flaw::RestartsInLoop]).filter(|_| random.chance(200));
+            Version { flaw: flaw.unwrap_or_default(), ..Version::default() }.install(&mut job.spec);
+            job.records = job.records.map(|records| records * 5);
+            let ends = job.records.is_some() || job.cancel_at.is_some();
+            let mut widest = PARALLELISM;
+            if !ends {
+                let slots = u64::from(job.spec.graph.slots_needed());
+                widest = widest.min(slots + self.spare);
+                self.spare -= widest - slots;
+            }
+            let mut at = job.submit_at;
+            for _ in 0..random.between(1, 6) {
+                at += random.between(100, 3000) * MILLISECOND;
+                job.changes.push_back(PlannedChange::draw(at, &job.spec, widest, ends.then_some(capacity + 1), random));
+            }
         }
+    }
+
+    pub(crate) fn job(&self, id: JobId) -> &Job {
+        self.jobs.iter().find(|job| job.spec.id == id).expect("only planned jobs run")
     }
 
     /// Returns whether all jobs can run with one task manager fewer.
@@ -148,7 +188,7 @@ fn job(number: u64, capacity: u64, random: &mut SplitMix64) -> Job {
     let settings = JobSettings { restart, checkpointing, ..JobSettings::default() };
     let program = Program::Artifact(artifact(number));
     let spec = JobSpec { id: job_id(number), name: format!("job-{number}"), graph, program, settings };
-    Job { spec, records, poison, submit_at, cancel_at }
+    Job { spec, records, poison, submit_at, cancel_at, changes: VecDeque::new() }
 }
 
 fn checkpointing(random: &mut SplitMix64) -> CheckpointSettings {

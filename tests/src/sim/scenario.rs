@@ -2,19 +2,27 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::time::Duration;
 
 use tidemill_coordinator::engine::leader::{JobMaster, JobMasterEvent};
 use tidemill_coordinator::engine::replicated::JobState;
 use tidemill_model::job::JobStatus;
 use tidemill_model::job_graph::Partitioning;
+use tidemill_model::reshape::ReshapeTarget;
+use tidemill_model::restart::RestartStrategy;
+use tidemill_model::savepoint::UnclaimedStatePolicy;
 
+use super::change::{PlannedChange, upgrade};
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::LeadershipLoop;
 use super::event::{ActorMessage, Event};
 use super::fact::ObservedEvent;
 use super::network::Process;
 use super::plan::{FaultScope, SimulationPlan};
+use super::program::{Flaw, Version};
+use super::strike::{ReshapeStep, Strike};
 use super::world::World;
+use crate::invariants::reshape_ends::VAIN_HOLD_MAX;
 
 /// Polling interval for a scenario's trigger, shorter than most messages wait in a mailbox.
 const LOOK: Time = 20;
@@ -35,16 +43,36 @@ pub enum Scenario {
     MasterPanicsBesideCheckpoint,
     /// A job's output destination is unavailable for a long time, across a leader change.
     DestinationAway,
+    /// A job is rescaled and upgraded in turn, and the fault hits each reshape at a later step.
+    AtEachStep(Strike),
+    /// A job must outlive upgrades to programs with each flaw, and other changes that cannot work.
+    FlawedChanges,
+    /// An upgrade drops a sink whose finished subtasks have not committed their last output.
+    FinishedSinkDropped,
+    /// A job loses half of its slots for a while.
+    SlotsLost,
+    /// An upgrade to other state passes its check and waits for slots. The job then gets stuck at a periodic checkpoint.
+    StuckAfterCheck,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 16] = [
         Self::LeaderStopped,
         Self::JobEndedMeanwhile,
         Self::MasterPanicsOverGrant,
         Self::MasterPanicsOverCommit,
         Self::MasterPanicsBesideCheckpoint,
         Self::DestinationAway,
+        Self::AtEachStep(Strike::LeaderDies),
+        Self::AtEachStep(Strike::MasterPanics),
+        Self::AtEachStep(Strike::StreamBreaks),
+        Self::AtEachStep(Strike::ChangeIsCancelled),
+        Self::AtEachStep(Strike::TaskFails),
+        Self::AtEachStep(Strike::ExecutorDies),
+        Self::FlawedChanges,
+        Self::FinishedSinkDropped,
+        Self::SlotsLost,
+        Self::StuckAfterCheck,
     ];
 }
 
@@ -57,6 +85,11 @@ impl fmt::Display for Scenario {
             Self::MasterPanicsOverCommit => "master-panics-over-commit",
             Self::MasterPanicsBesideCheckpoint => "master-panics-beside-checkpoint",
             Self::DestinationAway => "destination-away",
+            Self::AtEachStep(strike) => return write!(f, "{}-at-each-step", strike.name()),
+            Self::FlawedChanges => "flawed-changes",
+            Self::FinishedSinkDropped => "finished-sink-dropped",
+            Self::SlotsLost => "slots-lost",
+            Self::StuckAfterCheck => "stuck-after-check",
         })
     }
 }
@@ -73,7 +106,12 @@ impl SimulationPlan {
         let (coordinators, profile) = match scenario {
             Scenario::LeaderStopped => (1, FaultScope::Coordinators),
             Scenario::JobEndedMeanwhile => (3, FaultScope::Everything),
-            Scenario::DestinationAway => (3, FaultScope::Coordinators),
+            Scenario::AtEachStep(_)
+            | Scenario::FlawedChanges
+            | Scenario::DestinationAway
+            | Scenario::FinishedSinkDropped
+            | Scenario::SlotsLost
+            | Scenario::StuckAfterCheck => (3, FaultScope::Coordinators),
             Scenario::MasterPanicsOverGrant
             | Scenario::MasterPanicsOverCommit
             | Scenario::MasterPanicsBesideCheckpoint => (1, FaultScope::Coordinators),
@@ -81,6 +119,8 @@ impl SimulationPlan {
         let mut plan = Self::of(0);
         plan.scenario = Some(scenario);
         plan.outdated = false;
+        plan.outdated_coordinator_until = 0;
+        plan.slot_wait = None;
         plan.coordinators = coordinators;
         plan.profile = profile;
         plan.task_managers = 2;
@@ -105,8 +145,69 @@ impl SimulationPlan {
                 plan.quiet_start = SECOND;
                 plan.jobs[0].records = Some(200);
             }
+            Scenario::AtEachStep(strike) => plan.change_for_each_step(strike),
+            Scenario::FlawedChanges => plan.change_with_each_flaw(),
+            Scenario::FinishedSinkDropped => {
+                let job = &mut plan.jobs[0];
+                job.records = Some(1000);
+                job.spec.graph.edges[0].partitioning = Partitioning::Forward;
+                // After the rescale, one source has two splits, and so runs longer than the others.
+                let targets =
+                    [ReshapeTarget::Parallelism(3), upgrade(&job.spec, Version { sink: 1, ..Version::default() })];
+                plan.change_every(8 * SECOND, targets);
+                plan.jobs[0].changes[1].request.unclaimed = UnclaimedStatePolicy::Leave;
+            }
+            Scenario::SlotsLost => plan.slot_wait = Some(Duration::from_secs(1)),
+            Scenario::StuckAfterCheck => {
+                let mut target = upgrade(&plan.jobs[0].spec, Version { state: 1, ..Version::default() });
+                if let ReshapeTarget::Program(change) = &mut target {
+                    change.options.push("parallelism.default=5".to_owned());
+                }
+                plan.change_every(24 * SECOND, [target]);
+            }
         }
         plan
+    }
+
+    fn change_with_each_flaw(&mut self) {
+        let spec = &self.jobs[0].spec;
+        let flawed = Flaw::ALL.map(|flaw| upgrade(spec, Version { number: 1, flaw, ..Version::default() }));
+        let others = [
+            ReshapeTarget::Parallelism(5),
+            upgrade(spec, Version { sink: 1, ..Version::default() }),
+            // Other state delays the first checkpoint beyond the timeout.
+            upgrade(spec, Version { state: 1, ..Version::default() }),
+            upgrade(spec, Version::default()),
+            ReshapeTarget::PreviousProgram,
+        ];
+        self.change_every(4 * SECOND, flawed.into_iter().chain(others));
+        self.jobs[0].changes.iter_mut().for_each(|change| change.request.timeout = Duration::from_secs(3));
+    }
+
+    fn change_for_each_step(&mut self, strike: Strike) {
+        let spec = &mut self.jobs[0].spec;
+        let mut interval = 4 * SECOND;
+        if strike == Strike::TaskFails {
+            // While one region awaits its restart, no checkpoint releases the others from a hold.
+            spec.graph.edges[0].partitioning = Partitioning::Forward;
+            spec.settings.restart =
+                RestartStrategy::FixedDelay { attempts: 1000, delay: VAIN_HOLD_MAX + Duration::from_secs(1) };
+            interval += VAIN_HOLD_MAX.as_secs() * SECOND;
+        }
+        let target = |number: u8| match number % 2 {
+            0 => ReshapeTarget::Parallelism(u32::from(2 + number % 3)),
+            _ => upgrade(spec, Version { number, ..Version::default() }),
+        };
+        let targets: Vec<_> = (0..).take(ReshapeStep::OF_SUCCESS.len()).map(target).collect();
+        self.change_every(interval, targets);
+    }
+
+    fn change_every(&mut self, interval: Time, targets: impl IntoIterator<Item = ReshapeTarget>) {
+        self.duration = 2 * SECOND;
+        for target in targets {
+            self.jobs[0].changes.push_back(PlannedChange::new(self.duration, target));
+            self.duration += interval;
+        }
     }
 }
 
@@ -129,6 +230,12 @@ impl World {
                 self.panic_when(scenario, 3, |_, mailbox, pending| (pending && !mailbox.is_empty()).then_some(1));
             }
             Scenario::DestinationAway => self.keep_destination_away(scenario),
+            Scenario::AtEachStep(_) | Scenario::FlawedChanges | Scenario::FinishedSinkDropped => {}
+            Scenario::SlotsLost | Scenario::StuckAfterCheck => {
+                self.watch.fault(self.now, &scenario.to_string());
+                self.note(&ObservedEvent::WorkersDisturbed { job: None });
+                self.crash_for(Process::TaskManager(0), self.plan.duration - self.now);
+            }
         }
     }
 

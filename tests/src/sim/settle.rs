@@ -12,8 +12,9 @@ use super::client::NextRequestKind;
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::event::Event;
 use super::raft::Node;
+use super::reshape_paths::is_doubled_up;
 use super::world::{World, node_id};
-use crate::invariants::{Violation, converged, nothing_left, restores, result_delivered};
+use crate::invariants::{Violation, converged, nothing_left, reshape_ends, restores, result_delivered};
 
 /// Interval between convergence checks.
 const LOOK: Time = 300 * MILLISECOND;
@@ -41,14 +42,17 @@ impl World {
     fn unsettled(&self) -> Result<(), Violation> {
         let leader = self.coordinators.iter().position(|coordinator| coordinator.leads().is_some());
         let leader = leader.ok_or(converged::Violation::NoLeader)?;
-        self.replicas_have_caught_up(leader)?;
+
         if let Some(place) = self.places.iter().position(|place| !place.agent.connected()) {
             return Err(converged::Violation::NotRegistered { place }.into());
         }
+        self.reshapes_have_ended()?;
         self.jobs_are_where_they_should_be(leader)?;
         self.clients_know()?;
         self.nothing_is_left()?;
-        self.slots_are_free(leader)
+        self.slots_are_free(leader)?;
+        // A running job often leaves a replica behind for a moment, which must not hide a lasting fault.
+        Ok(self.replicas_have_caught_up(leader)?)
     }
 
     fn replicas_have_caught_up(&self, leader: Node) -> Result<(), converged::Violation> {
@@ -58,6 +62,23 @@ impl World {
                 let node = node_id(node);
                 let applied = coordinator.applied;
                 return Err(converged::Violation::Lags { node, applied, index });
+            }
+        }
+        Ok(())
+    }
+
+    fn reshapes_have_ended(&self) -> Result<(), reshape_ends::Violation> {
+        let jobs = &self.watch.truth().jobs;
+        jobs.values().try_for_each(reshape_ends::check)?;
+        for place in &self.places {
+            for executor in place.executors.values() {
+                let job = executor.spec.id;
+                if executor.plans || Some(executor.attempt) > jobs[&job].last_attempt {
+                    return Err(reshape_ends::Violation::Standby { job, task_manager: place.id });
+                }
+                if let Some(task) = executor.tasks.values().find(|task| task.is_held()) {
+                    return Err(reshape_ends::Violation::Held { attempt: task.attempt });
+                }
             }
         }
         Ok(())
@@ -76,7 +97,8 @@ impl World {
                 return Err(converged::Violation::Job { job, status: "not there".to_owned() });
             };
             let endless = client.job.records.is_none() && client.job.cancel_at.is_none();
-            let well = state.status.is_terminal() || (endless && state.status == JobStatus::Running);
+            let well =
+                state.status.is_terminal() || (endless && state.stop.is_none() && state.status == JobStatus::Running);
             if !well {
                 return Err(converged::Violation::Job { job, status: state.status.to_string() });
             }
@@ -90,6 +112,9 @@ impl World {
                 return Err(converged::Violation::NoCheckpoint { job });
             }
             self.nothing_drains(state)?;
+            if settings.is_some() && !self.plan.outdated && state.schedule.iter().any(is_doubled_up) {
+                return Err(converged::Violation::NotSpread { job });
+            }
             let scheduled = state.schedule.iter().flat_map(|schedule| schedule.attempt_ids(job));
             if let Some((attempt, _)) = scheduled.into_iter().find(|(attempt, _)| !running.contains(attempt)) {
                 return Err(converged::Violation::NotRunning { attempt });
@@ -144,6 +169,12 @@ impl World {
         let used: BTreeSet<SlotId> = attempts.map(|attempt| attempt.slot).collect();
         for observed in leadership.resource_manager.observe(self.coordinators[leader].life.clock.instant(self.now)) {
             let task_manager = observed.location.id;
+            let is_here = |job| {
+                self.watch.truth().jobs[job].schedule.iter().any(|it| it.task_managers.contains_key(&task_manager))
+            };
+            if let Some(&job) = observed.jobs.iter().find(|job| !is_here(*job)) {
+                return Err(nothing_left::Violation::Listed { job, task_manager }.into());
+            }
             let used = used.iter().filter(|slot| slot.task_manager == task_manager).count();
             if observed.free_slots as usize + used != observed.slots.count as usize {
                 return Err(nothing_left::Violation::Slot { task_manager, free: observed.free_slots, used }.into());

@@ -8,6 +8,7 @@ use tidemill_model::savepoint::description;
 
 use super::clock::Time;
 pub(crate) use super::fact::WrittenRecord;
+use super::program::Version;
 
 /// A sink's output between two snapshots. Without checkpoints, each attempt has a single transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,10 +21,12 @@ pub(crate) struct Transaction {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Snapshot {
     Source {
-        next: u64,
+        /// The next offset of each split.
+        next: BTreeMap<u32, u64>,
     },
     Sink {
-        counts: BTreeMap<u32, u64>,
+        /// Records by split and key.
+        counts: BTreeMap<(u32, u32), u64>,
         /// Transactions that are written and not committed, with the checkpoint that commits them.
         open: Vec<(Transaction, CheckpointId)>,
     },
@@ -38,6 +41,13 @@ pub(crate) enum PublishOutcome {
     Missing,
 }
 
+/// The content of a checkpoint's metadata file.
+#[derive(Debug, Clone)]
+pub(crate) struct Metadata {
+    pub(crate) writer: Version,
+    pub(crate) states: BTreeMap<ExecutionVertexId, SubtaskState>,
+}
+
 /// The shared file system.
 #[derive(Debug, Default)]
 pub(crate) struct Storage {
@@ -48,6 +58,9 @@ pub(crate) struct Storage {
     visible: BTreeMap<(JobId, ExecutionVertexId), Vec<WrittenRecord>>,
     published: BTreeSet<JobId>,
     snapshots: Vec<Snapshot>,
+    metadata: BTreeMap<(JobId, CheckpointId), Metadata>,
+    /// Checkpoints that were triggered as savepoints.
+    pub(crate) savepoints: BTreeSet<(JobId, CheckpointId)>,
     /// The files of checkpoints, by job and path.
     files: BTreeMap<(JobId, String), usize>,
     /// Jobs allowed to leave staged output. Either its removal failed, which is not retried, or an unreachable task
@@ -154,12 +167,21 @@ impl Storage {
     }
 
     /// Stores a checkpoint's metadata file.
-    pub(crate) fn describe(&mut self, job: JobId, checkpoint: CheckpointId) {
+    pub(crate) fn describe(&mut self, job: JobId, checkpoint: CheckpointId, metadata: Metadata) {
+        self.metadata.insert((job, checkpoint), metadata);
         self.files.insert((job, description(checkpoint)), usize::MAX);
     }
 
     pub(crate) fn describes(&self, job: JobId, checkpoint: CheckpointId) -> bool {
         self.files.contains_key(&(job, description(checkpoint)))
+    }
+
+    /// Reads a checkpoint's metadata. The error is the missing file's path.
+    pub(crate) fn metadata(&self, job: JobId, checkpoint: CheckpointId) -> Result<&Metadata, String> {
+        self.metadata
+            .get(&(job, checkpoint))
+            .filter(|_| self.describes(job, checkpoint))
+            .ok_or_else(|| description(checkpoint))
     }
 
     pub(crate) fn load(&self, job: JobId, state: &SubtaskState) -> Result<Option<Snapshot>, String> {

@@ -1,18 +1,21 @@
 //! Simulated tasks: sources emit sequence numbers, and sinks count and write them.
 //!
-//! A sink's state is its record count per source, which it writes with each record. The output therefore reveals lost
-//! records, duplicates and wrongly restored state.
+//! A sink's state is its record count per split and key, which it writes with each record. The output therefore reveals
+//! lost records, duplicates and wrongly restored state, and does not depend on the parallelism.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tidemill_model::checkpoint::{StateHandle, SubtaskState};
 use tidemill_model::execution::{ExecutionState, Failure, FailureKind, JobDeployment, TerminalState};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, SubtaskIndex};
+use tidemill_model::job::JobSpec;
 use tidemill_model::job_graph::{JobGraph, Partitioning};
 use tidemill_taskmanager::engine::ExecutorId;
 
+use super::clock::Time;
 use super::fact::ObservedEvent;
 use super::plan::{Job, SINKS, SOURCES};
+use super::program::{Flaw, Version};
 use super::storage::{Transaction, WrittenRecord};
 use super::world::World;
 
@@ -20,10 +23,12 @@ use super::world::World;
 const CHANNEL: usize = 32;
 
 const RECORDS_PER_STEP: u64 = 12;
+/// Keys per split, if records are repartitioned.
+const KEYS: u64 = 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Element {
-    Record(u64),
+    Record(WrittenRecord),
     Barrier(CheckpointId),
     End,
 }
@@ -50,7 +55,7 @@ impl DataPlane {
 
 #[derive(Debug, Default)]
 pub(super) struct SinkState {
-    pub(super) counts: BTreeMap<u32, u64>,
+    pub(super) counts: BTreeMap<(u32, u32), u64>,
     pub(super) ended: BTreeSet<ExecutionAttemptId>,
     /// Number of the transaction being written.
     pub(super) current: u64,
@@ -64,7 +69,7 @@ pub(super) struct SinkState {
 
 #[derive(Debug)]
 pub(super) enum SourceOrSinkState {
-    Source { next: u64, records: Option<u64>, poison: Option<u64> },
+    Source { next: BTreeMap<u32, u64>, partitioning: Partitioning, records: Option<u64>, poison: Option<u64> },
     Sink(SinkState),
 }
 
@@ -80,12 +85,28 @@ pub(crate) struct Task {
     /// Snapshots that may become the base.
     pub(super) written: Vec<(CheckpointId, StateHandle)>,
     pub(super) work: SourceOrSinkState,
+    pub(super) version: Version,
+    /// Whether the task has restored a checkpoint.
+    pub(super) is_restored: bool,
+    /// Whether the task has seen a checkpoint complete.
+    pub(super) is_notified: bool,
+    pub(super) hold: HoldState,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct HoldState {
+    /// The checkpoint behind whose barrier the task waits, if any.
+    pub(super) at: Option<CheckpointId>,
+    /// The last hold, until the task reads past it or its task manager has long been without a leader.
+    pub(super) unpassed: Option<CheckpointId>,
+    /// Time since which no hand-over can follow the hold; `None` while one can.
+    pub(super) vain_since: Option<Time>,
 }
 
 impl Task {
-    pub(crate) fn new(attempt: ExecutionAttemptId, job: &Job, deployment: &JobDeployment) -> Self {
+    pub(crate) fn new(attempt: ExecutionAttemptId, job: &Job, spec: &JobSpec, deployment: &JobDeployment) -> Self {
         let subtask = attempt.vertex.subtask;
-        let (sources, sinks, partitioning) = shape(&job.spec.graph);
+        let (sources, sinks, partitioning) = shape(&spec.graph);
         let is_source = attempt.vertex.vertex == SOURCES;
         let (vertex, peers) = match is_source {
             true => (SINKS, partitioning.consumers(subtask, sources, sinks)),
@@ -97,12 +118,42 @@ impl Task {
             ExecutionAttemptId { job: attempt.job, vertex, attempt: attempt_number }
         };
         let poison = job.poison.filter(|_| subtask.0 == 0);
+        let next = splits(job).filter(|split| split % sources == subtask.0).map(|split| (split, 0)).collect();
         let work = match is_source {
-            true => SourceOrSinkState::Source { next: 0, records: job.records, poison },
+            true => SourceOrSinkState::Source { next, partitioning, records: job.records, poison },
             false => SourceOrSinkState::Sink(SinkState::default()),
         };
         let peers = peers.map(peer).collect();
-        Self { attempt, peers, running: false, ended: false, base: Vec::new(), written: Vec::new(), work }
+        Self {
+            attempt,
+            peers,
+            running: false,
+            ended: false,
+            base: Vec::new(),
+            written: Vec::new(),
+            work,
+            version: Version::of(spec),
+            is_restored: false,
+            is_notified: false,
+            hold: HoldState::default(),
+        }
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.hold.at.is_some_and(|checkpoint| match &self.work {
+            SourceOrSinkState::Source { .. } => true,
+            SourceOrSinkState::Sink(sink) => sink.aborted >= checkpoint,
+        })
+    }
+
+    /// Returns the failure that the program's flaw causes now, if any.
+    fn own_failure(&self, has_faults: bool) -> Option<FailureKind> {
+        match self.version.flaw {
+            Flaw::PanicsAtStart => Some(FailureKind::Panic),
+            Flaw::PanicsAfterCheckpoint => self.is_notified.then_some(FailureKind::Panic),
+            Flaw::RestartsInLoop => (has_faults && (self.is_restored || self.is_notified)).then_some(FailureKind::Io),
+            Flaw::None | Flaw::Outdated | Flaw::RefusesToPlan | Flaw::HangsInPlanning | Flaw::ExitsAtStart => None,
+        }
     }
 }
 
@@ -112,25 +163,23 @@ fn shape(graph: &JobGraph) -> (u32, u32, Partitioning) {
     (parallelism(SOURCES), parallelism(SINKS), graph.edges[0].partitioning)
 }
 
-/// Returns the index of a record's consumer.
-fn route(source: u32, offset: u64, consumers: usize) -> usize {
-    let spread = u64::from(source) * 7 + offset * 3 + offset / 5;
-    usize::try_from(spread % consumers as u64).expect("below a usize")
+/// Returns the input's splits, one for each source of the submitted job.
+fn splits(job: &Job) -> std::ops::Range<u32> {
+    0..shape(&job.spec.graph).0
+}
+
+/// Returns a record with its correct count. Its key, modulo the parallelism, is its sink's index.
+fn record(split: u32, offset: u64, partitioning: Partitioning) -> WrittenRecord {
+    let keys = if partitioning == Partitioning::Forward { 1 } else { KEYS };
+    let position = offset / keys + 1;
+    WrittenRecord { split, key: split + u32::try_from(offset % keys).expect("small"), position, count: position }
 }
 
 /// Returns the output of a failure-free run.
 pub(crate) fn expected_output(job: &Job) -> Vec<WrittenRecord> {
-    let (sources, sinks, partitioning) = shape(&job.spec.graph);
-    let mut output = Vec::new();
-    for source in 0..sources {
-        let consumers: Vec<u32> = partitioning.consumers(SubtaskIndex(source), sources, sinks).collect();
-        let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
-        for offset in 0..job.records.unwrap_or(0) {
-            let count = counts.entry(consumers[route(source, offset, consumers.len())]).or_default();
-            *count += 1;
-            output.push(WrittenRecord { source, offset, count: *count });
-        }
-    }
+    let (_, _, partitioning) = shape(&job.spec.graph);
+    let records = |split| (0..job.records.unwrap_or(0)).map(move |offset| record(split, offset, partitioning));
+    let mut output: Vec<WrittenRecord> = splits(job).flat_map(records).collect();
     output.sort_unstable();
     output
 }
@@ -142,6 +191,14 @@ pub(super) type Change = Option<ExecutionState>;
 
 impl World {
     pub(crate) fn step_task(&mut self, at: TaskLocation, task: &mut Task) -> Change {
+        if let Some(kind) = task.own_failure(self.nemesis.active) {
+            self.note(&ObservedEvent::WorkersDisturbed { job: Some(task.attempt.job) });
+            return Some(failed(task.attempt, kind, "the program is flawed"));
+        }
+        if task.is_held() {
+            self.check_hold(task);
+            return None;
+        }
         if !task.running {
             task.running = true;
             return Some(ExecutionState::Running);
@@ -158,27 +215,34 @@ impl World {
         if task.peers.iter().any(|peer| self.plane.lost.contains(peer)) && self.random.chance(300) {
             return Some(failed(attempt, FailureKind::ConnectionLost, "a consumer is gone"));
         }
-        let SourceOrSinkState::Source { next, records, poison } = &mut task.work else { return None };
+        let SourceOrSinkState::Source { next, partitioning, records, poison } = &mut task.work else { return None };
         for _ in 0..budget {
-            if *poison == Some(*next) {
+            let lowest = next.iter().map(|(split, offset)| (*offset, *split)).min();
+            if lowest.is_some_and(|(offset, _)| *poison == Some(offset)) {
                 self.watch.observe(&ObservedEvent::WorkersDisturbed { job: Some(attempt.job) });
                 return Some(failed(attempt, FailureKind::Panic, "poison"));
             }
-            if *records == Some(*next) {
+            if records.is_some_and(|records| lowest.is_none_or(|(offset, _)| offset == records)) {
                 for &peer in &task.peers {
                     self.plane.channel(attempt, peer).push_back(Element::End);
                 }
-                let accumulators = [("emitted".to_owned(), i64::try_from(*next).unwrap_or(i64::MAX))].into();
+                let accumulators =
+                    [("emitted".to_owned(), i64::try_from(next.values().sum::<u64>()).unwrap_or(i64::MAX))].into();
                 let state = self.last_snapshot(task);
                 return Some(finished(accumulators, state));
             }
-            let peer = task.peers[route(attempt.vertex.subtask.0, *next, task.peers.len())];
+            let (offset, split) = lowest?;
+            let record = record(split, offset, *partitioning);
+            let peer = task.peers[record.key as usize % task.peers.len()];
             let channel = self.plane.channel(attempt, peer);
             if channel.len() >= CHANNEL {
                 return None;
             }
-            channel.push_back(Element::Record(*next));
-            *next += 1;
+            channel.push_back(Element::Record(record));
+            next.insert(split, offset + 1);
+            if let Some(checkpoint) = task.hold.unpassed.take() {
+                self.note(&ObservedEvent::HoldPassed { attempt, checkpoint });
+            }
         }
         None
     }
@@ -202,11 +266,10 @@ impl World {
                         sink.ended.insert(peer);
                     }
                     Some(Element::Barrier(checkpoint)) => sink.arrived(checkpoint, peer),
-                    Some(Element::Record(offset)) => {
-                        let source = peer.vertex.subtask.0;
-                        let count = sink.counts.entry(source).or_default();
+                    Some(Element::Record(record)) => {
+                        let count = sink.counts.entry((record.split, record.key)).or_default();
                         *count += 1;
-                        let written = WrittenRecord { source, offset, count: *count };
+                        let written = WrittenRecord { count: *count, ..record };
                         self.storage.write(Transaction { sink: attempt, number: sink.current }, written);
                     }
                 }

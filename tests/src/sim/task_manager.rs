@@ -34,8 +34,10 @@ pub(crate) struct TaskManagerMachine {
     /// The data port's address, stable across incarnations.
     pub(crate) address: String,
     pub(crate) id: TaskManagerId,
-    /// False for an older release that reports only once per session.
-    reports_jobs: bool,
+    /// Whether an older release runs here, which reports only once per session and has no hand-overs.
+    is_outdated: bool,
+    /// `None` while the agent has a session, and before its first.
+    pub(crate) leaderless_since: Option<Time>,
     offer: SlotOffer,
     pub(crate) agent: Agent,
     /// The agent's end of a session.
@@ -52,10 +54,23 @@ impl TaskManagerMachine {
         let agent = Agent::new(settings(id, offer, plan), life.clock.instant(0));
         let search = LeaderDiscovery::new(random.index(plan.coordinators));
         let address = format!("tm-{place}:6121");
-        let reports_jobs = place > 0 || !plan.outdated;
+        let is_outdated = place == 0 && plan.outdated;
         let handle = None;
         let executors = BTreeMap::new();
-        Self { life, place, address, id, reports_jobs, offer, agent, handle, search, executors, random }
+        Self {
+            life,
+            place,
+            address,
+            id,
+            is_outdated,
+            leaderless_since: None,
+            offer,
+            agent,
+            handle,
+            search,
+            executors,
+            random,
+        }
     }
 
     /// Starts a new incarnation with empty state.
@@ -74,7 +89,8 @@ impl TaskManagerMachine {
             slots: self.offer,
             process_id: 100,
             fence: self.agent.fence(),
-            reports_jobs: self.reports_jobs,
+            reports_jobs: !self.is_outdated,
+            hands_over: !self.is_outdated,
         }
     }
 }
@@ -97,6 +113,9 @@ fn incarnation(place: usize, boot: u64) -> TaskManagerId {
 
 impl World {
     pub(crate) fn start_task_manager(&mut self, place: usize) {
+        if self.places[place].is_outdated {
+            self.note(&ObservedEvent::OutdatedStarted { task_manager: self.places[place].id });
+        }
         let boot = self.places[place].life.boot;
         self.after(TICK, Event::AgentTick { place, boot });
         let delay = self.random.between(1, 50) * MILLISECOND;
@@ -106,6 +125,7 @@ impl World {
     pub(crate) fn agent_ticked(&mut self, place: usize, boot: u64) {
         if self.places[place].life.is(boot) {
             self.after(TICK, Event::AgentTick { place, boot });
+            self.excuse_leaderless_holds(place);
             self.step_agent(place, AgentEvent::Tick);
         }
     }
@@ -118,6 +138,7 @@ impl World {
 
     pub(crate) fn session_lost(&mut self, place: usize) {
         self.places[place].handle = None;
+        self.places[place].leaderless_since.get_or_insert(self.now);
         self.step_agent(place, AgentEvent::SessionLost);
     }
 
@@ -129,6 +150,7 @@ impl World {
         let now = self.places[place].life.clock.instant(self.now);
         let actions = self.places[place].agent.step(now, event);
         let refused = actions.iter().any(|action| matches!(action, Action::DropSession { .. }));
+        self.places[place].leaderless_since.take_if(|_| !refused);
         let after = self.places[place].agent.fence();
         self.note(&ObservedEvent::Directed {
             task_manager: id,
@@ -221,6 +243,7 @@ impl World {
                     TaskManagerMessage::Finalized(outcome) => std::slice::from_ref(outcome),
                     TaskManagerMessage::Attempt(_)
                     | TaskManagerMessage::Executor(_)
+                    | TaskManagerMessage::Prepared(_)
                     | TaskManagerMessage::Checkpoint(_)
                     | TaskManagerMessage::Heartbeat { .. } => &[],
                 };

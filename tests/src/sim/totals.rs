@@ -9,6 +9,7 @@ use tidemill_model::id::LeaderEpoch;
 use tidemill_model::protocol::TaskManagerCommand;
 
 use super::fact::ObservedEvent;
+use super::reshape_paths;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SimulationStats {
@@ -37,6 +38,9 @@ pub struct SimulationStats {
     pub reads: u64,
     /// Pairs of replicas whose states were compared.
     pub comparisons: u64,
+
+    /// Paths and outcomes of reshapes, by name.
+    reshapes: BTreeMap<&'static str, u64>,
     highest: u64,
     epoch: LeaderEpoch,
 }
@@ -44,8 +48,13 @@ pub struct SimulationStats {
 impl SimulationStats {
     pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>) {
         match fact {
-            ObservedEvent::Applied { index, command, response, .. } if *index > self.highest => {
+            ObservedEvent::Applied { index, command, response, before, after, .. } if *index > self.highest => {
                 self.highest = *index;
+                if let (Some(job), Response::Done) = (command.body.job(), response)
+                    && let (Some(before), Some(after)) = (before.jobs.get(&job), after.jobs.get(&job))
+                {
+                    reshape_paths::taken(&command.body, before, after).into_iter().for_each(|path| self.reach(path));
+                }
                 *self.applied.entry(command.body.name()).or_default() += 1;
                 if let Response::Stale { .. } = response {
                     *self.stale.entry(command.body.name()).or_default() += 1;
@@ -76,8 +85,21 @@ impl SimulationStats {
             | ObservedEvent::MasterPanicked { .. }
             | ObservedEvent::CheckpointAborted { .. }
             | ObservedEvent::StreamsDisturbed
+            | ObservedEvent::HoldPassed { .. }
+            | ObservedEvent::Notified { .. }
+            | ObservedEvent::Finalizing { .. }
+            | ObservedEvent::OutdatedStarted { .. }
             | ObservedEvent::WorkersDisturbed { .. } => {}
         }
+    }
+
+    pub(crate) fn reach(&mut self, path: &'static str) {
+        *self.reshapes.entry(path).or_default() += 1;
+    }
+
+    /// Counts the paths of reshapes whose names start with `prefix`.
+    pub fn reached(&self, prefix: &str) -> u64 {
+        self.reshapes.iter().filter(|(path, _)| path.starts_with(prefix)).map(|(_, count)| count).sum()
     }
 
     /// Returns the number of applied commands with this name.
@@ -97,6 +119,8 @@ fn command_name(command: &TaskManagerCommand) -> &'static str {
         TaskManagerCommand::Release { .. } => "Release",
         TaskManagerCommand::Checkpoint(_) => "Checkpoint",
         TaskManagerCommand::ReportJob { .. } => "ReportJob",
+        TaskManagerCommand::Prepare(_) => "Prepare",
+        TaskManagerCommand::Dismiss { .. } => "Dismiss",
     }
 }
 
@@ -114,6 +138,7 @@ impl AddAssign<&SimulationStats> for SimulationStats {
         self.leaderships += other.leaderships;
         add(&mut self.applied, &other.applied);
         add(&mut self.stale, &other.stale);
+        add(&mut self.reshapes, &other.reshapes);
         self.lingered += other.lingered;
         add(&mut self.refused, &other.refused);
         self.reports += other.reports;
@@ -138,6 +163,7 @@ impl fmt::Display for SimulationStats {
         )?;
         writeln!(f, "leaderships: {}; reports of task managers: {}", self.leaderships, self.reports)?;
         writeln!(f, "applied: {}", list(&self.applied))?;
+        writeln!(f, "reshapes: {}", list(&self.reshapes))?;
         writeln!(f, "stale at apply: {}; lingered leaderships: {}", list(&self.stale), self.lingered)?;
         writeln!(f, "refused by task managers: {}", list(&self.refused))?;
         writeln!(f, "tasks: {} started, {} adopted; outputs published: {}", self.tasks, self.adopted, self.published)?;

@@ -75,6 +75,7 @@ fn tag(event: &Event) -> u64 {
         Event::ClientTimer { client, .. } => process(17, *client),
         Event::ClientCancels { client } => process(18, *client),
         Event::Fault => 19 << 32,
+        Event::Strike { node, .. } => process(27, *node),
         Event::Heal(_) => 20 << 32,
         Event::Restart(_) => 21 << 32,
         Event::Resume(_) => 22 << 32,
@@ -111,6 +112,9 @@ fn weight(fact: &ObservedEvent<'_>) -> u64 {
         ObservedEvent::MasterPanicked { .. } => 16,
         ObservedEvent::CheckpointAborted { .. } => 17,
         ObservedEvent::StreamsDisturbed => 18,
+        ObservedEvent::HoldPassed { checkpoint, .. } | ObservedEvent::Notified { checkpoint, .. } => checkpoint.0 << 13,
+        ObservedEvent::Finalizing { .. } => 19,
+        ObservedEvent::OutdatedStarted { .. } => 20,
     }
 }
 
@@ -136,7 +140,7 @@ fn line(fact: &ObservedEvent<'_>) -> Option<String> {
         ObservedEvent::Reported { task_manager, epoch, .. } => {
             format!("task manager {task_manager}: reported to epoch {epoch}")
         }
-        ObservedEvent::TaskStarted { attempt, task_manager } => {
+        ObservedEvent::TaskStarted { attempt, task_manager, .. } => {
             format!("task manager {task_manager}: started {attempt}")
         }
         ObservedEvent::TaskStopped { attempt, task_manager } => {
@@ -154,6 +158,11 @@ fn line(fact: &ObservedEvent<'_>) -> Option<String> {
         }
         ObservedEvent::MasterPanicked { job } => format!("job {job}: its master panicked"),
         ObservedEvent::CheckpointAborted { job, reason } => format!("job {job}: checkpoint aborted: {reason}"),
-        ObservedEvent::WorkersDisturbed { .. } | ObservedEvent::StreamsDisturbed => return None,
+        ObservedEvent::HoldPassed { attempt, checkpoint } => format!("{attempt} reads past the hold at {checkpoint}"),
+        ObservedEvent::OutdatedStarted { task_manager } => format!("task manager {task_manager}: has no hand-overs"),
+        ObservedEvent::Notified { .. }
+        | ObservedEvent::Finalizing { .. }
+        | ObservedEvent::WorkersDisturbed { .. }
+        | ObservedEvent::StreamsDisturbed => return None,
     })
 }

@@ -198,6 +198,7 @@ impl World {
             Event::ClientTimer { client, number } => self.client_timer(client, number),
             Event::ClientCancels { client } => self.client_cancels(client),
             Event::Fault => self.next_fault(),
+            Event::Strike { node, epoch, job, strike } => self.strike(node, epoch, job, strike),
             Event::Heal(fault) => self.heal(fault),
             Event::Restart(process) => self.restart(process),
             Event::Resume(process) => self.resume(process),
@@ -217,6 +218,7 @@ impl World {
             | Event::ActorTick { node, .. }
             | Event::AskStorage { node, .. }
             | Event::MasterPanics { node, .. }
+            | Event::Strike { node, .. }
             | Event::MasterBeginsAgain { node, .. }
             | Event::PortProbed { node, .. }
             | Event::Request { to: node, .. } => Some(Process::Coordinator(*node)),

@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidemill_model::execution::{AttemptReport, ExecutionState, Failure, FailureKind};
+use tidemill_model::execution::{AttemptReport, ExecutionState, Failure, FailureKind, Schedule};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
@@ -247,11 +247,21 @@ impl JobMaster {
         if let CommandBody::RecordSchedule { schedule, .. } = &body
             && mutant::active(Mutant::ActsBeforeCommit)
         {
-            let decided = self.job.schedule.replace(schedule.clone());
-            schedule.task_managers.keys().for_each(|&id| self.deploy_on(id, |_| true, actions));
-            self.job.schedule = decided;
+            self.deploy_undecided(schedule, actions);
+        }
+        if let CommandBody::Reshape { command: ReshapeCommand::HandOver { schedule: Some(schedule), .. }, .. } = &body
+            && mutant::active(Mutant::StartsBeforeHandOver)
+        {
+            self.deploy_undecided(schedule, actions);
         }
         actions.push(JobMasterAction::Propose(body));
+    }
+
+    /// Only mutants call this.
+    fn deploy_undecided(&mut self, schedule: &Schedule, actions: &mut Vec<JobMasterAction>) {
+        let decided = self.job.schedule.replace(schedule.clone());
+        schedule.task_managers.keys().for_each(|&id| self.deploy_on(id, |_| true, actions));
+        self.job.schedule = decided;
     }
 
     fn applied(

@@ -42,6 +42,8 @@ struct CurrentReshape {
     seen: Option<Instant>,
     /// `None` until the plan has arrived.
     successor: Option<Successor>,
+    /// The checkpoint on which the successor is tried, if any.
+    sample: Option<CheckpointId>,
     lacks_slots_since: Option<Instant>,
     held: Option<Instant>,
     /// Completion of the held checkpoint.

@@ -41,7 +41,8 @@ impl JobMaster {
         let is_own = |id| self.job.schedule.iter().any(|schedule| schedule.task_managers.contains_key(id));
         match self.hosts.registered().max_by_key(|id| (is_own(id), self.hosts.is_usable(**id))).copied() {
             Some(host) if self.hosts.hands_over(host) => {
-                self.start_standby(&spec, BTreeSet::from([host]), None, sample, actions)
+                self.reshape.current.sample = sample;
+                self.start_standby(&spec, BTreeSet::from([host]), None, actions);
             }
             Some(host) => self.reshape.current.obstacle = Some(self.needs_upgrade(host)),
             None => {}

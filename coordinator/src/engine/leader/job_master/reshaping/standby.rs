@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidemill_model::execution::Schedule;
-use tidemill_model::id::{CheckpointId, TaskManagerId};
+use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::JobSpec;
+use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{Preparation, PreparationOutcome, PreparationReport, TaskManagerCommand};
 use tidemill_model::time::Instant;
 
@@ -20,8 +21,6 @@ const DRAIN_DELAY_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Standby {
     /// `None` while an executor plans.
     pub(super) schedule: Option<Schedule>,
-    /// The checkpoint that the planning executor tries, if any.
-    sample: Option<CheckpointId>,
     pub(super) hosts: BTreeSet<TaskManagerId>,
     ready: BTreeSet<TaskManagerId>,
     /// The preparation must begin again.
@@ -55,13 +54,9 @@ impl JobMaster {
         let old = self.job.schedule.iter().chain([&schedule]).find_map(|schedule| self.old_host(schedule));
         match old {
             Some(host) => self.reshape.current.obstacle = Some(self.needs_upgrade(host)),
-            None => self.start_standby(
-                &spec,
-                schedule.task_managers.keys().copied().collect(),
-                Some(schedule),
-                None,
-                actions,
-            ),
+            None => {
+                self.start_standby(&spec, schedule.task_managers.keys().copied().collect(), Some(schedule), actions)
+            }
         }
         false
     }
@@ -116,7 +111,6 @@ impl JobMaster {
         spec: &JobSpec,
         hosts: BTreeSet<TaskManagerId>,
         schedule: Option<Schedule>,
-        sample: Option<CheckpointId>,
         actions: &mut Vec<JobMasterAction>,
     ) {
         self.reshape.last_serial += 1;
@@ -129,7 +123,7 @@ impl JobMaster {
             };
             self.send(host, TaskManagerCommand::Prepare(Box::new(preparation)), actions);
         }
-        self.reshape.standby = Some(Standby { schedule, sample, hosts, ready: BTreeSet::new(), is_outdated: false });
+        self.reshape.standby = Some(Standby { schedule, hosts, ready: BTreeSet::new(), is_outdated: false });
     }
 
     pub(in crate::engine::leader::job_master) fn prepared(&mut self, host: TaskManagerId, report: PreparationReport) {
@@ -145,8 +139,9 @@ impl JobMaster {
             }
             PreparationOutcome::Failed(failure) => {
                 standby.is_outdated = true;
+                let sample = self.reshape.current.sample.filter(|_| standby.schedule.is_none());
                 // A newer savepoint has replaced the sample, whose files may be gone.
-                if standby.sample.is_some_and(|id| !self.job.checkpoints.completed.contains_key(&id)) {
+                if sample.is_some_and(|id| !self.job.checkpoints.completed.contains_key(&id)) {
                     return;
                 }
                 if failure.kind.recoverable() {
@@ -173,10 +168,12 @@ impl JobMaster {
     }
 
     pub(in crate::engine::leader::job_master) fn end_preparation(&mut self, actions: &mut Vec<JobMasterAction>) {
-        for host in self.reshape.standby.take().into_iter().flat_map(|standby| standby.hosts) {
+        let standby = self.reshape.standby.take().filter(|_| !mutant::active(Mutant::StandbyForgotten));
+        for host in standby.into_iter().flat_map(|standby| standby.hosts) {
             self.send(host, TaskManagerCommand::Dismiss { job: self.job.spec.id }, actions);
         }
-        self.reshape.must_resume |= self.checkpoints.as_mut().is_some_and(|checkpoints| checkpoints.end_hold());
+        self.reshape.must_resume |= self.checkpoints.as_mut().is_some_and(|checkpoints| checkpoints.end_hold())
+            && !mutant::active(Mutant::HoldNeverResumed);
         self.reshape.current.lacks_slots_since = None;
         self.reshape.current.held = None;
         self.reshape.current.saved = None;

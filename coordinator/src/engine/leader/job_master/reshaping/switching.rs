@@ -7,6 +7,7 @@ use tidemill_model::execution::Schedule;
 use tidemill_model::id::CheckpointId;
 use tidemill_model::job::{JobSpec, JobStatus};
 use tidemill_model::job_graph::JobGraph;
+use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::savepoint::UnclaimedStatePolicy;
 use tidemill_model::time::Instant;
 
@@ -37,20 +38,45 @@ impl JobMaster {
             return;
         };
         current.held = Some(at);
-        if checkpoints.is_confirmed(id) {
+        let is_complete = self.job.checkpoints.latest() == Some(id);
+        if checkpoints.is_confirmed(id) || is_complete && mutant::active(Mutant::HandOverBeforeCommit) {
             let schedule = self.reshape.standby.as_ref().and_then(|standby| standby.schedule.clone());
             self.hand_over(id, schedule, actions);
-        } else if self.job.checkpoints.latest() == Some(id)
-            && now.since(*current.saved.get_or_insert(now)) >= COMMIT_TIMEOUT
-        {
+        } else if is_complete && now.since(*current.saved.get_or_insert(now)) >= COMMIT_TIMEOUT {
             current.obstacle = Some(format!("the sinks did not commit checkpoint {id} within {COMMIT_TIMEOUT:?}"));
         }
     }
 
     fn hand_over(&mut self, checkpoint: CheckpointId, schedule: Option<Schedule>, actions: &mut Vec<JobMasterAction>) {
         let Some(successor) = self.reshape.current.successor.clone().map(Box::new) else { return };
+        if let Some(name) = self.dropped_finished_operator(&successor.spec.graph) {
+            self.reshape.current.obstacle = Some(format!(
+                "the new program lacks the operator {name:?}, of which a subtask has finished and may hold unpublished \
+                 output; stop the job, and start the program from its savepoint"
+            ));
+            return;
+        }
         let number = self.reshape.current.number;
         self.decide_reshape(ReshapeCommand::HandOver { number, checkpoint, successor, schedule }, actions);
+    }
+
+    /// Finds an operator with a finished subtask, whose state the successor would drop. A finished sink commits its last
+    /// output only at a restore or at the job's end.
+    fn dropped_finished_operator(&self, successor: &JobGraph) -> Option<&str> {
+        self.job
+            .reshaping
+            .pending
+            .as_ref()?
+            .request
+            .as_ref()
+            .filter(|it| it.unclaimed == UnclaimedStatePolicy::Leave)?;
+        let graph = &self.job.spec.graph;
+        let finished = graph.execution_vertices().filter(|subtask| !self.attempts.is_live(*subtask));
+        let mut operators =
+            finished.filter_map(|subtask| graph.vertex(subtask.vertex)).flat_map(|vertex| &vertex.operators);
+        let dropped =
+            operators.find(|operator| !successor.vertices.iter().any(|it| it.operators.contains(operator)))?;
+        Some(&dropped.name)
     }
 
     /// Lets the successor of a job that reaches no barrier start from the newest checkpoint. Returns whether the restart must
@@ -67,6 +93,10 @@ impl JobMaster {
             return false;
         }
         let checkpoint = newest.id;
+        // A program that read an earlier savepoint may not read a periodic checkpoint.
+        if self.reshape.current.sample.is_some_and(|sample| sample != checkpoint) {
+            self.reshape.current.successor = None;
+        }
         if self.plan(Some(checkpoint), actions) {
             self.hand_over(checkpoint, None, actions);
         }
