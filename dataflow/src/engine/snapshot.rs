@@ -384,6 +384,17 @@ mod tests {
     }
 
     #[test]
+    fn digests_follow_all_that_earlier_releases_read() {
+        let mut digested = index();
+        digested.states[1].digest = digest::<u64>();
+        let bytes = digested.encode().unwrap();
+        assert_eq!(SnapshotIndex::decode(&bytes).unwrap(), digested);
+        let (earlier, rest) = postcard::take_from_bytes::<SnapshotIndex>(&bytes[1..]).unwrap();
+        assert_eq!((bytes[0], earlier), (VERSION, index()));
+        assert_eq!(postcard::from_bytes::<Vec<Option<StateShape>>>(rest).unwrap(), vec![None; 5]);
+    }
+
+    #[test]
     fn byte_ranges_within_a_state_handle_are_bounds_checked() {
         let location = |offset, length| HandleByteRange { handle: 1, offset, length, checksum: 7 };
         let inline = StateHandle::Inline(vec![1, 2, 3]);

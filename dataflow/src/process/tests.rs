@@ -123,6 +123,7 @@ impl FakeTaskManager {
         agent.say(Command::Start(pb::ExecutorStart {
             secrets: std::collections::BTreeMap::new(),
             spec: Some(spec.into()),
+            plans: false,
             cluster_id: convert::uuid_bytes(id::<ClusterId>(0xC).0),
             task_manager_id: convert::uuid_bytes(id::<TaskManagerId>(100 + index).0),
             memory_bytes: 1 << 20,
@@ -165,7 +166,11 @@ impl FakeTaskManager {
                     return (report, changed.collected);
                 }
                 PbEvent::Progress(_) => {}
-                other @ (PbEvent::Ready(_) | PbEvent::Finalized(_) | PbEvent::Refused(_) | PbEvent::Checkpoint(_)) => {
+                other @ (PbEvent::Ready(_)
+                | PbEvent::Planned(_)
+                | PbEvent::Finalized(_)
+                | PbEvent::Refused(_)
+                | PbEvent::Checkpoint(_)) => {
                     panic!("{other:?}")
                 }
             }
@@ -197,6 +202,7 @@ impl FakeTaskManager {
                 event @ (PbEvent::Attempt(_)
                 | PbEvent::Finalized(_)
                 | PbEvent::Ready(_)
+                | PbEvent::Planned(_)
                 | PbEvent::Refused(_)
                 | PbEvent::Checkpoint(_)) => {
                     return event;
@@ -239,7 +245,11 @@ fn final_record_counts_are_reported_before_the_last_task_ends() {
                 let report = AttemptReport::try_from(changed.report.expect("a report")).expect("whole");
                 ends += i32::from(report.state.is_terminal());
             }
-            other @ (PbEvent::Ready(_) | PbEvent::Finalized(_) | PbEvent::Refused(_) | PbEvent::Checkpoint(_)) => {
+            other @ (PbEvent::Ready(_)
+            | PbEvent::Planned(_)
+            | PbEvent::Finalized(_)
+            | PbEvent::Refused(_)
+            | PbEvent::Checkpoint(_)) => {
                 panic!("{other:?}")
             }
         }

@@ -99,7 +99,7 @@ mod tests {
         let location = HandleByteRange { handle: 0, offset: 0, length: 0, checksum: 0 };
         let id = StateId { operator: "sink".to_owned(), name: name.to_owned() };
         let types = vec![stored_name(std::any::type_name::<T>())];
-        StateIndexEntry { id, types, shape: None, form, content: StateDataLocation::Value(location) }
+        StateIndexEntry { id, types, shape: None, digest: None, form, content: StateDataLocation::Value(location) }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod attributes;
 mod refused;
+mod structure;
 mod types;
 
 use std::fmt::Debug;

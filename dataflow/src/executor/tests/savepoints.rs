@@ -107,7 +107,7 @@ fn numbers(source: GatedSource, path: &Path, parallelism: u32) -> Flow {
 }
 
 /// Returns the sorted numbers in a file, or in a folder's files.
-fn published(path: &Path) -> Vec<u64> {
+pub(super) fn published(path: &Path) -> Vec<u64> {
     let files = match fs::read_dir(path) {
         Ok(entries) => entries.map(|entry| entry.unwrap().path()).collect(),
         Err(_) => vec![path.to_owned()],
@@ -213,7 +213,7 @@ fn staged_output_of_a_suspended_job_survives_rescaling() {
     }
 }
 
-fn failure(events: &Receiver<ExecutorEvent>) -> Failure {
+pub(super) fn failure(events: &Receiver<ExecutorEvent>) -> Failure {
     let failed = |end| match end {
         TerminalState::Failed(failure) => Some(failure),
         TerminalState::Finished { .. } | TerminalState::Canceled => None,

@@ -51,19 +51,19 @@ fn ten() -> TimeToLive {
 }
 
 fn value_table(store: &mut StateStore<u64>, time_to_live: Option<TimeToLive>) -> &mut ValueTable<u64, String> {
-    let shape = (StateKind::Value, vec!["String"]);
+    let shape = (StateKind::Value, vec!["String"], None);
     let index = store.register(descriptor(time_to_live), shape, ValueTable::<u64, String>::new).unwrap();
     store.state(index)
 }
 
 fn list_table(store: &mut StateStore<u64>, time_to_live: Option<TimeToLive>) -> &mut ListTable<u64, u8> {
-    let shape = (StateKind::List, vec!["u8"]);
+    let shape = (StateKind::List, vec!["u8"], None);
     let index = store.register(descriptor(time_to_live), shape, ListTable::<u64, u8>::new).unwrap();
     store.state(index)
 }
 
 fn maps(store: &mut StateStore<u64>, time_to_live: Option<TimeToLive>) -> &mut MapStateEntries<u64, u8, char> {
-    let shape = (StateKind::Map, vec!["u8", "char"]);
+    let shape = (StateKind::Map, vec!["u8", "char"], None);
     let index = store.register(descriptor(time_to_live), shape, MapStateEntries::<u64, u8, char>::new).unwrap();
     store.state(index)
 }
