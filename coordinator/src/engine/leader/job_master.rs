@@ -16,6 +16,7 @@ mod reconciliation;
 mod relocation;
 mod reshaping;
 mod scheduling;
+mod shortage;
 mod shrinking;
 mod slots;
 #[cfg(test)]
@@ -48,7 +49,7 @@ use self::reconciliation::ReconciliationProgress;
 use self::relocation::MoveProgress;
 pub use self::reshaping::ReshapeObservation;
 use self::reshaping::ReshapeProgress;
-use self::shrinking::ShrinkProgress;
+use self::shortage::ShrinkProgress;
 use self::slots::JobSlots;
 use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopyLeases};
 use crate::engine::replicated::{CommandBody, JobState, ReshapeCommand, Response};

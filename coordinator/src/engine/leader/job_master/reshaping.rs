@@ -6,15 +6,16 @@ mod planning;
 mod standby;
 mod switching;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidemill_model::checkpoint::CheckpointAction;
+use tidemill_model::execution::Schedule;
 use tidemill_model::id::{CheckpointId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::{JobStatus, StopMode};
 use tidemill_model::status::ReshapePhase;
 use tidemill_model::time::Instant;
 
-use self::standby::Standby;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::replicated::{CANCELLED, CommandBody, ReshapeCommand, Successor};
 
@@ -32,6 +33,16 @@ pub(super) struct ReshapeProgress {
     /// Whether tasks may wait behind a barrier at which this master will not hand over.
     must_resume: bool,
     current: CurrentReshape,
+}
+
+#[derive(Debug)]
+struct Standby {
+    /// `None` while an executor plans.
+    schedule: Option<Schedule>,
+    hosts: BTreeSet<TaskManagerId>,
+    ready: BTreeSet<TaskManagerId>,
+    /// The preparation must begin again.
+    is_outdated: bool,
 }
 
 /// This master's observations of one reshape. Each time is `None` until the step is reached.

@@ -10,22 +10,13 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{Preparation, PreparationOutcome, PreparationReport, TaskManagerCommand};
 use tidemill_model::time::Instant;
 
+use super::Standby;
 use crate::engine::leader::checkpoint_coordinator::Hold;
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
 use crate::engine::leader::placement::{HeldSlots, SlotKey, double_up, place, slot_keys};
 
 /// Time for which a reshape without slots may hold up a drain.
 const DRAIN_DELAY_MAX: Duration = Duration::from_secs(5);
-
-#[derive(Debug)]
-pub(super) struct Standby {
-    /// `None` while an executor plans.
-    pub(super) schedule: Option<Schedule>,
-    pub(super) hosts: BTreeSet<TaskManagerId>,
-    ready: BTreeSet<TaskManagerId>,
-    /// The preparation must begin again.
-    pub(super) is_outdated: bool,
-}
 
 impl JobMaster {
     /// Returns whether all executors of the successor are ready.
