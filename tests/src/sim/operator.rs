@@ -5,10 +5,13 @@
 
 use tidemill_coordinator::engine::replicated::CommandBody;
 use tidemill_model::id::TaskManagerId;
+use tidemill_model::job::JobStatus;
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::Proposer;
 use super::event::Event;
+use super::fact::ObservedEvent;
+use super::network::Process;
 use super::random::SplitMix64;
 use super::world::World;
 
@@ -50,6 +53,19 @@ impl World {
         self.watch.fault(self.now, &format!("tm-{place}: draining={draining}"));
         self.drain(id, draining);
         self.after(pause, Event::Operator);
+    }
+
+    /// Upgrades the outdated task manager if a job's failure asks for it. After a rollback in an upgrade's trial, the job
+    /// cannot start there, and restarts until then.
+    pub(super) fn upgrade_if_asked(&mut self) {
+        let restarting = self.watch.truth().jobs.values().filter(|job| job.status == JobStatus::Restarting);
+        let mut causes = restarting.filter_map(|job| job.history.last()?.cause.as_ref());
+        if causes.any(|cause| cause.message.ends_with("upgrade it first"))
+            && std::mem::take(&mut self.places[0].is_outdated)
+        {
+            self.note(&ObservedEvent::WorkersDisturbed { job: None });
+            self.crash_for(Process::TaskManager(0), SECOND);
+        }
     }
 
     /// Sends the request to the leader, or drops it if there is none.

@@ -31,6 +31,7 @@ impl World {
             return self.after(SECOND, Event::Look);
         }
         self.sweep_connections();
+        self.upgrade_if_asked();
         match self.unsettled() {
             Ok(()) => self.converged = true,
             Err(violation) if self.now >= self.plan.duration + LIMIT => self.watch.wrong(violation),

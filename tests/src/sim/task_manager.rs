@@ -35,7 +35,7 @@ pub(crate) struct TaskManagerMachine {
     pub(crate) address: String,
     pub(crate) id: TaskManagerId,
     /// Whether an older release runs here, which reports only once per session and has no hand-overs.
-    is_outdated: bool,
+    pub(crate) is_outdated: bool,
     /// `None` while the agent has a session, and before its first.
     pub(crate) leaderless_since: Option<Time>,
     offer: SlotOffer,
