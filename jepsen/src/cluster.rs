@@ -21,6 +21,7 @@ use crate::topo::Net;
 pub use access::AuthenticationMode;
 pub use disks::{Controls, Disks};
 pub use jobs::runs;
+pub use reshapes::{BegunChange, JobChange, VERSION_VARIABLE};
 
 /// Timeout for any readiness condition, sized for the slowest machine.
 const READY_LIMIT: Duration = Duration::from_secs(60);
@@ -32,6 +33,7 @@ mod access;
 mod disks;
 mod health;
 mod jobs;
+mod reshapes;
 pub(crate) mod workers;
 
 #[derive(Debug, Clone)]

@@ -141,6 +141,8 @@ enum Suite {
     Smoke,
     /// Task managers that are paused or cut off; used in continuous integration.
     Workers,
+    /// Rescales, drains and upgrades under kills and partitions.
+    Reshape,
     /// Random faults derived from the seed.
     Random,
 }
@@ -164,6 +166,7 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
             let schedule = match arguments.suite {
                 Suite::Smoke => schedule::smoke(seed),
                 Suite::Workers => schedule::sequence::workers(seed),
+                Suite::Reshape => schedule::reshape(seed),
                 Suite::Random => schedule::random(seed, Duration::from_secs(arguments.time), arguments.secured),
             };
             let schedule = Schedule { secured: arguments.secured, ..schedule };
@@ -172,7 +175,7 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
                 Suite::Smoke if arguments.mutant.is_none() => {
                     mutants::with_negative_control(ran.totals, seed, &arguments.placement)
                 }
-                Suite::Smoke | Suite::Workers | Suite::Random => Ok(ran.totals.exit_code),
+                Suite::Smoke | Suite::Workers | Suite::Reshape | Suite::Random => Ok(ran.totals.exit_code),
             }
         }
         Command::Replay { schedule, mutant, placement } => {

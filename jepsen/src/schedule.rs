@@ -3,16 +3,19 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tidemill_model::status::ReshapePhase;
 
 use crate::host::Host;
 use crate::seed::RandomStream;
 
 mod fault;
 mod random;
+mod reshape;
 pub mod sequence;
 
 pub use fault::Fault;
 pub use random::random;
+pub use reshape::reshape;
 
 /// The hosts that a fault affects, resolved when the fault fires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,14 +50,29 @@ pub struct ScheduledFault {
     /// Strength of the fault, in the unit that the fault names.
     #[serde(default)]
     pub amount: i64,
-    /// Change of the cluster that begins just before the fault and ends after it; `None`: no change.
+    /// Change of the cluster or the job that begins just before the fault and ends after it; `None`: no change.
     #[serde(default)]
     pub during: Option<Fault>,
+    /// The phase of a reshape that the fault waits for; `None`: the fault follows the change's start.
+    #[serde(default)]
+    pub moment: Option<ReshapePhase>,
+    /// The target of a rescale.
+    #[serde(default)]
+    pub parallelism: u32,
 }
 
 impl ScheduledFault {
     pub fn new(at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> Self {
-        Self { at_ms, fault, target, for_ms, amount: 0, during: None }
+        Self { at_ms, fault, target, for_ms, amount: 0, during: None, moment: None, parallelism: 0 }
+    }
+
+    /// Lets the fault interrupt a reshape in one of its phases.
+    fn interrupting(self, change: Fault, moment: ReshapePhase) -> Self {
+        Self { during: Some(change), moment: Some(moment), ..self }
+    }
+
+    fn interrupting_rescale(self, parallelism: u32, moment: ReshapePhase) -> Self {
+        Self { parallelism, ..self.interrupting(Fault::Rescale, moment) }
     }
 
     /// Returns the offset from the start of the phase.
@@ -98,6 +116,9 @@ pub struct MinimumEventCounts {
     pub checkpoints: u32,
     /// Number of starts from a checkpoint.
     pub restores: u32,
+    /// Number of completed reshapes.
+    #[serde(default)]
+    pub reshapes: u32,
 }
 
 /// One part of a run, with its faults, workload and minimum counts.
@@ -250,6 +271,7 @@ mod tests {
             check(&random(seed, Duration::from_secs(60), false));
             check(&random(seed, Duration::from_secs(600), true));
             check(&sequence::workers(seed));
+            check(&reshape(seed));
             check(&kill_once(seed));
             check(&pause_often(seed));
             check(&sequence::kill_executors(seed));

@@ -13,6 +13,7 @@ use tidemill::{
     ValueState,
 };
 use tidemill_jepsen::clock;
+use tidemill_jepsen::cluster::VERSION_VARIABLE;
 use tidemill_jepsen::record::BUCKET;
 use tidemill_jepsen::sequence::source::{EarlyFinishGuard, Sequence};
 use tidemill_jepsen::sequence::{COUNTS, ChecksummedNumber, KeyCount, NUMBERS, key_of};
@@ -121,7 +122,9 @@ fn stream(env: &Environment, rate: u64, folder: PathBuf) -> anyhow::Result<()> {
 
 fn sequence(env: &Environment, source: Sequence, output: &Path) -> anyhow::Result<()> {
     let numbers = env.from_source(source).uid("sequence").share();
-    let lines = numbers.stream().map(ChecksummedNumber::line).uid("lines");
+    // With other operators in a chain, an upgrade hands the state over in a savepoint's form.
+    let version = std::env::var(VERSION_VARIABLE).unwrap_or_default();
+    let lines = numbers.stream().map(ChecksummedNumber::line).uid(&format!("lines{version}"));
     lines.write_as_text(output.join(NUMBERS)).rolling(PART.0, PART.1).uid("numbers");
     let counts = numbers.stream().key_by(|number| key_of(number.id)).process(CountPerKey::default()).uid("counts");
     counts.write_as_text(output.join(COUNTS)).rolling(PART.0, PART.1).uid("counts-sink");

@@ -3,6 +3,7 @@
 pub mod append;
 pub mod checkpoints;
 pub mod fence;
+pub mod hand_overs;
 pub mod lead;
 pub mod linearizable;
 pub mod logs;
@@ -28,7 +29,7 @@ use verdict::{Finding, Verdict};
 pub const WHOLE: &str = "run";
 
 /// Names and descriptions of the checkers, in report order.
-pub const CHECKERS: [(&str, &str); 23] = [
+pub const CHECKERS: [(&str, &str); 24] = [
     ("K1", "registers and jobs are linearizable"),
     ("K2", "answers agree with a replay of the log's order; replicas agree"),
     ("K3", "lists are chains of prefixes"),
@@ -46,6 +47,7 @@ pub const CHECKERS: [(&str, &str); 23] = [
     ("C3", "the newest completed checkpoint is restored"),
     ("C4", "readers go on where their checkpoint was"),
     ("C5", "retained checkpoints are complete on the disk"),
+    ("H1", "a job changes hands at its newest checkpoint"),
     ("W1", "workers that are set up wrongly are found"),
     ("R1", "writes are possible again soon"),
     ("R2", "a job leaves workers that cannot reach each other"),
@@ -112,6 +114,9 @@ fn sequence(run: &Run, phase: &str, say: &mut impl FnMut(&str, &str, Verdict)) {
     } else {
         say("C4", phase, offsets::check(record, &run.events));
         say("C5", phase, retained::complete(record, &run.events));
+    }
+    if let Some(verdict) = hand_overs::check(run, record) {
+        say("H1", phase, verdict);
     }
     say("Z1", phase, retained::nothing_left(record, &run.events));
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidemill_model::event::{Event, EventRecord, LoggedFile};
 use tidemill_model::id::JobId;
+use tidemill_model::status::ReshapeKind;
 
 use super::lead;
 use super::timeline::Timeline;
@@ -85,8 +86,9 @@ pub fn nothing_left(record: &SequencePhaseData, events: &[EventRecord]) -> Verdi
         let why = format!("{} things were left: {first}", record.left.len());
         return Verdict::invalid(why, record.left.clone(), (0, 0));
     }
-    // The savepoint of a suspended job is also retained until it is copied.
-    let most = record.retained_max + usize::from(record.form == ExpectedJobOutcome::Suspended);
+    // The savepoint of a suspended job is also retained until it is copied, and an upgrade's until the next.
+    let is_upgraded = record.reshapes.iter().any(|reshape| reshape.kind == ReshapeKind::Upgrade);
+    let most = record.retained_max + usize::from(is_upgraded || record.form == ExpectedJobOutcome::Suspended);
     if let Some(look) = record.checkpoint_looks.iter().find(|look| look.retained.len() > most) {
         let why = format!("{} checkpoints of job {} were retained, {most} at most", look.retained.len(), look.job);
         return Verdict::invalid(why, Vec::new(), (look.from, look.to));
@@ -104,7 +106,7 @@ fn garbage(record: &SequencePhaseData, events: &[EventRecord], job: JobId) -> Op
     let mut since: BTreeMap<&str, u64> = BTreeMap::new();
     for look in record.checkpoint_looks.iter().filter(|look| look.job == job) {
         let Some(files) = &look.files else { continue };
-        let unneeded: BTreeSet<&str> = unneeded(look, files, &needed).collect();
+        let unneeded: BTreeSet<&str> = unneeded(look, record.retained_max, files, &needed).collect();
         since.retain(|path, _| unneeded.contains(path));
         for path in unneeded {
             // A new leader restarts pending deletions, so the time limit restarts too.
@@ -121,10 +123,12 @@ fn garbage(record: &SequencePhaseData, events: &[EventRecord], job: JobId) -> Op
 
 fn unneeded<'a>(
     look: &CheckpointSample,
+    retained_max: usize,
     files: &'a [LoggedFile],
     needed: &BTreeMap<u64, &[LoggedFile]>,
 ) -> impl Iterator<Item = &'a str> {
-    let oldest = look.retained.iter().map(|id| id.0).min().unwrap_or(0);
+    // An old savepoint must not shield the garbage of later checkpoints.
+    let oldest = look.retained.iter().rev().take(retained_max).map(|id| id.0).min().unwrap_or(0);
     // If a retained checkpoint's file list was not logged, no file can be classified as garbage.
     let known = look.retained.iter().all(|id| needed.contains_key(&id.0));
     let wanted: BTreeSet<String> = look
@@ -135,7 +139,7 @@ fn unneeded<'a>(
         .collect();
     let of_older = move |path: &str| {
         let id = path.split_once('/').and_then(|(id, _)| id.parse::<u64>().ok());
-        id.is_some_and(|id| id < oldest)
+        id.is_some_and(|id| id < oldest && look.retained.iter().all(|retained| retained.0 != id))
     };
     files.iter().map(|file| file.path.as_str()).filter(move |path| known && of_older(path) && !wanted.contains(*path))
 }

@@ -14,6 +14,8 @@ pub struct Timeline<'a> {
     pub completed: BTreeMap<u64, CheckpointCompletion<'a>>,
     /// Attempt numbers, by the log index at which they were scheduled.
     pub scheduled: BTreeMap<u64, u32>,
+    /// The checkpoint of each hand-over, by log index; `None`: not logged.
+    pub hand_overs: BTreeMap<u64, Option<u64>>,
     /// Time of the first deployment, by attempt number.
     pub deployed: BTreeMap<u32, u64>,
     /// Time and epoch of each trigger, by checkpoint id.
@@ -64,6 +66,9 @@ impl<'a> Timeline<'a> {
                     let completion = self.completed.entry(*index).or_insert(CheckpointCompletion { id, at, sha });
                     completion.at = completion.at.min(at);
                     self.manifests.entry(id).or_default().extend(sha);
+                }
+                if kind == "HandOver" {
+                    self.hand_overs.insert(*index, decided.ckpt);
                 }
                 if let Some(attempt) = decided.attempt {
                     self.scheduled.insert(*index, attempt.0);

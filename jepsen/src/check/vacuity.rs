@@ -37,12 +37,19 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
         checkpoints += timeline.completed.len();
         restores += timeline.restores();
     }
-    let MinimumEventCounts { leader_changes, checkpoints: checkpoints_min, restores: restores_min } = phase.minimum;
+    let MinimumEventCounts {
+        leader_changes,
+        checkpoints: checkpoints_min,
+        restores: restores_min,
+        reshapes: reshapes_min,
+    } = phase.minimum;
+    let reshapes = run.sequence(&phase.name).map_or(0, |sequence| sequence.completed_reshapes());
     let counted = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     for (count, least, what) in [
         (changes, leader_changes, "leader changes"),
         (counted(checkpoints), checkpoints_min, "completed checkpoints"),
         (counted(restores), restores_min, "restores"),
+        (counted(reshapes), reshapes_min, "completed reshapes"),
     ] {
         if count < least {
             return Verdict::unknown(format!("{count} {what}, at least {least} were expected"));
@@ -56,7 +63,7 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
     }
     let of_jobs = match phase.work {
         PhaseJobKind::Stream => String::new(),
-        PhaseJobKind::Sequence(_) => format!("{checkpoints} checkpoints, {restores} restores, "),
+        PhaseJobKind::Sequence(_) => format!("{checkpoints} checkpoints, {restores} restores, {reshapes} reshapes, "),
     };
     Verdict::valid(format!("{fired} faults fired, {changes} leader changes, {of_jobs}{answered} answers"))
 }

@@ -29,12 +29,16 @@ pub fn check(run: &Run, phase: &str) -> Verdict {
     if found.is_empty() { Verdict::unknown("no worker was set up wrongly") } else { Verdict::valid(found.join("; ")) }
 }
 
-/// Checks a missing mount. The phase's jobs run on every task manager, so no checkpoint may complete.
+/// Checks a missing mount. A checkpoint may complete only while the job has doubled up on the other task managers.
 fn another_folder(run: &Run, fault: &FaultRecord, evidence: &[String], host: Host) -> Result<String, String> {
     let jobs = run.sequence(&fault.phase).into_iter().flat_map(|sequence| &sequence.jobs);
     for job in jobs {
         let timeline = Timeline::of(&run.events, job.job);
-        let meanwhile = |at: u64| (fault.from..=fault.to).contains(&at);
+        let runs_there = |number: u32| {
+            run.events.iter().filter(|record| record.process.name == host.to_string()).any(|record| matches!(record.event, Event::TaskStart { attempt, .. } if (attempt.job, attempt.attempt.0) == (job.job, number)))
+        };
+        let meanwhile =
+            |at: u64| (fault.from..=fault.to).contains(&at) && timeline.attempt_at(at).is_none_or(runs_there);
         if let Some(counted) = timeline.completed.values().find(|completion| meanwhile(completion.at)) {
             return Err(format!(
                 "checkpoint {} was completed while {host} had another folder than the others",

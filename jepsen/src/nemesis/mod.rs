@@ -12,6 +12,7 @@ mod packets;
 mod partition;
 mod pause;
 mod power;
+mod reshape;
 mod rotate;
 mod same_name;
 mod store_power;
@@ -19,12 +20,13 @@ mod without_mount;
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 
 use self::injector::Nemesis;
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::host::{Host, Role};
+use crate::process::procfs;
 use crate::record::{FaultEvidence, FaultRecord};
 use crate::schedule::{Fault, ScheduledFault, Target};
 use crate::seed::RandomStream;
@@ -33,7 +35,8 @@ use crate::topo::shape::LinkImpairment;
 /// Limit on the time from the start of a change to the fault that interrupts it.
 const HEAD_START_MS: u64 = 250;
 
-fn nemesis(fault: Fault, amount: i64) -> Box<dyn Nemesis> {
+fn nemesis(entry: &ScheduledFault) -> Box<dyn Nemesis> {
+    let ScheduledFault { fault, amount, .. } = *entry;
     let size = amount.unsigned_abs();
     match fault {
         Fault::Kill => Box::new(kill::KillNemesis),
@@ -63,6 +66,7 @@ fn nemesis(fault: Fault, amount: i64) -> Box<dyn Nemesis> {
         Fault::ClockJump => Box::new(clock_jump::ClockJumpNemesis { milliseconds: amount }),
         Fault::ReplaceMember | Fault::AddAndRemove => Box::new(members::MembershipNemesis::new(fault)),
         Fault::RotateCa => Box::new(rotate::CaRotationNemesis::default()),
+        Fault::Rescale | Fault::Drain | Fault::Upgrade => Box::new(reshape::ReshapeNemesis::new(entry)),
     }
 }
 
@@ -82,14 +86,30 @@ pub fn fire(
     let during = entry.during.map(|change| format!(", during {}", change.name())).unwrap_or_default();
     println!("  {} {}{amount}: {} ms{during}", entry.fault.name(), names.join(" "), entry.for_ms);
     let Some(fault) = entry.during else { return Ok(vec![inject(cluster, phase, entry, targets)?]) };
-    let member = chance.pick(&cluster.hosts(Role::Coordinator)).copied().into_iter().collect();
+    // A job that does not run has no host, and its reshape then shows why.
+    let hosts =
+        if fault.is_reshape() { cluster.workers().unwrap_or_default() } else { cluster.hosts(Role::Coordinator) };
+    let has_host = !matches!(fault, Fault::Rescale | Fault::Upgrade);
+    let changed = chance.pick(&hosts).copied().filter(|_| has_host).into_iter().collect();
     let mut inner = None;
-    let change = around(cluster, phase, &ScheduledFault { fault, ..*entry }, member, |cluster| {
-        clock::pause(Duration::from_millis(chance.below(HEAD_START_MS)));
+    let change = around(cluster, phase, &ScheduledFault { fault, ..*entry }, changed, |cluster| {
+        if entry.moment.is_none() {
+            clock::pause(Duration::from_millis(chance.below(HEAD_START_MS)));
+        }
+        let targets = follow_executors(cluster, entry.fault, targets);
         inner = Some(inject(cluster, phase, entry, targets)?);
         Ok(())
     })?;
     Ok([change].into_iter().chain(inner).collect())
+}
+
+/// Redirects a fault of executors if a reshape has just taken them off its targets.
+fn follow_executors(cluster: &Cluster, fault: Fault, targets: Vec<Host>) -> Vec<Host> {
+    let has_executor = |host: &Host| cluster.process(*host).is_some_and(|it| !procfs::children(it.id).is_empty());
+    if !matches!(fault, Fault::KillExecutor | Fault::PauseExecutor) || targets.iter().all(has_executor) {
+        return targets;
+    }
+    cluster.hosts(Role::TaskManager).into_iter().find(has_executor).map_or(targets, |host| vec![host])
 }
 
 /// Injects a fault, waits for its duration, undoes it, and returns its record.
@@ -113,7 +133,7 @@ fn around(
     targets: Vec<Host>,
     meanwhile: impl FnOnce(&mut Cluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<FaultRecord> {
-    let mut nemesis = nemesis(entry.fault, entry.amount);
+    let mut nemesis = nemesis(entry);
     if let Some(missing) = nemesis.missing(cluster) {
         return Ok(not_fired(phase, entry, FaultEvidence::Skipped(missing)));
     }
@@ -173,8 +193,9 @@ fn task_manager(cluster: &Cluster, chance: &mut RandomStream) -> anyhow::Result<
 }
 
 fn workers(cluster: &mut Cluster, count: usize, chance: &mut RandomStream) -> anyhow::Result<Vec<Host>> {
-    let mut workers = chance.shuffled(&cluster.workers()?);
-    ensure!(workers.len() >= count, "find {count} task managers of the job: it has {}", workers.len());
+    // A job that has doubled up spreads out after a while.
+    let enough = |cluster: &mut Cluster| Ok(Some(cluster.workers()?).filter(|workers| workers.len() >= count));
+    let mut workers = chance.shuffled(&cluster.until(&format!("the job has {count} task managers"), enough)?);
     workers.truncate(count);
     Ok(workers)
 }

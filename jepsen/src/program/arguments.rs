@@ -51,6 +51,9 @@ pub struct Arguments {
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',', ignore_case = true, hide_default_value = true,
           default_values_t = ChaosFaultKind::value_variants().to_vec())]
     pub(super) faults: Vec<ChaosFaultKind>,
+    /// Faults to leave out.
+    #[arg(long, value_name = "FAULT,...", value_delimiter = ',', ignore_case = true, hide_possible_values = true)]
+    pub(super) without: Vec<ChaosFaultKind>,
     /// The seed of the faults [default: random].
     #[arg(long)]
     pub(super) seed: Option<u64>,
@@ -82,6 +85,10 @@ impl Arguments {
         let interval = configuration.get(&EXECUTION_CHECKPOINTING_INTERVAL).filter(|interval| !interval.is_zero());
         interval.context("cannot pace faults without checkpoints; leave execution.checkpointing.interval out")?;
         self.program()?;
+        ensure!(
+            self.faults.iter().any(|fault| !self.without.contains(fault)),
+            "cannot test the program: --without leaves no fault; name fewer"
+        );
         ensure!(
             self.check.is_some() || self.arguments.iter().any(|argument| argument.contains(OUTPUT)),
             "cannot find the job's output: no argument has {OUTPUT}; put it where the program expects its output \
@@ -125,6 +132,7 @@ impl Arguments {
         if self.faults != ChaosFaultKind::value_variants() {
             option("--faults", self.faults.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
         }
+        self.without.iter().for_each(|fault| option("--without", fault.to_string()));
         self.settings.iter().for_each(|setting| option("-D", setting.clone()));
         self.before.iter().for_each(|command| option("--before", command.clone()));
         self.check.iter().for_each(|command| option("--check", command.clone()));

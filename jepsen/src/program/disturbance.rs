@@ -29,6 +29,12 @@ pub(super) enum ChaosFaultKind {
     CutLink,
     /// Stop with a savepoint, and resume with another parallelism.
     Rescale,
+    /// Rescale the running job, and kill the leader or a task manager meanwhile.
+    LiveRescale,
+    /// Drain a task manager, and kill the leader meanwhile.
+    Drain,
+    /// Upgrade the running job to the same program, and kill the leader or a task manager meanwhile.
+    Upgrade,
 }
 
 impl ChaosFaultKind {
@@ -37,7 +43,11 @@ impl ChaosFaultKind {
         !matches!(self, Self::KillLeader | Self::PauseLeader | Self::PauseExecutor)
     }
 
-    /// Returns the harness's fault, or `None` for a rescale.
+    pub(super) fn needs_checkpoints(self) -> bool {
+        self.entry().is_none()
+    }
+
+    /// Returns the harness's fault, or `None` for a change of the job.
     pub(super) fn entry(self) -> Option<ScheduledFault> {
         let (fault, target, for_ms) = match self {
             Self::KillLeader => (Fault::Kill, Target::Leader, TAKEOVER_MS),
@@ -47,7 +57,7 @@ impl ChaosFaultKind {
             Self::KillExecutor => (Fault::KillExecutor, Target::AllWorkers, 0),
             Self::PauseExecutor => (Fault::PauseExecutor, Target::Worker, 2_000),
             Self::CutLink => (Fault::CutCoordinators, Target::Worker, REPLACEMENT_MS),
-            Self::Rescale => return None,
+            Self::Rescale | Self::LiveRescale | Self::Drain | Self::Upgrade => return None,
         };
         Some(ScheduledFault::new(0, fault, target, for_ms))
     }

@@ -12,7 +12,7 @@ mod output;
 mod report;
 mod runner;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 
 use anyhow::Context;
@@ -167,9 +167,10 @@ fn judge(
         return Ok(FaultToleranceVerdict::Inconclusive(why));
     }
     let mut faults: VecDeque<ChaosFaultKind> = RandomStream::new(seed, "faults").shuffled(&arguments.faults).into();
-    if runs[0].checkpoints.is_none() && faults.contains(&ChaosFaultKind::Rescale) {
-        println!("a batch job has no savepoints, so rescale is left out");
-        faults.retain(|fault| *fault != ChaosFaultKind::Rescale);
+    faults.retain(|fault| !arguments.without.contains(fault));
+    if runs[0].checkpoints.is_none() && faults.iter().any(|fault| fault.needs_checkpoints()) {
+        println!("a batch job has no checkpoints, so rescales, drains and upgrades are left out");
+        faults.retain(|fault| !fault.needs_checkpoints());
     }
     // Each disturbed run's index, with that of the undisturbed run whose lines it must have.
     let (mut pairs, mut reference, mut time, mut misses) = (Vec::new(), 0, arguments.time, 0);
@@ -200,13 +201,14 @@ fn judge(
         return Ok(judgement);
     }
     let fired: usize = runs.iter().map(|run| run.fired.len()).sum();
+    let left_out: String = runs.iter().flat_map(|run| &run.left_out).map(|why| format!("\n{why}")).collect();
     let more = if runs[0].is_finite() { "more input" } else { "a longer --time" };
     let remedy = format!("give it {more}, or a shorter execution.checkpointing.interval");
     Ok(match (fired, faults.len()) {
-        (0, 0) => FaultToleranceVerdict::Inconclusive("no fault applies to this job".to_owned()),
+        (0, 0) => FaultToleranceVerdict::Inconclusive(format!("no fault applies to this job{left_out}")),
         (0, _) => FaultToleranceVerdict::Inconclusive(format!("the job ended before any fault fired; {remedy}")),
         (_, 0) => FaultToleranceVerdict::Survived(format!(
-            "after {fired} faults, the output equals the undisturbed run's {} lines{}",
+            "after {fired} faults, the output equals the undisturbed run's {} lines{}{left_out}",
             runs[reference].lines.total(),
             if runs[0].is_finite() { "" } else { "; the job's end was not reached within --time" }
         )),
@@ -250,7 +252,7 @@ fn compare(
     let Some(&(_, reference)) = pairs.last().filter(|_| !pairs.iter().all(is_equal)) else { return Ok(None) };
     let all = StagesByOutputLine::union(runs.iter().map(|run| &run.lines));
     runs.push(runner.undisturbed_again(&runs[reference], &all, None)?);
-    let (first, second) = (&runs[reference], &runs[runs.len() - 1]);
+    let second = &runs[runs.len() - 1];
     if let RunExitStatus::Broke(why) = &second.end {
         return Ok(Some(FaultToleranceVerdict::Inconclusive(format!("in a second run without any fault, {why}"))));
     }
@@ -264,8 +266,9 @@ fn compare(
     let Some((index, differences)) = pairs.iter().map(differences).find(|(_, it)| !it.is_empty()) else {
         return Ok(None);
     };
-    let mut earlier = runs[index].fired.iter().take(differences.first_stage());
-    if let Some(parallelism) = earlier.find_map(|fired| fired.parallelism) {
+    let earlier = runs[index].fired.iter().take(differences.first_stage());
+    for parallelism in earlier.filter_map(|fired| fired.parallelism).collect::<BTreeSet<_>>() {
+        let first = &runs[reference];
         let other = runner.undisturbed_again(first, &first.lines, Some(parallelism))?;
         let unstable = first.differences(&other);
         runs.push(other);

@@ -36,6 +36,8 @@ pub(super) struct Outcome {
     /// Seconds since the run began and number of lines, at each reading.
     pub(super) growth: Vec<(f64, usize)>,
     pub(super) fired: Vec<FiredFault>,
+    /// A sentence for each fault that does not apply to the program.
+    pub(super) left_out: Vec<String>,
     /// Number of completed checkpoints; `None` for a batch job.
     pub(super) checkpoints: Option<u64>,
     /// Number of the first run's lines that `--check` printed before this run. One may be a header.

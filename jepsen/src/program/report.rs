@@ -35,8 +35,8 @@ pub(super) fn text(judgement: &FaultToleranceVerdict, runs: &[Outcome]) -> Strin
         }
         FaultToleranceVerdict::ByParallelism(differences) => format!(
             "INCONCLUSIVE: undisturbed runs differ by their parallelism, so a rescale cannot be judged\n{}likely cause: \
-             the output depends on the order in which subtasks' records meet, or on state outside of checkpoints. Leave \
-             rescale out of --faults.",
+             the output depends on the order in which subtasks' records meet, or on state outside of checkpoints. Add \
+             --without rescale,live-rescale.",
             lists(differences, |_| String::new())
         ),
         FaultToleranceVerdict::Unstable(differences) => format!(

@@ -1,5 +1,6 @@
 //! Runs the user's program once: submits it, follows its job, and reads the output.
 
+mod changes;
 mod faults;
 
 use std::path::{Path, PathBuf};
@@ -138,6 +139,7 @@ impl<'a> Runner<'a> {
             lines,
             growth: Vec::new(),
             fired: Vec::new(),
+            left_out: Vec::new(),
             checkpoints,
             inherited,
         };

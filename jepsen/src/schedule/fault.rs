@@ -62,6 +62,12 @@ pub enum Fault {
     AddAndRemove,
     /// A secured cluster replaces its CA.
     RotateCa,
+    /// The running job changes to the entry's `parallelism`.
+    Rescale,
+    /// One of the job's task managers drains until the job has left it.
+    Drain,
+    /// The running job is upgraded to a version with other operators.
+    Upgrade,
 }
 
 impl Fault {
@@ -87,7 +93,9 @@ impl Fault {
             | Self::CutOneWay => "partition",
             Self::Delay | Self::Loss | Self::SlowLink => "packet",
             Self::ClockJump => "clock",
-            Self::ReplaceMember | Self::AddAndRemove | Self::RotateCa => "change",
+            Self::ReplaceMember | Self::AddAndRemove | Self::RotateCa | Self::Rescale | Self::Drain | Self::Upgrade => {
+                "change"
+            }
         }
     }
 
@@ -121,7 +129,14 @@ impl Fault {
             Self::ReplaceMember => "replace-member",
             Self::AddAndRemove => "add-and-remove",
             Self::RotateCa => "rotate-ca",
+            Self::Rescale => "rescale",
+            Self::Drain => "drain",
+            Self::Upgrade => "upgrade",
         }
+    }
+
+    pub fn is_reshape(self) -> bool {
+        matches!(self, Self::Rescale | Self::Drain | Self::Upgrade)
     }
 
     /// Returns whether the fault separates its targets from all other servers, in at least one direction.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::reshape::MOMENTS;
 use super::{
     ExpectedJobOutcome, Fault, JITTER_MS, MinimumEventCounts, Schedule, ScheduledFault, Target, phase, sequence,
 };
@@ -67,10 +68,11 @@ pub fn random(seed: u64, time: Duration, secured: bool) -> Schedule {
     let count = (total_ms - stream_ms).div_ceil(SEQUENCE_MS);
     for number in 1..=count {
         let time_ms = (total_ms - stream_ms) / count;
-        let minimum = MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores: 1 };
+        let minimum = MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores: 1, reshapes: 1 };
         // Without a restore, the checkers of restores would prove nothing.
         let mut faults = vec![ScheduledFault::new(0, Fault::KillExecutor, Target::Worker, 0)];
         faults.extend(dealer.deal(&cards, time_ms));
+        dealer.add_reshapes(&mut faults);
         phases.push(sequence::phase(
             &format!("sequence-{number}"),
             time_ms,
@@ -123,6 +125,27 @@ impl FaultShuffler {
             let (amount, during) = (self.amount(fault), self.change());
             entries.push(ScheduledFault { amount, during, ..ScheduledFault::new(at_ms, fault, target, for_ms) });
             at_ms += for_ms + self.chance.pause_ms();
+        }
+    }
+
+    /// Lets a sequence job's first fault interrupt a rescale, and half of the faults without a change any reshape.
+    fn add_reshapes(&mut self, entries: &mut [ScheduledFault]) {
+        // With fewer than three subtasks, the job could lack a second task manager to be cut off from.
+        let mut parallelism = 3;
+        for (index, entry) in entries.iter_mut().enumerate().filter(|(_, entry)| entry.during.is_none()) {
+            // These faults leave evidence only if the job stays on their targets.
+            let must_stay = entry.fault.is_between_workers() || entry.fault == Fault::PauseExecutor;
+            entry.during = match if index == 0 { 0 } else { self.chance.below(6) } {
+                0 if !must_stay => Some(Fault::Rescale),
+                1 if !must_stay => Some(Fault::Drain),
+                0..=2 => Some(Fault::Upgrade),
+                _ => continue,
+            };
+            entry.moment = self.chance.pick(&MOMENTS).copied();
+            if entry.during == Some(Fault::Rescale) {
+                parallelism = if parallelism == 3 { 4 } else { 3 };
+                entry.parallelism = parallelism;
+            }
         }
     }
 

@@ -1,27 +1,29 @@
 //! Phases in which sequence jobs lose executors, task managers and leaders.
 
+use tidemill_model::status::ReshapePhase;
+
 use super::{
     ExpectedJobOutcome, Fault, MinimumEventCounts, Phase, PhaseJobKind, Schedule, ScheduledFault, Target, fault,
 };
 use crate::seed::RandomStream;
 
-/// Builds the exactly-once phases of the smoke suite. They cover process kills, suspension with rescaling,
+/// Builds the exactly-once phases of the smoke suite. They cover process kills, a rescale, suspension,
 /// cancellation, store power loss, two misconfigurations and a damaged checkpoint.
 pub fn phases(chance: &mut RandomStream) -> Vec<Phase> {
     let finished = vec![
         fault(chance, 500, Fault::Kill, Target::TaskManager, 1_000),
-        fault(chance, 5_500, Fault::KillExecutor, Target::TaskManager, 100),
-        fault(chance, 9_000, Fault::Kill, Target::Leader, 1_500),
+        fault(chance, 5_500, Fault::KillExecutor, Target::Worker, 100),
+        fault(chance, 9_000, Fault::Kill, Target::Leader, 1_500).interrupting_rescale(4, ReshapePhase::Switching),
         fault(chance, 13_500, Fault::Kill, Target::LeaderAndTaskManager, 1_500),
     ];
-    let minimum = MinimumEventCounts { leader_changes: 2, checkpoints: 6, restores: 2 };
+    let minimum = MinimumEventCounts { leader_changes: 2, checkpoints: 6, restores: 3, reshapes: 1 };
     let suspended = vec![fault(chance, 200, Fault::KillExecutor, Target::TaskManager, 100)];
     let canceled = vec![fault(chance, 200, Fault::KillExecutor, Target::TaskManager, 100)];
     let powerless = vec![fault(chance, 200, Fault::StorePowerLoss, Target::AllTaskManagers, 500)];
     let unmounted = vec![fault(chance, 200, Fault::WithoutMount, Target::TaskManager, 3_000)];
     let same_name = vec![fault(chance, 200, Fault::SameName, Target::TaskManager, 3_000)];
     let damaged = vec![fault(chance, 200, Fault::DamageCheckpoint, Target::AllTaskManagers, 1_000)];
-    let few = MinimumEventCounts { leader_changes: 0, checkpoints: 2, restores: 1 };
+    let few = MinimumEventCounts { leader_changes: 0, checkpoints: 2, restores: 1, reshapes: 0 };
     vec![
         phase("exactly-once", 16_500, finished, minimum, ExpectedJobOutcome::Finished),
         phase("stop-and-rescale", 2_000, suspended, few, ExpectedJobOutcome::Suspended),
@@ -42,7 +44,7 @@ pub fn workers(seed: u64) -> Schedule {
         fault(chance, 6_000, Fault::Freeze, Target::Worker, 5_000),
         fault(chance, 12_000, Fault::CutCoordinators, Target::Worker, 5_000),
     ];
-    let minimum = |restores| MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores };
+    let minimum = |restores| MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores, reshapes: 0 };
     let phases = vec![
         phase("cut-pair", 13_000, cut, minimum(1), ExpectedJobOutcome::Finished),
         phase("zombies", 18_000, zombies, minimum(3), ExpectedJobOutcome::Finished),
@@ -76,7 +78,7 @@ pub fn lose_power_of_store(seed: u64) -> Schedule {
 }
 
 fn alone(seed: u64, time_ms: u64, faults: Vec<ScheduledFault>, leader_changes: u32) -> Schedule {
-    let minimum = MinimumEventCounts { leader_changes, checkpoints: 2, restores: 1 };
+    let minimum = MinimumEventCounts { leader_changes, checkpoints: 2, restores: 1, reshapes: 0 };
     let phases = vec![phase("exactly-once", time_ms, faults, minimum, ExpectedJobOutcome::Finished)];
     Schedule::new("directed", seed, phases)
 }

@@ -8,6 +8,7 @@ use anyhow::Context;
 use tidemill::job_client::JobDetails;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
+use tidemill_model::status::ReshapePhase;
 
 use super::record::{JobOutcome, SequencePhaseData, names, read_files};
 use super::watch::{SamplerTasks, SequenceSamples};
@@ -45,6 +46,8 @@ pub struct SequenceDriver {
     /// Output folder in the shared store.
     output: PathBuf,
     checkpoints: PathBuf,
+    /// Number of completed reshapes that the job must not finish without.
+    reshapes_min: usize,
 }
 
 impl SequenceDriver {
@@ -63,6 +66,7 @@ impl SequenceDriver {
             splits: SPLITS,
             retained_max: RETAINED_MAX,
             jobs: Vec::new(),
+            reshapes: Vec::new(),
             output_looks: Vec::new(),
             checkpoint_looks: Vec::new(),
             left: Vec::new(),
@@ -71,7 +75,14 @@ impl SequenceDriver {
             counts: Default::default(),
         };
         let watch = SamplerTasks::start(cluster, &output);
-        Ok(Self { record, watch, folder, output, checkpoints: cluster.checkpoints() })
+        Ok(Self {
+            record,
+            watch,
+            folder,
+            output,
+            checkpoints: cluster.checkpoints(),
+            reshapes_min: phase.minimum.reshapes as usize,
+        })
     }
 
     /// Submits the first job and waits until it has some checkpoints.
@@ -92,6 +103,7 @@ impl SequenceDriver {
         if let Some(job) = self.record.jobs.last().map(|job| job.job) {
             match self.record.form {
                 ExpectedJobOutcome::Finished => {
+                    self.until_reshaped(cluster, job)?;
                     self.until_checkpoint(cluster, job)?;
                     self.finish(cluster, job)?;
                 }
@@ -193,6 +205,14 @@ impl SequenceDriver {
         })
     }
 
+    /// Waits for the reshapes that the leader begins by itself.
+    fn until_reshaped(&mut self, cluster: &Cluster, job: JobId) -> anyhow::Result<()> {
+        let wanted = self.reshapes_min;
+        self.wait(cluster, job, "its reshapes complete", |details| {
+            details.reshapes.iter().filter(|reshape| reshape.phase == ReshapePhase::Completed).count() >= wanted
+        })
+    }
+
     /// Waits for a job and its program to end, and records both outcomes.
     fn ended(&mut self, cluster: &mut Cluster, job: JobId) -> anyhow::Result<()> {
         self.wait(cluster, job, "it ends", |details| details.status.is_terminal())?;
@@ -222,6 +242,9 @@ impl SequenceDriver {
             let details = cluster.clients.run(async move { client.get_job(job).await })?;
             // Retries while the leader is unavailable.
             if let Ok(details) = &details {
+                if !details.reshapes.is_empty() {
+                    self.record.reshapes.clone_from(&details.reshapes);
+                }
                 if details.status.is_terminal() {
                     self.take_note_of(details);
                     return Ok(());

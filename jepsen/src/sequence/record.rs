@@ -9,6 +9,7 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use tidemill_model::event::LoggedFile;
 use tidemill_model::id::{CheckpointId, JobId};
+use tidemill_model::status::{Reshape, ReshapePhase};
 
 use super::note::{self, ReaderLogLine};
 use super::{COUNTS, NOTES, NUMBERS};
@@ -29,6 +30,9 @@ pub struct SequencePhaseData {
     pub retained_max: usize,
     /// Jobs in submission order.
     pub jobs: Vec<JobOutcome>,
+    /// The jobs' reshapes, as last seen.
+    #[serde(default)]
+    pub reshapes: Vec<Reshape>,
     /// Output samples in time order, including changes up to the end of the phase.
     pub output_looks: Vec<OutputSample>,
     /// Checkpoint samples in time order.
@@ -91,6 +95,10 @@ impl SequencePhaseData {
     /// Returns the phase's subfolder of a run's folder.
     pub fn folder(run: &Path, phase: &str) -> PathBuf {
         run.join("sequence").join(phase)
+    }
+
+    pub fn completed_reshapes(&self) -> usize {
+        self.reshapes.iter().filter(|reshape| reshape.phase == ReshapePhase::Completed).count()
     }
 
     /// Loads the committed output and the notes from the run's folder.

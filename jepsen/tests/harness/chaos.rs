@@ -29,7 +29,7 @@ fn assert_says(printed: &str, parts: &[&str]) {
 
 #[test]
 fn correct_job_survives_every_fault() -> anyhow::Result<()> {
-    assert_says(&chaos(&[], "--time 12s -- planted none {output}", 0)?, &["PASSED: after 8 faults"]);
+    assert_says(&chaos(&[], "--time 12s -- planted none {output}", 0)?, &["PASSED: after 11 faults"]);
     Ok(())
 }
 
@@ -53,6 +53,14 @@ fn check_command_exposes_a_non_idempotent_sink() -> anyhow::Result<()> {
 fn source_that_does_not_checkpoint_its_position_is_caught() -> anyhow::Result<()> {
     let printed = chaos(&[], &format!("--faults rescale {FINITE} source {{output}}"), 1)?;
     assert_says(&printed, &["after fault 1 (rescale from 3 to", "likely cause: a source does not store its position"]);
+    Ok(())
+}
+
+#[test]
+fn closure_state_that_an_upgrade_loses_is_caught() -> anyhow::Result<()> {
+    let printed = chaos(&[], &format!("--faults upgrade,drain --without drain {FINITE} closure {{output}}"), 1)?;
+    assert_says(&printed, &["after fault 1 (upgrade to the same program)", "--without drain"]);
+    assert!(!printed.contains("fault 2"), "{printed}");
     Ok(())
 }
 

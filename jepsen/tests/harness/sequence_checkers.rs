@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use tidemill_jepsen::host::Host;
 use tidemill_jepsen::record::{FaultEvidence, Run};
 use tidemill_jepsen::schedule::{ExpectedJobOutcome, Fault};
 use tidemill_jepsen::sequence::note::ReaderEventKind;
@@ -10,6 +11,8 @@ use tidemill_jepsen::sequence::record::{FileSample, OutputSample};
 use tidemill_jepsen::sequence::{ChecksummedNumber, KeyCount, key_of};
 use tidemill_model::event::{EventRecord, LoggedFile};
 use tidemill_model::id::CheckpointId;
+use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
+use tidemill_model::time::Timestamp;
 
 use crate::sequence_run::{JOB, PHASE, RECORDS, applied, good, look, note, of_attempt};
 use crate::support::{SECOND, event, verdict};
@@ -268,6 +271,10 @@ fn missing_mount_must_be_blamed_on_its_host_and_stop_checkpoints() {
     assert_eq!(verdict(&run, "W1", PHASE), "valid");
     run.faults[0].to = 8 * SECOND;
     assert_eq!(verdict(&run, "W1", PHASE), "invalid", "a checkpoint is completed meanwhile");
+    let mut elsewhere = good();
+    elsewhere.faults.clone_from(&run.faults);
+    rewrite(&mut elsewhere, r#""attempt":1"#, r#""t1""#, r#""t2""#);
+    assert_eq!(verdict(&elsewhere, "W1", PHASE), "valid", "the job has doubled up on another task manager");
     run.faults[0].to = 6 * SECOND;
     run.faults[0].proof = told("t2 sees a different folder at file:///run/checkpoints");
     assert_eq!(verdict(&run, "W1", PHASE), "invalid", "another one is named");
@@ -296,6 +303,56 @@ fn newer_worker_wins_a_duplicate_name() {
 fn every_injected_anomaly_is_detected() {
     for (name, checker, expected, spoil) in EXACTLY_ONCE.into_iter().chain(CHECKPOINTS).chain(LEFTOVERS) {
         let mut run = good();
+        spoil(&mut run);
+        assert_eq!(verdict(&run, checker, PHASE), expected, "{name}");
+    }
+}
+
+/// Builds the valid run with an upgrade in place of its first restart.
+fn upgraded() -> Run {
+    let mut run = good();
+    rewrite(&mut run, r#""index":14"#, r#""RecordSchedule""#, r#""HandOver","ckpt":2"#);
+    run.phases[0].minimum.reshapes = 1;
+    run.sequences[0].reshapes.push(Reshape {
+        number: 1,
+        request: None,
+        kind: ReshapeKind::Upgrade,
+        description: String::new(),
+        phase: ReshapePhase::Completed,
+        began: Timestamp::default(),
+        ended: None,
+        pause: None,
+        reason: None,
+    });
+    run.sequences[0].checkpoint_looks = vec![look(9 * SECOND, &[1, 65, 66]), look(38 * SECOND, &[1, 65, 66])];
+    run
+}
+
+const HAND_OVERS: [Case; 7] = [
+    ("a hand-over at an old checkpoint", "H1", "invalid", |run| rewrite(run, "HandOver", r#""ckpt":2"#, r#""ckpt":1"#)),
+    ("a reshape without a hand-over", "H1", "invalid", |run| rewrite(run, "HandOver", "HandOver", "RecordSchedule")),
+    ("the predecessor writes a later checkpoint", "H1", "invalid", |run| {
+        rewrite(run, "ckpt_ack", r#""attempt":1"#, r#""attempt":0"#);
+    }),
+    ("the leader's death defeats a reshape", "H1", "invalid", |run| {
+        (run.faults[0].fault, run.faults[0].targets) = (Fault::Kill, vec![Host::coordinator(1)]);
+        run.sequences[0].reshapes[0].phase = ReshapePhase::RolledBack;
+    }),
+    ("the successor restores an old checkpoint", "C3", "invalid", |run| {
+        rewrite(run, "restore", r#""ckpt":2"#, r#""ckpt":1"#);
+    }),
+    ("garbage stays behind an old savepoint", "Z1", "invalid", |run| {
+        let listings = run.sequences[0].checkpoint_looks.iter_mut().flat_map(|look| &mut look.files);
+        listings.for_each(|files| files.push(LoggedFile { path: "2/a".to_owned(), bytes: 100 }));
+    }),
+    ("no reshape completes", "V1", "unknown", |run| run.sequences[0].reshapes[0].phase = ReshapePhase::Abandoned),
+];
+
+#[test]
+fn every_anomaly_of_a_hand_over_is_detected() {
+    for (name, checker, expected, spoil) in HAND_OVERS {
+        let mut run = upgraded();
+        assert_eq!(verdict(&run, checker, PHASE), "valid", "{name}");
         spoil(&mut run);
         assert_eq!(verdict(&run, checker, PHASE), expected, "{name}");
     }

@@ -100,7 +100,7 @@ pub(crate) fn good() -> Run {
             name: PHASE.to_owned(),
             from: SECOND,
             to: 40 * SECOND,
-            minimum: MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores: 1 },
+            minimum: MinimumEventCounts { leader_changes: 0, checkpoints: 4, restores: 1, reshapes: 0 },
             work: PhaseJobKind::Sequence(ExpectedJobOutcome::Finished),
         }],
         faults: vec![FaultRecord {
@@ -171,6 +171,7 @@ fn record() -> SequencePhaseData {
         records: RECORDS,
         splits: SPLITS,
         retained_max: 2,
+        reshapes: Vec::new(),
         jobs: vec![JobOutcome {
             job: job(),
             wanted: "FINISHED".to_owned(),

@@ -3,13 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use anyhow::Context;
-use tidemill::job_client::SavepointError;
-
-use super::{ProgramRun, RunContinuation, Runner, STUCK, has_started};
+use super::{ProgramRun, RunContinuation, Runner, has_started};
 use crate::cluster::runs;
 use crate::program::disturbance::ChaosFaultKind;
-use crate::program::outcome::{FiredFault, Outcome, RunExitStatus};
+use crate::program::outcome::{FiredFault, Outcome};
 use crate::program::output::PartialLinePolicy;
 use crate::record::FaultEvidence;
 use crate::{clock, nemesis};
@@ -33,9 +30,10 @@ impl Runner<'_> {
             if going.is_err() || (!first.is_finite() && first.lines.has_grown() && is_late()) {
                 break;
             }
-            let fired = run.outcome.fired.len();
+            let handled = |run: &ProgramRun| run.outcome.fired.len() + run.outcome.left_out.len();
+            let before = handled(&run);
             going = self.fire(&mut run, fault)?;
-            if run.outcome.fired.len() == fired {
+            if handled(&run) == before {
                 break;
             }
             faults.pop_front();
@@ -83,7 +81,8 @@ impl Runner<'_> {
     fn fire(&mut self, run: &mut ProgramRun, fault: ChaosFaultKind) -> anyhow::Result<RunContinuation> {
         let from = clock::seconds(run.began, clock::now());
         let (fired, going) = match fault.entry() {
-            None => self.rescale(run)?,
+            None if fault == ChaosFaultKind::Rescale => self.rescale(run)?,
+            None => self.reshape(run, fault)?,
             Some(entry) => {
                 let is_running = self.cluster.workers().is_ok();
                 let targets =
@@ -99,30 +98,10 @@ impl Runner<'_> {
         if let Some((target, evidence)) = fired {
             println!("  {from:5.1} s  fault {}: {fault} {target}", run.outcome.fired.len() + 1);
             let to = clock::seconds(run.began, clock::now());
-            let parallelism = (fault == ChaosFaultKind::Rescale).then_some(run.parallelism);
+            let parallelism =
+                matches!(fault, ChaosFaultKind::Rescale | ChaosFaultKind::LiveRescale).then_some(run.parallelism);
             run.outcome.fired.push(FiredFault { fault, from, to, target, evidence, parallelism });
         }
         Ok(going)
-    }
-
-    /// Returns the change and the savepoint, unless the job ends first.
-    fn rescale(&mut self, run: &mut ProgramRun) -> anyhow::Result<(Option<(String, String)>, RunContinuation)> {
-        let (old, usual) = (run.parallelism, self.arguments.parallelism);
-        let others: Vec<u32> = (usual.max(2) - 1..=usual + 1).filter(|other| *other != old).collect();
-        let new = self.chance.pick(&others).copied().context("choose another parallelism")?;
-        let path = self.cluster.stored(&format!("savepoint-{}", self.submitted)).display().to_string();
-        let (client, job, target) = (self.cluster.client(STUCK), run.job, path.clone());
-        let suspend = async move { tokio::time::timeout(STUCK, client.suspend_job(job, Some(&target))).await };
-        let stopped: Result<(), String> = match self.cluster.clients.run(suspend)? {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(SavepointError::Ended { .. })) => return Ok((None, Ok(()))),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("the job did not stop with a savepoint within {STUCK:?}")),
-        };
-        let resumed = stopped.and_then(|()| {
-            self.submit(new, Some(&path), (&run.output, &run.id)).map_err(|error| format!("{}", error.root_cause()))
-        });
-        let going = resumed.map(|job| (run.job, run.parallelism) = (job, new)).map_err(RunExitStatus::Broke);
-        Ok((Some((format!("from {old} to {new}"), format!("savepoint {path}"))), going))
     }
 }
