@@ -10,3 +10,4 @@ pub mod orders_cluster;
 pub mod sim;
 pub mod skip;
 pub mod unencodable;
+pub mod versions;

@@ -18,6 +18,7 @@
 //! - `large KEYS OUTPUT` runs forever with one kilobyte of state per key.
 //! - `orders INPUT PACE OUTPUT RELEASE VERSION` counts and windows orders, throttled until the file RELEASE exists.
 //! - `counting RATE OUTPUT` runs forever with growing state. `check-counting OUTPUT PARALLELISM` checks its output.
+//! - `versions FOLDER VERSION` runs forever; `tests/src/versions.rs` lists the versions.
 //! - `handles` drains one job through its handle, and cancels another.
 //! - `stalled` runs forever, with one input whose event time stays at 5.
 //! - `on-call CASE [NAME]` runs forever; `tests/src/on_call.rs` lists the healthy and the sick cases.
@@ -33,7 +34,7 @@ use tidemill::{
     Collector, Environment, JobStatus, KeyedContext, KeyedProcessFunction, Secret, StateRegistry, UserError,
     ValueState, WatermarkStrategy, Windows,
 };
-use tidemill_tests::{counting, on_call, orders, unencodable};
+use tidemill_tests::{counting, on_call, orders, unencodable, versions};
 
 /// Number of records that wait for a gate. Must exceed the parallelism.
 const HELD_BACK: u64 = 16;
@@ -73,6 +74,7 @@ fn main() -> Result<()> {
         "twice" => twice(&env, number(1)?),
         "counting" => counting::run(&env, number(1)?, Path::new(argument(2)?)),
         "check-counting" => counting::check(Path::new(argument(1)?), number(2)?).map(|records| println!("{records}")),
+        "versions" => versions::run(&env, Path::new(argument(1)?), argument(2)?),
         "handles" => handles(&env),
         "stalled" => stalled(&env),
         "on-call" => on_call::run(&env, argument(1)?, argument(2).or(argument(1))?),

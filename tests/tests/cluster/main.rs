@@ -21,6 +21,7 @@ mod logs;
 mod matrix;
 mod membership;
 mod names;
+mod reshape;
 mod s3;
 mod savepoints;
 mod security;

@@ -105,3 +105,38 @@ async fn enforcing_tls_ends_plain_connections_without_losing_records() -> Result
     assert_eq!(watcher.0.wait()?.code(), Some(1), "the plain client has not seen the job's end");
     Ok(())
 }
+
+#[tokio::test]
+async fn rescaling_begins_once_every_process_is_upgraded() -> Result<()> {
+    let Some((released, old)) = release("4fdad5b")? else { return Ok(()) };
+    let mut site = TestDeployment::new()?;
+    std::os::unix::fs::symlink(released.path().join("tidemill-test-job"), site.path("old-job"))?;
+    let new = std::mem::replace(&mut site.programs, old);
+    let addresses = start_open(&mut site, &["--insecure"]).await?;
+    let job = site.start_orders("admin", "old-job", "").await?;
+    let rescale = format!("rescale {job} -p 3 --coordinators {}", site.address("c1", "client"));
+
+    site.programs = new;
+    for name in ["c1", "c2"] {
+        site.start(name, &OPEN).await?;
+        site.until_checkpoint(job).await?;
+    }
+    site.change_members("admin", "cluster transfer-leader c1").await?;
+    site.refused("admin", &rescale, "coordinator c3 must be upgraded first")?;
+    site.start("c3", &OPEN).await?;
+    site.until_complete().await?;
+    site.refused("admin", &rescale, "runs a release without hand-overs")?;
+    for name in ["w1", "w2"] {
+        site.run("admin", &format!("taskmanager drain --wait {name}"))?;
+        site.start(name, &["--insecure", REMOTE, &addresses]).await?;
+        site.until_complete().await?;
+        site.until_checkpoint(job).await?;
+    }
+    site.refused("admin", &rescale, "rebuild it")?;
+    site.run("admin", "taskmanager drain --wait w1")?;
+    site.client().undrain("w1").await?;
+    site.run("admin", &format!("upgrade {job} JOB --trial 1s"))?;
+    site.run("admin", &rescale)?;
+    assert_eq!(causes(&site.finish_orders(job).await?), [FailureKind::Drained; 2]);
+    Ok(())
+}

@@ -187,3 +187,20 @@ async fn job_names_arguments_and_panics_are_escaped_in_every_output() -> Result<
     assert_eq!(status["name"], TEXT);
     Ok(())
 }
+
+#[tokio::test]
+async fn only_the_holder_of_a_jobs_secrets_changes_its_program() -> Result<()> {
+    let site = TestDeployment::secured(1, 3, &[]).await?;
+    for user in ["ann", "bob"] {
+        site.add_user(user, "submitter")?;
+    }
+    site.set_secret("ann", "password", "opening")?;
+    let job = site.start_orders("ann", "JOB", "").await?;
+    site.refused("bob", &format!("rescale {job} -p 5"), "belongs to another user")?;
+    // The third task manager needs the secrets before the schedule names it.
+    site.run("ann", &format!("upgrade {job} JOB -p 5"))?;
+    site.run("ann", &format!("job give {job} bob"))?;
+    site.refused("bob", &format!("upgrade {job} JOB"), "opens the secrets of ann")?;
+    site.run("bob", &format!("rescale {job} -p 2"))?;
+    site.finish_orders(job).await.map(drop)
+}

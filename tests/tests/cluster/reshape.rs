@@ -1,0 +1,221 @@
+//! Running jobs are rescaled, upgraded, drained and shrunk, without losing or repeating output.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use tidemill::cli::local_cluster::ProcessName;
+use tidemill::job_client::{JobClient, JobDetails, JobId, reshape_request};
+use tidemill_model::job::JobStatus;
+use tidemill_model::reshape::{ProgramChange, ReshapeTarget};
+use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::TestCluster;
+use tidemill_tests::versions;
+
+use crate::JOB;
+
+struct RunningJob {
+    cluster: TestCluster,
+    client: JobClient,
+    id: JobId,
+}
+
+impl RunningJob {
+    async fn start(cluster: TestCluster, version: &str, options: &[&str]) -> Result<Self> {
+        let folder = cluster.path("").display().to_string();
+        let checkpoints = format!("-Dexecution.checkpointing.dir={folder}checkpoints");
+        let arguments =
+            ["versions", &folder, version, "-p", "2", "-Dexecution.checkpointing.interval=300ms", &checkpoints];
+        let id = cluster.submit(Path::new(JOB), &[&arguments, options].concat()).await?.job;
+        let job = Self { client: cluster.client(), cluster, id };
+        job.until_committed().await?;
+        Ok(job)
+    }
+
+    async fn until(&self, what: &str, condition: impl Fn(&JobDetails) -> bool) -> Result<JobDetails> {
+        self.cluster.until_job(self.id, what, condition).await
+    }
+
+    async fn until_phase(&self, kind: ReshapeKind, phase: ReshapePhase) -> Result<JobDetails> {
+        self.until(phase.name(), |job| job.reshapes.last().is_some_and(|last| (last.kind, last.phase) == (kind, phase)))
+            .await
+    }
+
+    fn version(&self, version: &str) -> ReshapeTarget {
+        let arguments = vec!["versions".to_owned(), self.cluster.path("").display().to_string(), version.to_owned()];
+        ReshapeTarget::Program(ProgramChange { arguments: Some(arguments), ..ProgramChange::default() })
+    }
+
+    async fn change(&self, target: ReshapeTarget, outcome: ReshapePhase, reason: &str) -> Result<Reshape> {
+        let begun = self.client.reshape(self.id, &reshape_request(target)).await?;
+        let ended = self.client.wait_for_reshape(self.id, begun.number, |_| {}).await?;
+        assert!(ended.phase == outcome && ended.reason.as_deref().unwrap_or_default().contains(reason), "{ended:?}");
+        Ok(ended)
+    }
+
+    fn plain(&self) -> String {
+        fs::read_to_string(self.cluster.path("plain")).unwrap_or_default()
+    }
+
+    /// Waits until all numbers so far, and some more, are committed. Returns the version that wrote the highest.
+    async fn until_committed(&self) -> Result<String> {
+        let last = versions::numbers(&self.plain()).last().copied().unwrap_or_default() + 100;
+        let is_whole = |output: &String| {
+            let numbers = versions::numbers(output);
+            (0..=last).all(|number| numbers.binary_search(&number).is_ok())
+        };
+        let output = poll("no number is missing", || async {
+            versions::committed(&self.cluster.path("")).ok().filter(is_whole)
+        })
+        .await?;
+        let line = output.lines().find(|line| line.starts_with(&format!("{last} ")));
+        Ok(line.and_then(|line| line.rsplit(' ').next()).context("a version")?.to_owned())
+    }
+
+    /// Stops the job and checks its output. Without restarts, even the plain file has no record twice.
+    async fn finish(self) -> Result<JobDetails> {
+        self.until_committed().await?;
+        self.client.suspend_job(self.id, None).await?;
+        let end = self.until("the job ends", |job| job.status.is_terminal()).await?;
+        versions::check(&versions::committed(&self.cluster.path(""))?).context("committed output")?;
+        if end.restarts == 0 {
+            versions::check(&self.plain()).context("plain output")?;
+        }
+        Ok(end)
+    }
+}
+
+fn slots(job: &JobDetails) -> usize {
+    job.attempts.iter().map(|attempt| (&attempt.task_manager, attempt.slot)).collect::<BTreeSet<_>>().len()
+}
+
+#[tokio::test]
+async fn rescales_and_drains_repeat_no_record() -> Result<()> {
+    for backend in ["-Dstate.backend.type=heap", "-Dstate.backend.type=rocksdb"] {
+        let job = RunningJob::start(TestCluster::start(1, 2, 2, &[]).await?, "first", &[backend]).await?;
+        for parallelism in [4, 1, 2] {
+            let ended = job.client.rescale(job.id, parallelism).await?;
+            assert!(ended.pause.is_some(), "{ended:?}");
+            assert_eq!(slots(&job.client.get_job(job.id).await?), parallelism as usize);
+            job.until_committed().await?;
+        }
+        let host = job.client.get_job(job.id).await?.attempts[0].task_manager.clone().context("a host")?;
+        job.client.drain(&host.0).await?;
+        job.until_phase(ReshapeKind::Drain, ReshapePhase::Completed).await?;
+        let is_empty = || async {
+            job.client.task_managers().await.ok()?.into_iter().find(|it| it.name == host && it.jobs.is_empty())
+        };
+        poll("the task manager is empty", is_empty).await?;
+        assert_eq!(job.finish().await?.restarts, 0);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn upgrades_change_program_state_type_and_backend() -> Result<()> {
+    let job = RunningJob::start(TestCluster::start(1, 2, 1, &[]).await?, "first", &[]).await?;
+    // The repetition must not hide the previous program.
+    for _ in 0..2 {
+        job.change(job.version("second"), ReshapePhase::Completed, "").await?;
+    }
+    assert_eq!(job.until_committed().await?, "second");
+    job.change(ReshapeTarget::PreviousProgram, ReshapePhase::Completed, "").await?;
+    assert_eq!(job.until_committed().await?, "first");
+    let ReshapeTarget::Program(wider) = job.version("wider") else { unreachable!() };
+    let options = vec!["state.backend.type=rocksdb".to_owned(), "parallelism.default=1".to_owned()];
+    job.client.upgrade(job.id, Path::new(JOB), ProgramChange { options, ..wider }).await?;
+    assert_eq!(job.until_committed().await?, "wider");
+    let end = job.finish().await?;
+    assert_eq!((end.restarts, slots(&end)), (0, 1));
+    Ok(())
+}
+
+#[tokio::test]
+async fn impossible_changes_leave_the_job_untouched() -> Result<()> {
+    let job =
+        RunningJob::start(TestCluster::start(1, 1, 2, &[]).await?, "first", &["-Dpipeline.max-parallelism=8"]).await?;
+    let refusal = job.client.rescale(job.id, 9).await.unwrap_err().to_string();
+    assert!(refusal.contains("8 key groups"), "{refusal}");
+    job.change(job.version("textual"), ReshapePhase::Abandoned, "\"counts\"").await?;
+    job.change(job.version("renamed"), ReshapePhase::Abandoned, "no operator takes the state").await?;
+    let options = vec!["execution.checkpointing.interval=0".to_owned()];
+    job.change(
+        ReshapeTarget::Program(ProgramChange { options, ..ProgramChange::default() }),
+        ReshapePhase::Abandoned,
+        "no checkpoints",
+    )
+    .await?;
+    let waiting = job.client.reshape(job.id, &reshape_request(ReshapeTarget::Parallelism(3))).await?;
+    job.until_phase(ReshapeKind::Rescale, ReshapePhase::WaitingForSlots).await?;
+    job.client.cancel_reshape(job.id, waiting.number).await?;
+    job.until_phase(ReshapeKind::Rescale, ReshapePhase::Abandoned).await?;
+    assert!(job.finish().await?.attempts.iter().all(|attempt| attempt.report.attempt.attempt.0 == 0));
+    Ok(())
+}
+
+#[tokio::test]
+async fn failing_successors_are_rolled_back() -> Result<()> {
+    let job = RunningJob::start(TestCluster::start(1, 2, 1, &[]).await?, "first", &[]).await?;
+    job.change(job.version("second"), ReshapePhase::Completed, "").await?;
+    assert_eq!(job.until_committed().await?, "second");
+    fs::write(job.cluster.path("poison"), "")?;
+    job.until_phase(ReshapeKind::Upgrade, ReshapePhase::RolledBack).await?;
+    assert_eq!(job.until_committed().await?, "first");
+    job.change(job.version("wider"), ReshapePhase::RolledBack, "poisoned").await?;
+    assert_eq!(job.until_committed().await?, "first");
+    job.finish().await.map(drop)
+}
+
+#[tokio::test]
+async fn an_upgrade_rescues_a_job_that_restarts_in_a_loop() -> Result<()> {
+    let mut job = RunningJob::start(TestCluster::start(1, 2, 2, &[]).await?, "crashing", &[]).await?;
+    fs::write(job.cluster.path("poison"), "")?;
+    job.cluster.processes.kill(ProcessName::TaskManager(1)).await?;
+    job.until("the job restarts", |job| job.restarts >= 2).await?;
+    job.change(job.version("first"), ReshapePhase::Completed, "").await?;
+    assert_eq!(job.until_committed().await?, "first");
+    job.finish().await.map(drop)
+}
+
+#[tokio::test]
+async fn a_rescale_outlasts_its_leader_and_all_coordinators() -> Result<()> {
+    let cluster = TestCluster::start(3, 2, 2, &["coordinator.raft.snapshot-every=10"]).await?;
+    let mut job = RunningJob::start(cluster, "first", &[]).await?;
+    let leader = job.cluster.leader().await?;
+    job.client.reshape(job.id, &reshape_request(ReshapeTarget::Parallelism(3))).await?;
+    job.cluster.processes.kill(leader).await?;
+    let before = job.until_phase(ReshapeKind::Rescale, ReshapePhase::Completed).await?;
+    job.until("a snapshot has the reshape", |job| job.checkpoints_completed > before.checkpoints_completed + 6).await?;
+    let coordinators = (1..=3).map(ProcessName::Coordinator);
+    for name in coordinators.clone().filter(|name| *name != leader) {
+        job.cluster.processes.kill(name).await?;
+    }
+    for name in coordinators {
+        job.cluster.processes.start_process(name).await?;
+    }
+    let end = job.finish().await?;
+    assert_eq!((slots(&end), end.reshapes), (3, before.reshapes));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_job_runs_on_in_fewer_slots_until_they_return() -> Result<()> {
+    let cluster = TestCluster::start(1, 2, 1, &["coordinator.spread-wait=1s"]).await?;
+    let mut job = RunningJob::start(cluster, "first", &[]).await?;
+    job.cluster.processes.kill(ProcessName::TaskManager(2)).await?;
+    let shrunk = job
+        .until("the job shrinks", |job| {
+            job.status == JobStatus::Running
+                && slots(job) == 1
+                && job.waiting_reason.as_ref().is_some_and(|reason| reason.contains("lacks 1 of its 2 slots"))
+        })
+        .await?;
+    job.until_committed().await?;
+    job.cluster.processes.start_process(ProcessName::TaskManager(2)).await?;
+    job.until_phase(ReshapeKind::Spread, ReshapePhase::Completed).await?;
+    let end = job.finish().await?;
+    assert_eq!((slots(&end), end.restarts), (2, shrunk.restarts));
+    Ok(())
+}
