@@ -228,10 +228,13 @@ impl EventObserver {
 /// Builds a `Restore` event for each attempt that is deployed from a checkpoint.
 fn restores(command: &TaskManagerCommand) -> Vec<Written> {
     let TaskManagerCommand::Deploy { deployment, .. } = command else { return Vec::new() };
-    let Some(restore) = &deployment.restore else { return Vec::new() };
+    let restore = deployment.restore.as_ref();
+    let Some(checkpoint) = restore.map(|it| it.checkpoint).or(deployment.inheritance.checkpoint) else {
+        return Vec::new();
+    };
     let of = |attempt: &ExecutionAttemptId| {
-        let state_sha = restore.states.get(&attempt.vertex).map(state_sha);
-        Written::Restore { attempt: (*attempt).into(), ckpt: restore.checkpoint.0, state_sha }
+        let state_sha = restore.and_then(|it| it.states.get(&attempt.vertex)).map(state_sha);
+        Written::Restore { attempt: (*attempt).into(), ckpt: checkpoint.0, state_sha }
     };
     deployment.start.iter().map(of).collect()
 }

@@ -18,7 +18,7 @@ use tidemill_model::id::NodeId;
 use super::format::{self, DurableSnapshotMeta};
 use super::storage::{META, SNAPSHOT, Storage};
 use super::types::{EntryResponder, LogId, Membership, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::engine::replicated::{ClusterState, Command, CommandBody, Response};
+use crate::engine::replicated::{ClusterState, Command, CommandBody, ReshapeCommand, Response};
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::codec;
 use crate::runtime::replicated_log::SharedClusterState;
@@ -77,6 +77,10 @@ fn decided(body: &CommandBody) -> LoggedCommandEffect {
             // Attempts scheduled together share one number.
             let attempt = schedule.attempts.values().map(|scheduled| scheduled.attempt).max();
             LoggedCommandEffect { attempt, ..nothing }
+        }
+        CommandBody::Reshape { command: ReshapeCommand::HandOver { checkpoint, schedule, .. }, .. } => {
+            let attempt = schedule.iter().flat_map(|it| it.attempts.values()).map(|scheduled| scheduled.attempt).max();
+            LoggedCommandEffect { ckpt: Some(checkpoint.0), attempt, ..nothing }
         }
         _ => nothing,
     }
