@@ -129,7 +129,10 @@ impl ClusterState {
             CommandBody::Operation(command) => self.operations.apply(command, &self.jobs, self.now),
             CommandBody::Reshape { job, command: ReshapeCommand::Request(request) } => {
                 let missing = requested_artifact(request).filter(|artifact| !self.blobs.contains_key(artifact));
-                missing.map_or_else(|| self.apply_to_job(*job, body), Response::BlobMissing)
+                let response = missing.map_or_else(|| self.apply_to_job(*job, body), Response::BlobMissing);
+                // A job that is upgraded again and again may never end.
+                self.forget_unused_blobs();
+                response
             }
             CommandBody::Chaos(command) => Response::Chaos(self.chaos.apply(command)),
             CommandBody::SetDraining { task_manager, draining } => self.set_draining(*task_manager, *draining),
@@ -253,6 +256,10 @@ impl ClusterState {
         }
         let jobs = &self.jobs;
         self.ended.retain(|job| jobs.contains_key(job));
+        self.forget_unused_blobs();
+    }
+
+    fn forget_unused_blobs(&mut self) {
         let referenced = self.referenced_blobs();
         let now = self.now;
         let fresh = |blob: &BlobState| now.since(blob.registered) < UNREFERENCED_KEPT;
