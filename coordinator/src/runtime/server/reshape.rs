@@ -19,7 +19,7 @@ pub(super) async fn begin(
     call: &CallerContext,
     handle: &LeaderHandle,
     job: JobId,
-    request: ReshapeRequest,
+    mut request: ReshapeRequest,
 ) -> Result<Reshape, Status> {
     let refuse = |reason: &str| Err(refusal::user(format!("cannot change job {job}: {reason}")));
     if codec::encode(&request).len() > SPEC_BYTES_MAX {
@@ -35,6 +35,12 @@ pub(super) async fn begin(
         && let Some(option) = change.options.iter().find(|option| !option.contains('=') || option.contains('\n'))
     {
         return refuse(&format!("the option {option:?} is not one line of the form key=value"));
+    }
+    if let ReshapeTarget::Program(change) = &mut request.target {
+        match tidemill_startup::upgrade_options(&change.options) {
+            Ok(options) => change.options = options,
+            Err(reason) => return refuse(&reason),
+        }
     }
     if let Some(artifact) = requested_artifact(&request)
         && let Some(reason) = platform_mismatch(node, artifact).await
