@@ -21,6 +21,8 @@ pub(super) const PARTITION: i32 = 0;
 /// The longest wait without progress. With default settings, the broker ends a dead writer's transaction within 70 s.
 const READ_TIME: Duration = Duration::from_secs(90);
 
+const POLL: Duration = Duration::from_millis(10);
+
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct WriterProgressMark {
     pub(super) number: u64,
@@ -134,7 +136,7 @@ impl<'a> MarkReader<'a> {
         self.client.assign(&list).map_err(|error| self.failed(&error))?;
         let (mut reached, mut reached_at, mut mark, mut problem) = (start, Instant::now(), None, None);
         while reached < end {
-            let position = match self.client.poll(Duration::from_millis(100)) {
+            let position = match self.client.poll(POLL) {
                 Some(Ok(message)) => {
                     if message.key() == Some(writer.as_bytes()) {
                         let foreign = || {
@@ -184,19 +186,18 @@ impl<'a> MarkReader<'a> {
         }
         Ok(mark)
     }
+}
 
-    /// Returns the topic's first offset and its end.
-    pub(super) fn offsets(&self) -> Result<(i64, i64), UserError> {
-        if self.client.find_topic(self.topic)?.is_none() {
-            let advice =
-                "name the cluster and the marks topic that the savepoint's job used, or give the sink another uid";
-            return Err(permanent(format!(
-                "cannot read commit marks: topic {:?} does not exist; {advice}",
-                self.topic
-            )));
-        }
-        self.client.fetch_watermarks(self.topic, PARTITION, REQUEST_TIME).map_err(|error| self.failed(&error))
+/// Returns the topic's first offset, and its end with all open transactions.
+fn offsets(brokers: &Brokers, topic: &str) -> Result<(i64, i64), UserError> {
+    // A client with a group would take 100 ms to close.
+    let fixed = [("message.max.bytes", "1000000"), ("isolation.level", "read_uncommitted")];
+    let reader = MarkReader { client: brokers.connect(&[], &fixed)?, topic };
+    if reader.client.find_topic(topic)?.is_none() {
+        let advice = "name the cluster and the marks topic that the savepoint's job used, or give the sink another uid";
+        return Err(permanent(format!("cannot read commit marks: topic {topic:?} does not exist; {advice}")));
     }
+    reader.client.fetch_watermarks(topic, PARTITION, REQUEST_TIME).map_err(|error| reader.failed(&error))
 }
 
 /// Returns a writer's newest committed mark, or any mark that is `enough`. None lies before `bookmark`.
@@ -208,7 +209,7 @@ pub(super) fn read(
     enough: u64,
 ) -> Result<Option<WriterProgressMark>, UserError> {
     // Another writer's open transaction hides all later marks, even committed marks, and the end.
-    let (first, end) = MarkReader::connect(brokers, topic, "read_uncommitted")?.offsets()?;
+    let (first, end) = offsets(brokers, topic)?;
     let start = i64::try_from(bookmark).ok().filter(|bookmark| (first..end).contains(bookmark)).unwrap_or(first);
     MarkReader::connect(brokers, topic, "read_committed")?.read(writer, start, end, enough)
 }

@@ -37,6 +37,8 @@ impl Writer {
     pub(super) fn take_over(output: &mut OutputConfig, name: &str) -> Result<Self, UserError> {
         let id = format!("{}{name}", output.id_prefix);
         let sender = output.connect(Some(&id))?;
+        // Without a connection, librdkafka looks for the transactions' coordinator only after 500 ms.
+        sender.client.find_topic(&output.topic)?;
         let taken = sender.client.init_transactions(TRANSACTION_TIME);
         taken.map_err(|error| sender.client.explain(&format!("take over transactional id {id}"), &error))?;
         let limit = output

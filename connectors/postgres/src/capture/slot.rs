@@ -8,7 +8,7 @@ use tidemill::{UserError, permanent};
 
 use super::connection::Connection;
 use super::position::{Commit, PositionUpdate, WalTimeline};
-use super::worker::{CaptureWorker, TICK};
+use super::worker::CaptureWorker;
 use super::{premises, publication};
 use crate::table::Table;
 
@@ -16,6 +16,7 @@ const ANEW: &str = "to copy the table anew, use a new slot, empty any mirror, an
 
 /// The time in which the connections of a job that has just ended close.
 const RELEASE_TIME: Duration = Duration::from_secs(10);
+const RELEASE_POLL: Duration = Duration::from_millis(5);
 
 /// From this version on, standbys can follow a slot.
 const FAILOVER_VERSION: i32 = 170_000;
@@ -76,9 +77,18 @@ fn find_tables<E>(worker: &mut CaptureWorker<E>) -> Result<Vec<Table>, UserError
 /// Evicts this job's earlier attempts, and yields to any other job. A lock stands for the slot during the copy.
 fn take<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     // The server may not have noticed that an earlier attempt is dead.
-    let evict = "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
+    let evict = "SELECT pid, pg_terminate_backend(pid) FROM pg_stat_activity
         WHERE application_name = $1 AND pid <> pg_backend_pid()";
-    worker.client.execute(evict, &[&worker.name])?;
+    let evicted: Vec<i32> = worker.client.query(evict, &[&worker.name])?.iter().map(|row| row.get(0)).collect();
+    // The server's own wait takes 100 ms for each connection, which every hand-over would pay.
+    let (remaining, started) = ("SELECT FROM pg_stat_activity WHERE pid = ANY($1)", Instant::now());
+    while worker.client.execute(remaining, &[&evicted])? > 0 {
+        if started.elapsed() > RELEASE_TIME {
+            let slot = &worker.options.slot;
+            return Err(format!("an earlier attempt's connection to slot {slot} does not end; check the server").into());
+        }
+        std::thread::sleep(RELEASE_POLL);
+    }
     let is_free =
         "SELECT CASE WHEN EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1::text AND active) THEN false
         ELSE pg_try_advisory_lock(hashtextextended('tidemill slot ' || $1, 0)) END";
@@ -92,7 +102,7 @@ fn take<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
             )));
         }
         worker.link()?;
-        std::thread::sleep(TICK);
+        std::thread::sleep(RELEASE_POLL);
     }
     Ok(())
 }
