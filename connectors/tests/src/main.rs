@@ -122,7 +122,9 @@ fn main() -> Result<(), UserError> {
             let pause = Duration::from_millis(if pace == "slowly" { 10 } else { 0 });
             let rows = env.from_source(FolderSource::new(from, Parquet::new())).uid("source");
             let numbers = rows.map(move |Number { number }| {
-                std::thread::park_timeout(pause);
+                if !pause.is_zero() {
+                    std::thread::park_timeout(pause);
+                }
                 number
             });
             numbers.uid("numbers").sink_with_marks(FolderSink::new(to, Lines::new(Text)))

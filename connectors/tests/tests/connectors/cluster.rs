@@ -5,7 +5,8 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use tidemill_test_servers::{Folder, Process, RELAXED_TIMERS, output, until};
+use tidemill::job_client::{JobClient, ReshapePhase, ReshapeTarget, reshape_request};
+use tidemill_test_servers::{Folder, Process, RELAXED_TIMERS, eventually, output, until};
 
 use crate::JOB;
 
@@ -121,19 +122,56 @@ impl Cluster {
         path
     }
 
+    /// Rescales the running job, which must need no restart for it.
+    pub(crate) fn rescale(&mut self, parallelism: u32) {
+        self.rescale_during(parallelism, |_| ());
+    }
+
+    /// Rescales the running job, and kills the leader once the job is held or handed over.
+    pub(crate) fn rescale_and_kill_leader(&mut self, parallelism: u32) {
+        let leader = self.leader();
+        self.rescale_during(parallelism, |cluster| cluster.kill(leader));
+    }
+
+    fn rescale_during(&mut self, parallelism: u32, fault: impl FnOnce(&mut Self)) {
+        let (job, mut fault) = (self.job.parse().unwrap(), Some(fault));
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let client = JobClient::new(self.coordinators.clone());
+            let restarts = client.get_job(job).await.unwrap().restarts;
+            let request = reshape_request(ReshapeTarget::Parallelism(parallelism));
+            let number = client.reshape(job, &request).await.unwrap().number;
+            let (details, ended) = eventually("the rescale ends", async || {
+                let details = client.get_job(job).await.ok()?;
+                let reshape = details.reshapes.iter().find(|reshape| reshape.number == number)?.clone();
+                let is_due =
+                    matches!(reshape.phase, ReshapePhase::Switching | ReshapePhase::Starting | ReshapePhase::Completed);
+                fault.take_if(|_| is_due).into_iter().for_each(|fault| fault(self));
+                reshape.phase.has_ended().then_some((details, reshape))
+            })
+            .await;
+            println!("the rescale {} paused the job for {:?}", ended.description, ended.pause);
+            assert_eq!((ended.phase, details.restarts), (ReshapePhase::Completed, restarts), "{:?}", ended.reason);
+            assert_eq!(details.graph.slots_needed(), parallelism);
+        });
+    }
+
     /// Kills the task manager 0 or 1, and starts it again.
     pub(crate) fn kill_task_manager(&mut self, index: usize) {
         self.await_restart(|cluster| cluster.kill(cluster.coordinators.len() + index));
     }
 
     pub(crate) fn kill_leader(&mut self) {
+        self.kill(self.leader());
+    }
+
+    fn leader(&self) -> usize {
         let mut index = None;
         until("the cluster has a leader", || {
             let status = self.ask(&["cluster", "status"]);
             index = self.coordinators.iter().position(|address| status["leader"] == **address);
             index.is_some()
         });
-        self.kill(index.unwrap());
+        index.unwrap()
     }
 
     pub(crate) fn await_restart(&mut self, cause: impl FnOnce(&mut Self)) {

@@ -8,7 +8,7 @@ use tidemill_test_servers::until;
 use crate::cluster::Cluster;
 use crate::sorted;
 
-/// Runs a job that writes ascending numbers through a fault of the server, a lost task manager and two rescalings.
+/// Runs a job that writes ascending numbers through a fault of the server, a lost task manager and four rescalings.
 ///
 /// `read` returns the visible numbers in the destination's order. The result is its answer after the last stop.
 pub(crate) fn survive(job: &[&str], fault: impl FnOnce(), mut read: impl FnMut() -> Vec<u64>) -> Vec<u64> {
@@ -24,10 +24,12 @@ pub(crate) fn survive(job: &[&str], fault: impl FnOnce(), mut read: impl FnMut()
     await_progress(&cluster);
     cluster.kill_task_manager(0);
     await_progress(&cluster);
-    for parallelism in [4, 1] {
-        cluster.run(parallelism, Some(&cluster.stop()), job);
+    for (resumed, rescaled) in [(4, 2), (1, 3)] {
+        cluster.run(resumed, Some(&cluster.stop()), job);
         await_progress(&cluster);
+        cluster.rescale(rescaled);
     }
+    await_progress(&cluster);
     cluster.stop();
     read()
 }

@@ -86,6 +86,8 @@ fn a_folder_is_copied_once_despite_a_failure_and_rescaling() {
     cluster.await_checkpoint();
     cluster.kill_task_manager(1);
     cluster.await_checkpoint();
+    cluster.rescale(1);
+    cluster.rescale(4);
     let savepoint = cluster.stop();
     assert!((1..120_000).contains(&numbers(&to).len()));
     cluster.run(2, Some(&savepoint), &["files-copy", &from, &to, "fast"]);

@@ -1,4 +1,4 @@
-//! A join of two topics into a third, while the broker, a task manager and the leader are killed in turn.
+//! A join of two topics into a third, while it is rescaled, and the broker, a task manager and the leader are killed.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
@@ -44,7 +44,7 @@ fn feed(producer: &BaseProducer, stopped: &Receiver<()>) -> usize {
 
 /// Runs one round of kills, or as many as `KILL_SECONDS` takes.
 #[test]
-fn join_is_exactly_once_while_processes_are_killed() {
+fn join_is_exactly_once_through_rescales_and_kills() {
     let seconds = std::env::var("KILL_SECONDS").map_or(0, |text| text.parse().expect("KILL_SECONDS is a number"));
     let (mut broker, mut cluster) = (Broker::start(), Cluster::start(3));
     let inputs = INPUTS.map(|(topic, partitions)| ReadCommittedConsumer::of_new_topic(&broker, topic, partitions));
@@ -61,6 +61,11 @@ fn join_is_exactly_once_while_processes_are_killed() {
         until("further pairs are visible", || joined.messages().len() > before);
     };
     await_progress(&cluster);
+    cluster.rescale(1);
+    await_progress(&cluster);
+    cluster.rescale_and_kill_leader(4);
+    await_progress(&cluster);
+    cluster.rescale(3);
     let (started, mut rounds) = (Instant::now(), 0);
     while rounds == 0 || started.elapsed().as_secs() < seconds {
         broker.kill_and_restart();

@@ -1,6 +1,7 @@
 //! The copy and the stream of a table, with restarts at any position.
 
 use std::collections::BTreeMap;
+use std::process::Stdio;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -167,10 +168,7 @@ fn restore_behind_the_replication_slots_position_is_refused() {
 #[test]
 fn each_change_is_captured_once_despite_crashes_and_rescaling() {
     let (mut server, mut cluster) = (Postgres::start(), Cluster::start(1));
-    let _ = new_table::<Account>(&server, "accounts", "id int PRIMARY KEY, value int");
-    server.sql(
-        "INSERT INTO accounts SELECT generate_series(1, 3000), 0; CREATE TABLE changes (place serial, change json)",
-    );
+    create_accounts(&server);
     let job = ["postgres-capture", &server.address.clone(), &server.certificate.clone()];
     cluster.run(3, None, &job);
     for round in 0..4 {
@@ -184,6 +182,41 @@ fn each_change_is_captured_once_despite_crashes_and_rescaling() {
         }
         writer.wait().unwrap();
     }
+    assert_changes_add_up(&server, &cluster);
+}
+
+#[test]
+fn each_change_is_captured_once_while_the_running_job_is_rescaled() {
+    let (server, mut cluster) = (Postgres::start(), Cluster::start(3));
+    create_accounts(&server);
+    let mut writer = server.psql(&churn("accounts", "#", 1_000_000)).stderr(Stdio::null()).spawn().unwrap();
+    cluster.run(2, None, &["postgres-capture", &server.address, &server.certificate]);
+    let await_changes = || {
+        let count = || server.sql("SELECT count(*) FROM changes");
+        let before = count();
+        until("further changes are written", || count() != before);
+    };
+    await_changes();
+    cluster.rescale(4);
+    await_stream(&server, "accounts");
+    cluster.rescale_and_kill_leader(1);
+    await_changes();
+    cluster.rescale(3);
+    await_changes();
+    assert_eq!(server.sql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'DO %'"), "t");
+    writer.wait().unwrap();
+    assert_changes_add_up(&server, &cluster);
+}
+
+fn create_accounts(server: &Postgres) {
+    let _ = new_table::<Account>(server, "accounts", "id int PRIMARY KEY, value int");
+    server.sql(
+        "INSERT INTO accounts SELECT generate_series(1, 3000), 0; CREATE TABLE changes (place serial, change json)",
+    );
+}
+
+/// Stops the job at the log's end. Its changes must lead to the table's rows, step by step.
+fn assert_changes_add_up(server: &Postgres, cluster: &Cluster) {
     // Only another table changes last, and the slot must pass that, too.
     server.sql("CREATE TABLE quiet ()");
     let passed = format!(

@@ -154,6 +154,8 @@ fn parallel_table_copy_applies_deletes_and_truncates() {
     until("the rows are copied", is_equal);
     server.sql("DELETE FROM accounts WHERE id <= 8; UPDATE accounts SET id = id + 100, value = 1 WHERE id > 15");
     until("the changes are applied", is_equal);
+    cluster.rescale(2);
+    cluster.rescale(3);
     server.sql("TRUNCATE accounts; INSERT INTO accounts SELECT generate_series(1, 200), 2");
     until("the rows behind the truncation stay", is_equal);
     cluster.stop();
