@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help chaos chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk \
+.PHONY: help chaos chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-reshape \
   package test-install test-chart soak bench-sizing fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories
 
 # Build output folder. Set it to share one folder between checkouts.
@@ -127,8 +127,8 @@ verify-unsafe: setup servers ## Run the tests of unsafe code under valgrind.
 	$(ENVIRONMENT)
 	scripts/verify_unsafe.sh
 
-SUITES ?= smoke workers
-chaos: build-programs ## Inject faults into real clusters for six minutes and check their history; SEED=n repeats the faults.
+SUITES ?= smoke workers reshape
+chaos: build-programs ## Inject faults into real clusters for nine minutes and check their history; SEED=n repeats the faults.
 	for suite in $(SUITES); do
 	  "$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" run --suite $$suite $(if $(SEED),--seed $(SEED))
 	done
@@ -180,6 +180,13 @@ bench-control: build-release ## Measure idle load, leader failover, submissions 
 
 bench-checkpoints: build-release ## Measure checkpoint overhead (W2 and W6) and recovery time; REPETITIONS=5.
 	scripts/bench_checkpoints.sh
+
+bench-reshape: setup ## Measure the gap in output of rescales, drains and upgrades; REPETITIONS=3, STATES=none,heap:1gb, ARGS=--help.
+	$(ENVIRONMENT)
+	cargo build --release $(addprefix --bin tidemill-,coordinator taskmanager bench-reshape bench-reshape-job)
+	export TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/release"
+	"$$TIDEMILL_BIN_DIR/tidemill-bench-reshape" --dir "$(CARGO_TARGET_DIR)" \
+	  $(if $(REPETITIONS),--repetitions $(REPETITIONS)) $(if $(STATES),--states $(STATES)) $(ARGS)
 
 soak: build-release ## Kill and restart a cluster's processes for two hours, and check output and resources; MINUTES=120.
 	rm -rf "$(CARGO_TARGET_DIR)/soak"

@@ -152,6 +152,8 @@ impl FakeTaskManager {
             | FromLeader::Acknowledge(_)
             | FromLeader::Finalize(_)
             | FromLeader::Checkpoint(_)
+            | FromLeader::Prepare(_)
+            | FromLeader::Dismiss(_)
             | FromLeader::ReportJob(_) => {}
         }
         Ok(())

@@ -1,0 +1,208 @@
+//! The job of `tidemill-bench-reshape`: counts records by key, and writes each at once.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Parser;
+use tidemill::{
+    Boundedness, Collector, Discovery, Environment, KeyedContext, KeyedProcessFunction, Reading, SinkFunction, Source,
+    SourceOutput, SplitEnumerator, SplitReader, StateRegistry, Subtask, UserError, ValueState, permanent,
+};
+use tidemill_benchmarks::reshape::input::{Input, KEY_BYTES, SPLITS, machine_time, mix};
+use tidemill_benchmarks::reshape::output::{next_count, record_word, time_word};
+
+/// The interval at which a reader reads the input's file.
+const INPUT_POLL: Duration = Duration::from_millis(20);
+
+/// The pause of a reader without records, and the longest time for which a busy sink buffers.
+const TICK: Duration = Duration::from_millis(2);
+
+const RECORDS_PER_READ: usize = 256;
+
+#[derive(Clone, Parser)]
+struct Arguments {
+    /// The folder with the input's file and the folder `output`.
+    folder: PathBuf,
+    #[arg(long)]
+    stateless: bool,
+    /// Rounds of hashing for each record.
+    #[arg(long)]
+    work: u32,
+    /// Microseconds for which each record waits.
+    #[arg(long)]
+    wait_micros: u64,
+}
+
+fn main() -> anyhow::Result<()> {
+    let env = Environment::from_args()?;
+    let arguments = Arguments::try_parse_from([&["job".to_owned()], env.args()].concat())?;
+    let sink =
+        TimedSink { folder: arguments.folder.join("output"), file: None, buffer: Vec::new(), written: Duration::ZERO };
+    let records = env.from_source(InputSource(arguments.folder.clone())).uid("input");
+    let counts = records.key_by(|(_, key)| *key).process(CountPerKey { arguments, state: ValueState::default() });
+    counts.uid("counts").sink_to(sink).uid("output");
+    env.execute("reshape")?;
+    Ok(())
+}
+
+/// Emits ids with their keys. A split is its next id.
+#[derive(Clone)]
+struct InputSource(PathBuf);
+
+impl Source for InputSource {
+    type Out = (u64, u64);
+    type Split = u64;
+    type Enumerator = AllSplits;
+    type Reader = InputReader;
+
+    fn boundedness(&self) -> Boundedness {
+        Boundedness::Unbounded
+    }
+
+    fn deals_splits_evenly(&self) -> bool {
+        true
+    }
+
+    fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<AllSplits, UserError> {
+        Ok(AllSplits { are_dealt: restored == Some(true) })
+    }
+
+    fn reader(&self, next: u64) -> Result<InputReader, UserError> {
+        Ok(InputReader { folder: self.0.clone(), polled: machine_time(), input: Input::read(&self.0)?, next })
+    }
+}
+
+struct AllSplits {
+    are_dealt: bool,
+}
+
+impl SplitEnumerator for AllSplits {
+    type Split = u64;
+    type State = bool;
+
+    fn state(&self) -> bool {
+        self.are_dealt
+    }
+
+    fn discover(&mut self) -> Result<Discovery<u64>, UserError> {
+        let are_dealt = std::mem::replace(&mut self.are_dealt, true);
+        Ok(if are_dealt {
+            Discovery::Wait(Duration::from_secs(3600))
+        } else {
+            Discovery::Splits((0..SPLITS).collect())
+        })
+    }
+}
+
+struct InputReader {
+    folder: PathBuf,
+    polled: Duration,
+    input: Input,
+    next: u64,
+}
+
+impl SplitReader for InputReader {
+    type Out = (u64, u64);
+    type Split = u64;
+
+    fn read<O: SourceOutput<(u64, u64)>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
+        let now = machine_time();
+        if now > self.polled + INPUT_POLL {
+            (self.input, self.polled) = (Input::read(&self.folder)?, now);
+        }
+        let arrived = self.input.arrived(now);
+        for _ in 0..RECORDS_PER_READ {
+            if self.next >= arrived {
+                return Ok(Reading::Wait(TICK));
+            }
+            out.emit((self.next, self.input.key_of(self.next)));
+            self.next += SPLITS;
+            if out.is_interrupted() {
+                break;
+            }
+        }
+        Ok(Reading::More)
+    }
+
+    fn split(&self) -> u64 {
+        self.next
+    }
+
+    fn backlog(&self) -> Option<u64> {
+        Some(self.input.arrived(machine_time()).saturating_sub(self.next).div_ceil(SPLITS))
+    }
+}
+
+#[derive(Clone)]
+struct CountPerKey {
+    arguments: Arguments,
+    /// The key's count, and words that cannot be compressed.
+    state: ValueState<(u16, Vec<u64>)>,
+}
+
+impl KeyedProcessFunction<u64, (u64, u64)> for CountPerKey {
+    type Out = (u64, u16);
+
+    fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
+        self.state = states.value("count")?;
+        Ok(())
+    }
+
+    fn process(
+        &mut self,
+        (id, key): (u64, u64),
+        context: &mut KeyedContext<'_, u64>,
+        out: &mut Collector<(u64, u16)>,
+    ) -> Result<(), UserError> {
+        std::hint::black_box((0..self.arguments.work).fold(id, |hash, _| mix(hash)));
+        if self.arguments.wait_micros > 0 {
+            std::thread::sleep(Duration::from_micros(self.arguments.wait_micros));
+        }
+        if self.arguments.stateless {
+            out.emit((id, 1));
+            return Ok(());
+        }
+        let words = || (0..KEY_BYTES / 8).map(|word| mix(key * KEY_BYTES + word));
+        let (count, ballast) = self.state.get_or_insert_with(context, || (0, words().collect()));
+        if !ballast.iter().copied().eq(words()) {
+            return Err(permanent(format!("the state of key {key} has other bytes than were stored")));
+        }
+        *count = next_count(*count);
+        out.emit((id, *count));
+        Ok(())
+    }
+}
+
+#[derive(Clone)]
+struct TimedSink {
+    folder: PathBuf,
+    /// `None` until the sink opens.
+    file: Option<Arc<File>>,
+    buffer: Vec<u8>,
+    written: Duration,
+}
+
+impl SinkFunction<(u64, u16)> for TimedSink {
+    fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
+        self.file = Some(Arc::new(File::create_new(self.folder.join(uuid::Uuid::new_v4().to_string()))?));
+        Ok(())
+    }
+
+    fn write(&mut self, (id, count): (u64, u16), _time: i64) -> Result<(), UserError> {
+        self.buffer.extend(record_word(id, count));
+        if machine_time() > self.written + TICK { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> Result<(), UserError> {
+        if let Some(file) = self.file.as_mut().filter(|_| !self.buffer.is_empty()) {
+            self.written = machine_time();
+            self.buffer.extend(time_word(self.written));
+            file.write_all(&self.buffer)?;
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+}
