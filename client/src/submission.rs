@@ -29,12 +29,13 @@ const OWN_EXECUTABLE: &str = "/proc/self/exe";
 /// Environment variables submitted with a job. Other variables could contain secrets.
 const RECORDED_VARIABLES: [&str; 4] = ["LANG", "TZ", "RUST_LOG", "RUST_BACKTRACE"];
 /// Prefixes of further submitted variables: locale settings and user-defined job variables.
-const RECORDED_PREFIXES: [&str; 2] = ["LC_", "TIDEMILL_JOB_"];
+const RECORDED_PREFIXES: [&str; 2] = ["LC_", JOB_VARIABLE_PREFIX];
+pub(crate) const JOB_VARIABLE_PREFIX: &str = "TIDEMILL_JOB_";
 
 /// The addresses behind the proxy of `tidemill run`. Advice names them, because the proxy ends with the program.
 pub(crate) const PROXIED_VARIABLE: &str = "TIDEMILL_PROXIED_COORDINATORS";
 /// Exit status that shells report after Ctrl-C.
-const EXIT_INTERRUPTED: i32 = 130;
+pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 
 /// An error in submitting or running a job on a cluster.
 #[derive(Debug, thiserror::Error)]
@@ -174,7 +175,9 @@ async fn submit(client: &JobClient, submission: Submission, checked: Result<(), 
     let key = submission.key.clone();
     let is_detached = submission.detached;
     let spec = job_spec(submission, artifact)?;
-    warn_of_credentials(&spec);
+    if let Program::Artifact(program) = &spec.program {
+        warn_of_credentials(&program.args);
+    }
     let accepted = match key {
         Some(key) => key::submit(client, &spec, &key, is_detached, checked).await?,
         None => {
@@ -219,12 +222,12 @@ async fn until_interrupted<T>(client: &JobClient, job: JobId, work: impl Future<
             eprintln!("detached from job {job}, which keeps running; to follow or cancel it:");
             eprintln!("  tidemill status --coordinators {coordinators} {job}");
             eprintln!("  tidemill cancel --coordinators {coordinators} {job}");
-            std::process::exit(EXIT_INTERRUPTED)
+            std::process::exit(EXIT_INTERRUPTED.into())
         }
     }
 }
 
-async fn interrupted() {
+pub(crate) async fn interrupted() {
     if tokio::signal::ctrl_c().await.is_err() {
         // No handler could be installed: Ctrl-C ends the process anyway.
         std::future::pending::<()>().await;
@@ -258,10 +261,8 @@ async fn outcome(client: &JobClient, end: JobDetails) -> Result<JobOutcome, Erro
     }
 }
 
-fn warn_of_credentials(spec: &JobSpec) {
-    if let Program::Artifact(program) = &spec.program
-        && mask_arguments(&program.args) != program.args
-    {
+pub(crate) fn warn_of_credentials(arguments: &[String]) {
+    if mask_arguments(arguments) != arguments {
         eprintln!(
             "warning: an argument looks like a password, and the cluster stores arguments unencrypted; use `tidemill \
              secret set` and env.secret()"
@@ -309,7 +310,7 @@ fn recorded_arguments(arguments: impl Iterator<Item = std::ffi::OsString>) -> Re
     arguments.enumerate().map(text).collect()
 }
 
-fn recorded_environment(
+pub(crate) fn recorded_environment(
     variables: impl Iterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
 ) -> BTreeMap<String, String> {
     variables
@@ -321,7 +322,7 @@ fn recorded_environment(
         .collect()
 }
 
-fn working_directory() -> Result<String, Error> {
+pub(crate) fn working_directory() -> Result<String, Error> {
     let path =
         std::env::current_dir().map_err(|error| Error::Program(format!("cannot find working directory: {error}")))?;
     path.into_os_string()

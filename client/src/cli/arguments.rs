@@ -15,10 +15,11 @@ use super::may_stop::MayStopCommand;
 use super::member_arguments::{AddCommand, MembersCommand, RemoveCommand, ReplaceCommand, TransferLeaderCommand};
 use super::new::NewCommand;
 use super::proxy::ProxyCommand;
+use super::reshape_arguments::{RescaleCommand, UpgradeCommand};
 use super::savepoints::{SavepointCommand, StopJobCommand};
 use super::secrets::SecretCommand;
 use super::security::{SecureCommand, SecurityCommand};
-use super::shared_arguments::ClusterArguments;
+use super::shared_arguments::{ClusterArguments, positive};
 use super::sinks::SinksCommand;
 use super::task_manager_arguments::TaskManagerCommand;
 use super::top::TopCommand;
@@ -95,6 +96,10 @@ pub(super) enum Command {
     /// Show uncommitted sink output.
     #[command(subcommand, arg_required_else_help = true)]
     Sinks(SinksCommand),
+    /// Change a running job's parallelism.
+    Rescale(RescaleCommand),
+    /// Hand a running job over to a new program, or to other arguments or options.
+    Upgrade(UpgradeCommand),
     /// Stop a job with a savepoint, or drain it as if its sources had ended.
     Stop(StopJobCommand),
     /// Cancel a job; its unfinished output is removed.
@@ -208,10 +213,6 @@ Example:
     Init(InitCommand),
     /// Move a running cluster to TLS; earlier releases cannot read its data afterwards.
     Secure(SecureCommand),
-}
-
-fn positive(text: &str) -> Result<NonZeroU32, &'static str> {
-    text.parse().map_err(|_| "give a whole number of at least 1")
 }
 
 /// Arguments of `cluster start`.

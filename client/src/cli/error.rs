@@ -57,6 +57,13 @@ pub(super) enum Error {
     /// Arguments are missing.
     #[error("{0}")]
     Usage(&'static str),
+    /// An upgrade's option is invalid.
+    #[error("{0}")]
+    UpgradeOption(String),
+    #[error("cannot cancel a change of job {job}: {reason}")]
+    NotCancelled { job: JobId, reason: &'static str },
+    #[error(transparent)]
+    Submission(Box<crate::submission::Error>),
     #[error(transparent)]
     LocalCluster(#[from] local_cluster::Error),
     /// `tidemill chaos` lacks a program.
@@ -135,11 +142,14 @@ impl Error {
             Self::LocalCluster(local_cluster::Error::Setting(_))
             | Self::Configuration(_)
             | Self::Address { .. }
+            | Self::UpgradeOption(_)
             | Self::Usage(_) => USAGE.into(),
             Self::Client(_)
             | Self::NoJob { .. }
             | Self::SeveralJobs { .. }
             | Self::NoLogs { .. }
+            | Self::NotCancelled { .. }
+            | Self::Submission(_)
             | Self::Savepoint(_)
             | Self::FallBack(_)
             | Self::PendingSinks(_)

@@ -12,7 +12,7 @@ use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
 use crate::job_client::{
     AttemptDetails, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, JoinTokens, KeptLog, LogText,
-    MemberStatus, MembershipChanged, NodeStatus, Read, TakenSavepoint, TaskManagerStatus,
+    MemberStatus, MembershipChanged, NodeStatus, Read, Reshape, TakenSavepoint, TaskManagerStatus,
 };
 
 pub(super) fn jobs(jobs: &Read<Vec<JobSummary>>) -> String {
@@ -71,11 +71,30 @@ pub(super) fn job(read: &Read<JobDetails>) -> String {
         "causes": tidemill_model::status::diagnose(job),
         "figures": super::figures::value(job),
         "history": history.collect::<Vec<_>>(),
+        "reshapes": job.reshapes.iter().map(reshape).collect::<Vec<_>>(),
         "attempts": job.attempts.iter().map(attempt).collect::<Vec<_>>(),
         "vertices": vertices.collect::<Vec<_>>(),
         "edges": edges.collect::<Vec<_>>(),
         "read": freshness(&read.freshness),
     }))
+}
+
+/// Formats the result of `rescale` or `upgrade`.
+pub(super) fn reshaped(job: JobId, last: &Reshape) -> String {
+    line(&json!({ "id": job.to_string(), "reshape": reshape(last) }))
+}
+
+fn reshape(reshape: &Reshape) -> Value {
+    json!({
+        "number": reshape.number,
+        "kind": reshape.kind.name(),
+        "description": reshape.description,
+        "phase": reshape.phase.name(),
+        "began_ms": reshape.began.0,
+        "ended_ms": reshape.ended.map(|ended| ended.0),
+        "pause_ms": reshape.pause.map(millis),
+        "reason": reshape.reason,
+    })
 }
 
 pub(super) fn cancelling(job: JobId) -> String {

@@ -26,6 +26,8 @@ mod output;
 mod program;
 mod proxy;
 mod quorum;
+mod reshape_arguments;
+mod reshapes;
 mod roster;
 mod savepoints;
 mod secrets;
@@ -95,6 +97,8 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
         Command::Wait(command) => block_on(jobs::wait(given, command)),
         Command::Logs(command) => block_on(logs::run(given, command)),
         Command::Savepoint(command) => block_on(savepoints::run(given, command)),
+        Command::Rescale(command) => block_on(reshapes::rescale(given, command)),
+        Command::Upgrade(command) => block_on(reshapes::upgrade(given, command)),
         Command::Stop(command) => block_on(savepoints::stop(given, command)),
         Command::Sinks(command) => block_on(sinks::run(given, command)),
         Command::Checkpoints(command) => block_on(checkpoints::run(given, command)),

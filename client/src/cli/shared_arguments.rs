@@ -1,5 +1,6 @@
 //! Arguments that several commands share: cluster selection and read consistency.
 
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -92,4 +93,8 @@ impl ConsistencyArguments {
     pub(super) fn consistency(&self) -> Consistency {
         if self.stale { Consistency::Stale } else { self.consistency }
     }
+}
+
+pub(super) fn positive(text: &str) -> Result<NonZeroU32, &'static str> {
+    text.parse().map_err(|_| "give a whole number of at least 1")
 }

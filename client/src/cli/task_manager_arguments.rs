@@ -11,9 +11,9 @@ pub(super) enum TaskManagerCommand {
     List(ListCommand),
     /// Move all work off a task manager before stopping it.
     #[command(after_help = "\
-The task manager gets no new work. Its jobs keep running until they have enough slots elsewhere. The affected \
-subtasks then restart from the last completed checkpoint, or from the beginning without one. `status` counts a \
-restart; the restart strategy counts no failure. `tidemill status JOB` reports missing slots.
+The task manager gets no new work. Its jobs keep running until they have enough slots elsewhere. A job with \
+checkpoints is then handed over, and repeats no record. Other jobs restart the affected subtasks; the restart \
+strategy counts no failure. `tidemill status JOB` reports missing slots.
 
 The drain survives leader changes, and ends when the task manager restarts.
 

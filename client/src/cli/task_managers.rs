@@ -1,5 +1,6 @@
 //! `tidemill taskmanager list`, `drain` and `undrain`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use super::output::print;
 use super::task_manager_arguments::{DrainCommand, ListCommand, TaskManagerCommand, UndrainCommand};
 use super::{json, text};
 use crate::clock;
-use crate::job_client::{self, DrainingSet, JobClient, TaskManagerStatus};
+use crate::job_client::{self, DrainingSet, JobClient, JobId, TaskManagerStatus};
 
 /// Polling interval of `drain --wait`.
 const POLL: Duration = Duration::from_millis(300);
@@ -53,10 +54,13 @@ async fn drain(client: &JobClient, name: &str, limit: Duration) -> Result<Draini
 async fn wait_until_left(client: &JobClient, set: &DrainingSet) -> Result<(), Error> {
     let mut told = String::new();
     let mut missed = Duration::ZERO;
+    let mut moves = MoveReporter::default();
     while missed < REGISTRATION_TIME {
         let managers = client.task_managers().await?;
         if managers.iter().any(|manager| manager.name == set.name) {
             missed = Duration::ZERO;
+            let own = managers.iter().find(|manager| manager.id == set.id);
+            moves.report(client, own.map(|own| own.jobs.as_slice()).unwrap_or_default()).await;
             let Some(waits) = still_used(&managers, set) else { break };
             if waits != told {
                 eprintln!("{waits}");
@@ -68,6 +72,27 @@ async fn wait_until_left(client: &JobClient, set: &DrainingSet) -> Result<(), Er
         tokio::time::sleep(POLL).await;
     }
     Ok(())
+}
+
+/// The number and description of each job's newest reshape, as last seen; `None` for a job without reshapes.
+#[derive(Default)]
+struct MoveReporter(BTreeMap<JobId, Option<(u32, String)>>);
+
+impl MoveReporter {
+    /// Prints the progress of the `hosted` jobs, and of the jobs that have left since the first call.
+    async fn report(&mut self, client: &JobClient, hosted: &[JobId]) {
+        let jobs: BTreeSet<JobId> = self.0.keys().chain(hosted).copied().collect();
+        for job in jobs {
+            // The drain does not depend on its report.
+            let Ok(details) = client.get_job(job).await else { continue };
+            let newest = details.reshapes.last().map(|newest| (newest.number, text::reshape(newest)));
+            let is_pending = text::pending_reshape(&details).is_some();
+            let is_news = self.0.insert(job, newest.clone()).map_or(is_pending, |seen| seen != newest);
+            if let Some((_, progress)) = newest.filter(|_| is_news) {
+                eprintln!("job {job}: {progress}");
+            }
+        }
+    }
 }
 
 /// Describes a draining task manager's remaining jobs and the free slots elsewhere. Returns `None` once it is drained

@@ -13,7 +13,7 @@ use super::json::{role, status_failure};
 use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
 use crate::job_client::{
-    ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog, LogText, MemberStatus,
+    ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog, LogText, MemberStatus, Reshape,
     TaskManagerStatus,
 };
 use crate::recovery_hints;
@@ -106,6 +106,7 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     if let Some(reason) = &job.waiting_reason {
         field("Waits", reason.clone());
     }
+    pending_reshape(job).into_iter().for_each(|progress| field("Change", progress));
     super::figures::causes(job).into_iter().for_each(|cause| field("Cause", cause));
     if let JobStatus::Finished(result) = &job.status {
         field("Net runtime", duration(result.net_runtime));
@@ -142,6 +143,7 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     });
     writeln!(text, "\n{}{}", super::figures::tables(job), table(&["SINCE (UTC)", "STATUS", "CAUSE"], history))
         .expect("a String takes all text");
+    text += &reshapes(&job.reshapes);
     let attempts = job.attempts.iter().map(|attempt| {
         let id = attempt.report.attempt;
         let name = job.graph.vertex(id.vertex.vertex).map(tidemill_model::job_graph::JobVertex::name);
@@ -156,6 +158,35 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
         ]
     });
     text + &table(&["VERTEX", "SUB-TASK", "ATTEMPT", "STATE", "TASK MANAGER", "SLOT", "PID"], attempts)
+}
+
+/// Describes a reshape's progress or outcome in one line.
+pub(super) fn reshape(reshape: &Reshape) -> String {
+    let mut text = format!("{} {}: {}", reshape.kind.name(), reshape.description, reshape.phase.name());
+    text.extend(reshape.pause.map(|pause| format!(", after a pause of {}", duration(pause))));
+    text.extend(reshape.reason.as_ref().map(|reason| format!(": {reason}")));
+    visible(&text)
+}
+
+/// Returns `None` unless a reshape is under way.
+pub(super) fn pending_reshape(job: &JobDetails) -> Option<String> {
+    job.reshapes.last().filter(|last| !last.phase.has_ended()).map(reshape)
+}
+
+fn reshapes(reshapes: &[Reshape]) -> String {
+    if reshapes.is_empty() {
+        return String::new();
+    }
+    let row = |reshape: &Reshape| {
+        vec![
+            moment(reshape.began),
+            format!("{} {}", reshape.kind.name(), reshape.description),
+            reshape.phase.name().to_owned(),
+            reshape.pause.map_or_else(dash, duration),
+            reshape.reason.clone().unwrap_or_default(),
+        ]
+    };
+    table(&["BEGAN (UTC)", "CHANGE", "PHASE", "PAUSE", "REASON"], reshapes.iter().map(row)) + "\n"
 }
 
 /// Formats a log under a header with its task manager, attempt and stream.

@@ -13,7 +13,7 @@ use super::figures::{self, percent, rate};
 use super::job_name::JobNameOrId;
 use super::output::print;
 use super::shared_arguments::ClusterArguments;
-use super::text::{duration, moment, table, visible, visible_lines};
+use super::text::{duration, moment, pending_reshape, table, visible, visible_lines};
 use crate::clock;
 use crate::job_client::{self, JobClient};
 
@@ -86,7 +86,12 @@ async fn frame(client: &JobClient, job: Option<JobId>) -> Result<String, job_cli
 }
 
 fn causes(job: &JobDetails) -> String {
-    diagnose(job).iter().map(|cause| visible(&format!("{}: {cause}", job.name)) + "\n\n").collect()
+    let causes = diagnose(job).into_iter().map(|cause| cause.to_string());
+    pending_reshape(job)
+        .into_iter()
+        .chain(causes)
+        .map(|cause| visible(&format!("{}: {cause}", job.name)) + "\n\n")
+        .collect()
 }
 
 fn row(job: &JobDetails) -> Vec<String> {

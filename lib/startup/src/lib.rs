@@ -5,9 +5,11 @@ mod file;
 mod host;
 mod platform;
 mod runtime;
+mod upgrade_options;
 
 pub use failure::report_failure;
 pub use file::{Error, configuration};
 pub use host::{advertised_host, host_name};
 pub use platform::Platform;
 pub use runtime::{block_on_disk, server_runtime};
+pub use upgrade_options::upgrade_options;

@@ -1,0 +1,89 @@
+//! Arguments of `rescale` and `upgrade`.
+
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use tidemill_model::config::parse_duration;
+
+use super::job_name::JobNameOrId;
+use super::shared_arguments::{ClusterArguments, positive};
+
+/// Arguments that `rescale` and `upgrade` share.
+#[derive(Debug, Args)]
+pub(super) struct ReshapeArguments {
+    #[command(flatten)]
+    pub(super) cluster: ClusterArguments,
+    /// Job name, id or id prefix.
+    #[arg(value_name = "JOB")]
+    pub(super) job: JobNameOrId,
+    /// Time after which the cluster gives the change up [default: 1h].
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "cancel")]
+    pub(super) timeout: Option<Duration>,
+    /// Return when the request is accepted.
+    #[arg(short, long)]
+    pub(super) detached: bool,
+    /// Withdraw the rescale or upgrade that is under way.
+    #[arg(long)]
+    pub(super) cancel: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+/// Arguments of `rescale`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The job needs checkpoints. It retains its id and state, and repeats no record. Exit code 1 means that the change was \
+refused, abandoned or rolled back. Ctrl-C ends this command, but not the change.
+
+Examples:
+  tidemill rescale orders -p 8
+  tidemill rescale orders --cancel")]
+pub(super) struct RescaleCommand {
+    #[command(flatten)]
+    pub(super) shared: ReshapeArguments,
+    /// The parallelism of operators that do not set their own.
+    #[arg(short, long, value_name = "N", value_parser = positive)]
+    #[arg(required_unless_present = "cancel", conflicts_with = "cancel")]
+    pub(super) parallelism: Option<NonZeroU32>,
+}
+
+/// Arguments of `upgrade`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The job needs checkpoints. It retains its id and state, and all arguments and options that you do not give. Variables \
+that start with TIDEMILL_JOB_ are passed on. A task manager first tries the program on the job's state. Exit code 1 \
+means that the change was refused, abandoned or rolled back. Ctrl-C ends this command, but not the change.
+
+Examples:
+  tidemill upgrade orders ./orders
+  tidemill upgrade orders ./orders -p 8 -- --threshold 20
+  tidemill upgrade orders -D execution.checkpointing.interval=10s
+  tidemill upgrade orders --back")]
+pub(super) struct UpgradeCommand {
+    #[command(flatten)]
+    pub(super) shared: ReshapeArguments,
+    /// The path of the new program [default: the job's program].
+    #[arg(value_name = "PROGRAM", conflicts_with_all = ["back", "cancel"])]
+    pub(super) program: Option<PathBuf>,
+    /// The parallelism of operators that do not set their own.
+    #[arg(short, long, value_name = "N", value_parser = positive, conflicts_with_all = ["back", "cancel"])]
+    pub(super) parallelism: Option<NonZeroU32>,
+    /// An option of the job; may be given several times.
+    #[arg(short = 'D', value_name = "KEY=VALUE", conflicts_with_all = ["back", "cancel"])]
+    pub(super) settings: Vec<String>,
+    /// Return to the program, arguments and options from before the last upgrade.
+    #[arg(long, conflicts_with = "cancel")]
+    pub(super) back: bool,
+    /// Discard the state of operators that the program no longer has.
+    #[arg(long, conflicts_with = "cancel")]
+    pub(super) allow_non_restored_state: bool,
+    /// Time in which a fatal failure still rolls back, if the state's types are unchanged [default: 5min].
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "cancel")]
+    pub(super) trial: Option<Duration>,
+    /// The program's own arguments, which replace the old ones; a bare `--` removes them.
+    #[arg(last = true, value_name = "ARGS", conflicts_with_all = ["back", "cancel"])]
+    pub(super) arguments: Vec<String>,
+}

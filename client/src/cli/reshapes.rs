@@ -1,0 +1,145 @@
+//! `tidemill rescale` and `upgrade`.
+
+use std::process::ExitCode;
+
+use tidemill_model::config::PARALLELISM_DEFAULT;
+
+use super::connect::client;
+use super::error::Error;
+use super::output::print;
+use super::reshape_arguments::{RescaleCommand, ReshapeArguments, UpgradeCommand};
+use super::{json, text};
+use crate::job_client::{
+    self, JobClient, JobId, ProgramChange, Reshape, ReshapePhase, ReshapeRequest, ReshapeTarget, UnclaimedStatePolicy,
+    reshape_failure, reshape_request,
+};
+use crate::submission::{
+    EXIT_INTERRUPTED, JOB_VARIABLE_PREFIX, interrupted, recorded_environment, warn_of_credentials, working_directory,
+};
+
+pub(super) async fn rescale(given: Option<Vec<String>>, command: RescaleCommand) -> Result<ExitCode, Error> {
+    let change = JobChange::find(given, command.shared).await?;
+    match command.parallelism {
+        Some(parallelism) => change.request(reshape_request(ReshapeTarget::Parallelism(parallelism.get()))).await,
+        None => change.cancel().await,
+    }
+}
+
+pub(super) async fn upgrade(given: Option<Vec<String>>, command: UpgradeCommand) -> Result<ExitCode, Error> {
+    if command.shared.cancel {
+        return JobChange::find(given, command.shared).await?.cancel().await;
+    }
+    let mut target =
+        if command.back { ReshapeTarget::PreviousProgram } else { ReshapeTarget::Program(differences(&command)?) };
+    let change = JobChange::find(given, command.shared).await?;
+    if let (ReshapeTarget::Program(differences), Some(program)) = (&mut target, &command.program) {
+        differences.executable = Some(change.client.put_program(program).await?);
+    }
+    let mut request = reshape_request(target);
+    request.trial = command.trial.unwrap_or(request.trial);
+    if command.allow_non_restored_state {
+        request.unclaimed = UnclaimedStatePolicy::Leave;
+    }
+    change.request(request).await
+}
+
+/// Returns all that an upgrade changes, except for the executable.
+fn differences(command: &UpgradeCommand) -> Result<ProgramChange, Error> {
+    let mut options = tidemill_startup::upgrade_options(&command.settings).map_err(Error::UpgradeOption)?;
+    options.extend(command.parallelism.map(|count| format!("{}={count}", PARALLELISM_DEFAULT.key())));
+    // This shell's time zone and locale must not change the job's results.
+    let mut variables = recorded_environment(std::env::vars_os());
+    variables.retain(|name, _| name.starts_with(JOB_VARIABLE_PREFIX));
+    let mut change = ProgramChange { options, variables, ..ProgramChange::default() };
+    // clap does not report a `--` without arguments.
+    if std::env::args_os().any(|argument| argument == "--") {
+        warn_of_credentials(&command.arguments);
+        change.arguments = Some(command.arguments.clone());
+        change.working_directory = Some(working_directory().map_err(|error| Error::Submission(Box::new(error)))?);
+    }
+    if command.program.is_none() && change == ProgramChange::default() {
+        return Err(Error::Usage("missing arguments; give a program, -p, -D, arguments after --, or --back"));
+    }
+    Ok(change)
+}
+
+/// The job that a command changes.
+struct JobChange {
+    client: JobClient,
+    job: JobId,
+    flags: ReshapeArguments,
+}
+
+impl JobChange {
+    async fn find(given: Option<Vec<String>>, flags: ReshapeArguments) -> Result<Self, Error> {
+        let client = client(flags.cluster.resolve_ref(given)?)?;
+        let job = flags.job.find(&client).await?;
+        Ok(Self { client, job, flags })
+    }
+
+    async fn request(&self, mut request: ReshapeRequest) -> Result<ExitCode, Error> {
+        let job = self.job;
+        request.timeout = self.flags.timeout.unwrap_or(request.timeout);
+        let on_wait = |other: &Reshape| eprintln!("waiting for the {}", text::reshape(other));
+        let doubt = || eprintln!("the request is unconfirmed; `tidemill status {job}` shows whether the change began");
+        let accepted = tokio::select! {
+            accepted = self.client.reshape_after_moves(job, &request, on_wait) => accepted,
+            () = interrupted() => {
+                doubt();
+                return Ok(EXIT_INTERRUPTED.into());
+            }
+        };
+        if accepted.as_ref().is_err_and(job_client::Error::retryable) {
+            doubt();
+        }
+        let Some(last) = self.follow(accepted?).await? else { return Ok(EXIT_INTERRUPTED.into()) };
+        let Some(failure) = reshape_failure(job, &last) else { return self.show(&last) };
+        if self.flags.json {
+            self.show(&last)?;
+        }
+        Err(job_client::Error::Refused(failure).into())
+    }
+
+    async fn cancel(&self) -> Result<ExitCode, Error> {
+        let job = self.job;
+        let newest = self.client.get_job(job).await?.reshapes.pop();
+        let pending = newest.filter(|newest| newest.request.is_some() && !newest.phase.has_ended());
+        let pending = pending.ok_or(Error::NotCancelled { job, reason: "no rescale or upgrade is under way" })?;
+        self.client.cancel_reshape(job, pending.number).await?;
+        let current = self.client.get_job(job).await?.reshapes.into_iter().find(|it| it.number == pending.number);
+        let Some(last) = self.follow(current.unwrap_or(pending)).await? else { return Ok(EXIT_INTERRUPTED.into()) };
+        self.show(&last)?;
+        if last.phase == ReshapePhase::Completed {
+            return Err(Error::NotCancelled { job, reason: "the change completed first; reverse it with another" });
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Prints the phases on standard error, and returns the last record. Returns `None` after Ctrl-C.
+    async fn follow(&self, begun: Reshape) -> Result<Option<Reshape>, Error> {
+        if self.flags.detached {
+            return Ok(Some(begun));
+        }
+        let mut told = None;
+        let tell = |now: &Reshape| {
+            let step = (now.phase, now.reason.clone());
+            if !now.phase.has_ended() && told.replace(step.clone()) != Some(step) {
+                eprintln!("{}", text::reshape(&Reshape { pause: None, ..now.clone() }));
+            }
+        };
+        tokio::select! {
+            biased;
+            () = interrupted() => {}
+            ended = self.client.wait_for_reshape(self.job, begun.number, tell) => return Ok(Some(ended?)),
+        }
+        let kind = begun.kind.name();
+        let target = format!("--coordinators {} {}", self.client.coordinators().join(","), self.job);
+        eprintln!("detached from the {kind}, which goes on; to follow or cancel it:");
+        eprintln!("  tidemill status {target}\n  tidemill {kind} --cancel {target}");
+        Ok(None)
+    }
+
+    fn show(&self, reshape: &Reshape) -> Result<ExitCode, Error> {
+        print(&if self.flags.json { json::reshaped(self.job, reshape) } else { text::reshape(reshape) + "\n" })
+    }
+}
