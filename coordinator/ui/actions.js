@@ -1,4 +1,4 @@
-// The dialogs that cancel a job and take a savepoint.
+// The frame of all dialogs, and the dialogs that cancel a job and take a savepoint.
 
 import { ApiError, call, messageOf } from "./api.js";
 import { h } from "./dom.js";
@@ -16,7 +16,7 @@ const POLL_MS = 300;
  * @param {HTMLElement} button
  * @param {(form: FormData) => Promise<string | null>} act
  */
-function ask(title, fields, button, act) {
+export function ask(title, fields, button, act) {
   const outcome = h("p.outcome", { role: "status" });
   const close = h("button.button", { type: "button", onclick: () => dialog.close() }, "Close");
   const onsubmit = async (/** @type {Event} */ event) => {

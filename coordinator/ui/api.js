@@ -32,13 +32,14 @@ export function hasToken() {
  * @template T
  * @param {string} path After `/v1/`.
  * @param {string} [method]
- * @param {object} [body]
+ * @param {object} [body] A file is sent as it is, without a time limit.
  * @returns {Promise<T>}
  */
 export async function call(path, method = "GET", body = undefined) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = { "X-Requested-With": "fetch", ...(token && { Authorization: `Bearer ${token}` }) };
-  const options = { method, headers, body: body && JSON.stringify(body), signal: AbortSignal.timeout(TIMEOUT_MS) };
+  const json = { body: body && JSON.stringify(body), signal: AbortSignal.timeout(TIMEOUT_MS) };
+  const options = { method, headers, ...(body instanceof File ? { body } : json) };
   let response;
   let text;
   try {

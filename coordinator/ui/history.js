@@ -3,6 +3,7 @@
 import { call } from "./api.js";
 import { badge, h, section, statusBadge, table } from "./dom.js";
 import { bytes, count, duration, moment } from "./format.js";
+import { reshapeHistory } from "./reshapes.js";
 
 /** @typedef {import("./api.js").Schemas} Schemas */
 /** @typedef {Extract<Schemas["Event"], { kind: "checkpoint" }>} Checkpoint */
@@ -77,6 +78,7 @@ export async function historyTab(job) {
   const rows = runs(events).map((run) => [h("time", {}, moment(run[0].at_ms)), ...describe(run)]);
   return [
     h("div.charts", {}, charts),
+    await reshapeHistory(job),
     section("Time line", table("Time line", ["Time (UTC)", "Event", "Details"], rows)),
   ];
 }

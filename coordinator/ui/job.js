@@ -8,6 +8,7 @@ import { graph } from "./graph.js";
 import { historyTab } from "./history.js";
 import { checkpointAge } from "./jobs.js";
 import { logsTab } from "./logs.js";
+import { reshapeButtons, reshapeNotice } from "./reshapes.js";
 import { subtasksTab } from "./subtasks.js";
 
 /** @typedef {import("./api.js").Schemas} Schemas */
@@ -125,6 +126,7 @@ export async function jobPage(id, tab, parameters, current) {
   const canSave = job.takes_checkpoints && job.status === "RUNNING";
   const actions = job.may_control &&
     !hasEnded(job) && [
+      ...reshapeButtons(job),
       canSave && h("button.button", { onclick: () => askToSave(job, cluster.savepoint_dir ?? "") }, "Take a savepoint"),
       h("button.button.danger", { onclick: () => askToCancel(job) }, "Cancel the job"),
     ];
@@ -141,6 +143,7 @@ export async function jobPage(id, tab, parameters, current) {
       h("div.actions", {}, actions),
     ),
     verdict(job),
+    job.reshape && !hasEnded(job) && reshapeNotice(job.reshape),
     tiles([
       [hasEnded(job) ? "Ended" : "In this status for", `${duration(job.status_age_ms)}${hasEnded(job) ? " ago" : ""}`],
       ["Records read per second", count(job.records_per_second)],

@@ -42,7 +42,8 @@ export async function jobsPage(parameters) {
   const hasOwners = page.items.some((job) => job.owner);
   const rows = page.items.map((job) => {
     const [cause] = job.causes;
-    const reason = job.failure ?? cause?.finding;
+    const change = job.reshape?.ended_ms === null && `the ${job.reshape.kind} ${job.reshape.description} is under way`;
+    const reason = job.failure ?? cause?.finding ?? change;
     return [
       [h("a.name", { href: `#/jobs/${job.id}` }, job.name || job.id), reason && h("p.reason", {}, sentence(reason))],
       cause && job.status === "RUNNING" ? badge("warn", causeLabel(cause)) : statusBadge(job.status),

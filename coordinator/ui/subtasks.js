@@ -63,7 +63,7 @@ export async function subtasksTab(job, parameters) {
   const chosen = job.vertices.find((vertex) => String(vertex.id) === parameters.get("vertex"))?.figures;
   const spread = (/** @type {Schemas["Spread"]} */ it) => [it.least, it.median, it.most].map(percent).join(" · ");
   const rows = page.items.map((it) => [
-    [h("b.name", {}, `${names.get(it.vertex)} #${it.subtask}`), ...notes(it)],
+    [h("b.name", {}, `${names.get(it.vertex) ?? MISSING} #${it.subtask}`), ...notes(it)],
     statusBadge(it.state),
     it.task_manager ?? MISSING,
     meter("busy", rate(it, "busy_ms")),

@@ -19,7 +19,7 @@ export function variable(name) {
 }
 
 export const TIDEMILL = join(variable("TIDEMILL_BIN_DIR"), "tidemill");
-const TEST_JOB = join(variable("TIDEMILL_BIN_DIR"), "tidemill-test-job");
+export const TEST_JOB = join(variable("TIDEMILL_BIN_DIR"), "tidemill-test-job");
 
 /**
  * Runs a program, and returns its standard output.

@@ -10,13 +10,13 @@ import { Cluster, eventually } from "./cluster.js";
 
 /** @typedef {{ type?: string, id?: string, $ref?: string, enum?: string[], properties?: Record<string, Shape>, items?: Shape, additionalProperties?: Shape }} Shape */
 
-/** Flink's reads that have no counterpart, with the status of their refusal. */
+/** Flink's reads that have no counterpart or no subject here, with the status of their refusal. */
 const REFUSED = new Map([
   ["/datasets/delete/:triggerid", 501],
   ["/jars/:jarid/plan", 501],
   ["/jobs/:jobid/rescales/config", 404],
   ["/jobs/:jobid/rescales/details/:rescaleuuid", 404],
-  ["/jobs/:jobid/rescaling/:triggerid", 501],
+  ["/jobs/:jobid/rescaling/:triggerid", 404],
   ["/jobs/:jobid/vertices/:vertexid/flamegraph", 501],
 ]);
 

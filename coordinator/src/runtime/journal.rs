@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidemill_model::checkpoint::{CheckpointKind, CompletedCheckpoint, SubtaskState};
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch, NodeId};
 use tidemill_model::job::{HistoryEntry, JobStatus};
+use tidemill_model::job_graph::JobGraph;
 use tidemill_model::time::Timestamp;
 use tokio::sync::mpsc;
 
@@ -23,14 +24,20 @@ pub struct CheckpointEntry {
     pub kind: CheckpointKind,
     pub triggered: Timestamp,
     pub completed: Timestamp,
+    /// The graph that wrote the checkpoint. A reshape may have replaced it since.
+    pub graph: Arc<JobGraph>,
     /// The state's size for each subtask, in the graph's order.
     pub sizes: Arc<[u64]>,
 }
 
-impl From<&CompletedCheckpoint> for CheckpointEntry {
-    fn from(checkpoint: &CompletedCheckpoint) -> Self {
+impl CheckpointEntry {
+    /// Shares the graph with an entry of `journal`, if possible.
+    fn new(checkpoint: &CompletedCheckpoint, job: &JobState, journal: &JobJournal) -> Self {
         let CompletedCheckpoint { id, kind, triggered, completed, ref states } = *checkpoint;
-        Self { id, kind, triggered, completed, sizes: states.values().map(SubtaskState::size_bytes).collect() }
+        let writer = &job.writer_of(id).graph;
+        let known = journal.checkpoints.iter().rfind(|entry| *entry.graph == *writer);
+        let graph = known.map_or_else(|| Arc::new(writer.clone()), |entry| Arc::clone(&entry.graph));
+        Self { id, kind, triggered, completed, graph, sizes: states.values().map(SubtaskState::size_bytes).collect() }
     }
 }
 
@@ -99,7 +106,7 @@ impl Journal {
         let mut journal = self.entries().jobs.get(&job.spec.id).cloned().unwrap_or_default();
         for retained in job.checkpoints.completed.values() {
             if let Err(place) = journal.checkpoints.binary_search_by_key(&retained.id, |entry| entry.id) {
-                journal.checkpoints.insert(place, retained.into());
+                journal.checkpoints.insert(place, CheckpointEntry::new(retained, job, &journal));
             }
         }
         journal
@@ -127,7 +134,9 @@ impl Journal {
         if let CommandBody::CompleteCheckpoint { id, .. } = body
             && let Some(completed) = job.checkpoints.completed.get(id)
         {
-            keep(&mut entries.jobs.entry(job.spec.id).or_default().checkpoints, completed.into());
+            let journal = entries.jobs.entry(job.spec.id).or_default();
+            let entry = CheckpointEntry::new(completed, job, journal);
+            keep(&mut journal.checkpoints, entry);
         } else if let CommandBody::RecordTakeover { adopted, restarted, .. } = *body {
             let takeover = TakeoverEntry { at: state.now, leader: state.leader, adopted, restarted };
             keep(&mut entries.jobs.entry(job.spec.id).or_default().takeovers, takeover);

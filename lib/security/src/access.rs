@@ -54,6 +54,8 @@ pub const TABLE: &[(&str, AccessLevel)] = &[
     ("/tidemill.v1.Client/GetBlob", AccessLevel::Blobs),
     ("/tidemill.v1.Client/CancelJob", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/StopJob", AccessLevel::JobOwner),
+    ("/tidemill.v1.Client/ReshapeJob", AccessLevel::JobOwner),
+    ("/tidemill.v1.Client/CancelReshape", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/TriggerSavepoint", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/KeepSavepoint", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/GetSavepoint", AccessLevel::JobOwner),
@@ -116,6 +118,7 @@ pub const TABLE: &[(&str, AccessLevel)] = &[
     ("/cluster", AccessLevel::Viewer),
     ("/savepoint-disposal", AccessLevel::Viewer),
     ("/savepoint-disposal/{*rest}", AccessLevel::Viewer),
+    ("/v1/tidemill/programs", AccessLevel::Submitter),
     ("/v1/{*rest}", AccessLevel::Viewer),
 ];
 

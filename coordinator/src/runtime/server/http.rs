@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderName};
-use axum::routing::{any, get};
+use axum::routing::{any, get, post};
 
 use super::node::Node;
 use super::{admin, dashboard, metrics, rest};
@@ -43,6 +43,7 @@ pub(super) fn router(node: Arc<Node>) -> Router {
         .route("/cluster", any(rest::answer))
         .route("/savepoint-disposal", any(rest::answer))
         .route("/savepoint-disposal/{*rest}", any(rest::answer))
+        .route("/v1/tidemill/programs", post(rest::upload))
         .route("/v1/{*rest}", any(rest::answer))
         .with_state(node)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidemill_metrics::{Labels, MetricsPage, job_labels};
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
+use tidemill_model::status::Reshape;
 
 use super::millis;
 use crate::engine::replicated::JobState;
@@ -25,6 +26,8 @@ struct JobMetrics {
     uptime: Option<Duration>,
     /// `None` if checkpointing is disabled or the job has ended.
     checkpoints: Option<CheckpointMetrics>,
+    /// The newest reshape; `None` if the job has had none.
+    reshape: Option<Reshape>,
 }
 
 struct CheckpointMetrics {
@@ -66,7 +69,15 @@ impl JobMetrics {
         let name = state.spec.name.clone();
         let uptime =
             state.history.last().filter(|_| state.status == JobStatus::Running).map(|entry| leader.age(entry.at));
-        Some(Self { id, name, status: state.status.name(), restarts: u64::from(state.restarts), uptime, checkpoints })
+        Some(Self {
+            id,
+            name,
+            status: state.status.name(),
+            restarts: u64::from(state.restarts),
+            uptime,
+            checkpoints,
+            reshape: state.reshaping.history.back().cloned(),
+        })
     }
 
     fn labels(&self) -> Labels {
@@ -91,6 +102,7 @@ pub(super) fn register(page: &mut MetricsPage, flink: &mut MetricsPage, replica:
     let restarts = jobs.iter().map(|job| (job.labels(), job.restarts));
     page.totals("job_restarts_total", "Restarts of the job or a part of it", restarts);
     register_checkpoints(page, &jobs);
+    register_reshapes(page, &jobs);
     register_deprecated(page, &jobs);
     register_flink(flink, &jobs);
 }
@@ -130,6 +142,21 @@ fn register_checkpoints(page: &mut MetricsPage, jobs: &[JobMetrics]) {
     page.fractions("job_checkpoint_duration_seconds", "Duration of the newest checkpoint", took);
     let size = newest().map(|(labels, newest)| (labels, newest.size_bytes));
     page.gauges("job_checkpoint_size_bytes", "Size of the newest checkpoint's whole state", size);
+}
+
+fn register_reshapes(page: &mut MetricsPage, jobs: &[JobMetrics]) {
+    let begun =
+        jobs.iter().map(|job| (job.labels(), job.reshape.as_ref().map_or(0, |newest| u64::from(newest.number))));
+    page.totals("job_reshapes_total", "Rescales, upgrades, drains and spreads that have begun", begun);
+    let newest = || jobs.iter().filter_map(|job| Some((job.labels(), job.reshape.as_ref()?)));
+    let outcomes = newest().map(|(mut labels, reshape)| {
+        let outcome = if reshape.phase.has_ended() { reshape.phase.name() } else { "PENDING" };
+        labels.extend([("kind", reshape.kind.name().to_owned()), ("outcome", outcome.to_owned())]);
+        (labels, 1)
+    });
+    page.gauges("job_reshape_outcome", "1 for the kind and outcome of the newest reshape", outcomes);
+    let pauses = newest().filter_map(|(labels, reshape)| Some((labels, reshape.pause?.as_secs_f64())));
+    page.fractions("job_reshape_pause_seconds", "Time for which the newest reshape held the job", pauses);
 }
 
 /// Adds the deprecated metrics, which lack the job name, use milliseconds, and export totals as gauges.

@@ -1,4 +1,4 @@
-//! Flink's calls that change something, and the polls for their outcome.
+//! Routes the calls that change something, and serves Flink's savepoints, stops and cancellations.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
-use tidemill_proto::convert;
 use tidemill_security::access::AccessLevel;
 use tidemill_storage::CheckpointStorage;
 use tonic::Status;
 use uuid::Uuid;
 
 use super::context::{Answer, Context, job_id, not_found, ok, parse, segments, unsupported, with_status};
-use super::flink::throwable;
+use super::flink::{rescaling, throwable};
+use super::reshapes;
 use crate::engine::replicated::{JobState, OperationCommand, OperationKind, OperationOutcome};
 use crate::runtime::codec;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -61,8 +61,12 @@ pub(super) async fn route(context: &Context<'_>, path: &[&str]) -> Answer {
         (_, ["jobs"] | ["jars", ..]) => {
             unsupported("cannot submit through REST: jobs are native programs; use `tidemill run`")
         }
-        (_, ["jobs", _, "rescaling" | "resource-requirements"]) => {
-            unsupported("cannot rescale a running job; use `tidemill stop`, then `tidemill run -s SAVEPOINT -p N`")
+        ("PATCH", ["jobs", job, "rescaling"]) => rescaling::trigger(context, owned(job)?).await,
+        ("PUT", ["jobs", job, "resource-requirements"]) => rescaling::require(context, owned(job)?).await,
+        ("POST", ["tidemill", "jobs", job, "rescale"]) => reshapes::rescale(context, owned(job)?).await,
+        ("POST", ["tidemill", "jobs", job, "upgrade"]) => reshapes::upgrade(context, owned(job)?).await,
+        ("POST", ["tidemill", "jobs", job, "reshapes", number, "cancel"]) => {
+            reshapes::cancel(context, owned(job)?, number).await
         }
         (_, ["jobs", _, "coordinators", _]) => unsupported("cannot reach an operator coordinator: Tidemill has none"),
         (_, ["datasets", ..]) => unsupported("cannot delete a data set: Tidemill caches none"),
@@ -85,16 +89,9 @@ async fn cancel(context: &Context<'_>, job: JobId) -> Answer {
 }
 
 fn trigger(context: &Context<'_>) -> Result<(Uuid, TriggerRequestBody), Status> {
-    let body = context.request.body.trim_ascii();
-    let trigger: TriggerRequestBody = if body.is_empty() {
-        TriggerRequestBody::default()
-    } else {
-        serde_json::from_slice(body).map_err(|error| user(format!("cannot read the request's JSON: {error}")))?
-    };
-    let id = match &trigger.id {
-        Some(id) => parse("a trigger id of 32 hexadecimal digits", id)?,
-        None => convert::uuid(&context.request.id, "RestRequest.id")?,
-    };
+    let is_empty = context.request.body.trim_ascii().is_empty();
+    let trigger = if is_empty { TriggerRequestBody::default() } else { context.body()? };
+    let id = context.request_id(trigger.id.as_deref())?;
     Ok((id, trigger))
 }
 

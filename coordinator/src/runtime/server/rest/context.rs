@@ -4,12 +4,14 @@ use std::str::FromStr;
 
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 use tidemill_model::id::JobId;
 use tidemill_model::status::JobDetails;
 use tidemill_proto::convert;
 use tidemill_proto::pb::{self, ErrorKind};
 use tonic::{Code, Status};
+use uuid::Uuid;
 
 use crate::engine::replicated::JobState;
 use crate::runtime::leader::{self, LeaderHandle};
@@ -67,6 +69,19 @@ impl<'a> Context<'a> {
 
     pub(super) fn parameter<T: FromStr>(&self, key: &str) -> Result<Option<T>, Status> {
         self.list(key).first().map(|text| parse(key, text)).transpose()
+    }
+
+    pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T, Status> {
+        serde_json::from_slice(&self.request.body)
+            .map_err(|error| refusal::user(format!("cannot read the request's JSON: {error}")))
+    }
+
+    /// Returns the caller's id for the request, or else an id that stays the same through changes of the leader.
+    pub(super) fn request_id(&self, given: Option<&str>) -> Result<Uuid, Status> {
+        match given {
+            Some(id) => parse("an id of 32 hexadecimal digits", id),
+            None => Ok(convert::uuid(&self.request.id, "RestRequest.id")?),
+        }
     }
 
     /// Returns the cluster time in milliseconds.

@@ -7,6 +7,8 @@ mod context;
 mod flink;
 mod logs;
 mod own;
+mod programs;
+mod reshapes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +33,8 @@ use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
 /// Time for which a call waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for an upload, each of whose tries may take many seconds.
+const UPLOAD_LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(25);
 
 /// Limit on the leader's answer, which may wait for a task manager's logs.
@@ -60,10 +64,8 @@ pub(super) async fn answer_at(
     let (head, body) = request.into_parts();
     let answer = async {
         let method = if head.method == Method::HEAD { Method::GET } else { head.method };
-        if actions::acts(method.as_str(), &target) && is_foreign(&head.headers) {
-            return Err(
-                node.forbid(call, "the request comes from another site's page; use this cluster's own dashboard")
-            );
+        if actions::acts(method.as_str(), &target) {
+            check_site(node, call, &head.headers)?;
         }
         let body = timeout(ANSWER_TIMEOUT, axum::body::to_bytes(body, BODY_BYTES_MAX)).await.ok().and_then(Result::ok);
         let body = body.ok_or_else(|| {
@@ -71,9 +73,33 @@ pub(super) async fn answer_at(
         })?;
         let request =
             pb::RestRequest { method: method.to_string(), target, body, id: convert::uuid_bytes(Uuid::new_v4()) };
-        ask_until_led(node, call, &request).await
+        let ask = || async {
+            let late = |_| Ok(context::failure(&Status::unavailable("the leader has not answered in time; try again")));
+            timeout(ANSWER_TIMEOUT, ask_leader(node, call, &request)).await.unwrap_or_else(late)
+        };
+        until_led(node, LEADER_TIMEOUT, ask).await
     };
     to_http(answer.await.unwrap_or_else(|status| context::failure(&status)))
+}
+
+/// Stores the request's body as a program for upgrades.
+pub(super) async fn upload(
+    State(node): State<Arc<Node>>,
+    Extension(call): Extension<CallerContext>,
+    request: Request<Body>,
+) -> Response<Body> {
+    let (head, body) = request.into_parts();
+    let answer = async {
+        check_site(&node, &call, &head.headers)?;
+        let program = programs::receive(&node, body).await?;
+        until_led(&node, UPLOAD_LEADER_TIMEOUT, || program.register(&node, &call)).await
+    };
+    to_http(answer.await.unwrap_or_else(|status| context::failure(&status)))
+}
+
+fn check_site(node: &Node, call: &CallerContext, headers: &HeaderMap) -> Result<(), Status> {
+    let reason = "the request comes from another site's page; use this cluster's own dashboard";
+    if is_foreign(headers) { Err(node.forbid(call, reason)) } else { Ok(()) }
 }
 
 fn to_http(answer: pb::RestResponse) -> Response<Body> {
@@ -108,17 +134,12 @@ fn is_foreign(headers: &HeaderMap) -> bool {
 }
 
 /// Repeats the call while there is no leader. Each call is idempotent.
-async fn ask_until_led(
-    node: &Node,
-    call: &CallerContext,
-    request: &pb::RestRequest,
-) -> Result<pb::RestResponse, Status> {
+async fn until_led<A: Future<Output = Answer>>(node: &Node, limit: Duration, call: impl Fn() -> A) -> Answer {
     let mut first_failure = None;
     loop {
-        let status = match timeout(ANSWER_TIMEOUT, ask_leader(node, call, request)).await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(status)) => status,
-            Err(_) => return Err(Status::unavailable("the leader has not answered in time; try again")),
+        let status = match call().await {
+            Ok(answer) => return Ok(answer),
+            Err(status) => status,
         };
         if status.code() == Code::Unimplemented {
             return Err(Status::unavailable(
@@ -126,7 +147,7 @@ async fn ask_until_led(
             ));
         }
         let now = node.clock().now();
-        if !context::is_passing(&status) || now.since(*first_failure.get_or_insert(now)) >= LEADER_TIMEOUT {
+        if !context::is_passing(&status) || now.since(*first_failure.get_or_insert(now)) >= limit {
             return Err(status);
         }
         sleep(RETRY).await;

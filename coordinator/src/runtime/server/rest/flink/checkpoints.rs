@@ -24,7 +24,14 @@ enum Checkpoint<'a> {
     Failed(&'a FailureEntry),
 }
 
-impl Checkpoint<'_> {
+impl<'a> Checkpoint<'a> {
+    /// Returns a vertex as it was at this checkpoint, or `None` if the job had no such chain then.
+    fn writer(self, vertex: &'a JobVertex) -> Option<&'a JobVertex> {
+        let Self::Completed(entry) = self else { return Some(vertex) };
+        let alike = entry.graph.vertices.iter().filter(|earlier| earlier.operators == vertex.operators);
+        alike.max_by_key(|earlier| earlier.id == vertex.id)
+    }
+
     fn id(self) -> CheckpointId {
         match self {
             Self::Pending(it) => it.id,
@@ -64,23 +71,24 @@ impl History<'_> {
         by_id.into_values().rev().collect()
     }
 
-    fn sizes<'a>(&self, entry: &'a CheckpointEntry, vertex: Option<&JobVertex>) -> &'a [u64] {
+    fn sizes<'a>(entry: &'a CheckpointEntry, vertex: Option<&JobVertex>) -> &'a [u64] {
         let Some(vertex) = vertex else { return &entry.sizes };
-        let earlier = self.job.graph.vertices.iter().filter(|other| other.id < vertex.id);
+        let earlier = entry.graph.vertices.iter().filter(|other| other.id < vertex.id);
         let first = earlier.map(|other| other.parallelism as usize).sum();
         entry.sizes.get(first..first + vertex.parallelism as usize).unwrap_or_default()
     }
 
     /// Returns the fields that a whole checkpoint and a vertex's part share.
     fn common(&self, checkpoint: Checkpoint<'_>, vertex: Option<&JobVertex>) -> Value {
-        let subtasks = vertex.map_or(self.job.graph.subtask_count(), |vertex| vertex.parallelism as usize);
+        let graph = if let Checkpoint::Completed(entry) = checkpoint { &*entry.graph } else { &self.job.graph };
+        let subtasks = vertex.map_or(graph.subtask_count(), |vertex| vertex.parallelism as usize);
         let (status, acknowledged, size, took, ack) = match checkpoint {
             Checkpoint::Pending(it) => {
                 let missing = it.missing.iter().filter(|id| vertex.is_none_or(|vertex| vertex.id == id.vertex)).count();
                 ("IN_PROGRESS", subtasks.saturating_sub(missing), 0, millis(it.age), json!(-1))
             }
             Checkpoint::Completed(it) => {
-                ("COMPLETED", subtasks, self.sizes(it, vertex).iter().sum(), duration(it), json!(it.completed.0))
+                ("COMPLETED", subtasks, Self::sizes(it, vertex).iter().sum(), duration(it), json!(it.completed.0))
             }
             Checkpoint::Failed(_) => ("FAILED", 0, 0, 0, json!(-1)),
         };
@@ -166,7 +174,7 @@ impl History<'_> {
             .map(|index| json!({ "className": "pending", "index": index, "status": "pending_or_failed" }))
             .collect();
         if let Checkpoint::Completed(entry) = checkpoint {
-            sizes = self.sizes(entry, Some(vertex));
+            sizes = Self::sizes(entry, Some(vertex));
             durations =
                 (0..vertex.parallelism).map(|index| own.get(&index).copied().unwrap_or(duration(entry))).collect();
             subtasks = sizes.iter().zip(&durations).enumerate().map(|(index, (size, took))| json!({
@@ -219,14 +227,16 @@ pub(super) fn route(context: &Context<'_>, job: &JobDetails, path: &[&str]) -> A
         ["config"] => config(context, job),
         ["details", id] => {
             let checkpoint = find(id)?;
-            let tasks = job
-                .graph
-                .vertices
-                .iter()
-                .map(|vertex| (vertices::id(vertex.id), history.common(checkpoint, Some(vertex))));
+            let tasks = job.graph.vertices.iter().filter_map(|vertex| {
+                Some((vertices::id(vertex.id), history.common(checkpoint, Some(checkpoint.writer(vertex)?))))
+            });
             ok(with(history.whole(checkpoint), json!({ "tasks": tasks.collect::<BTreeMap<_, _>>() })))
         }
-        ["details", id, "subtasks", vertex] => ok(history.subtasks(find(id)?, vertices::find(job, vertex)?)),
+        ["details", id, "subtasks", vertex] => {
+            let checkpoint = find(id)?;
+            let newer = || not_found(format!("cannot find vertex {vertex} in checkpoint {id}: the vertex is newer"));
+            ok(history.subtasks(checkpoint, checkpoint.writer(vertices::find(job, vertex)?).ok_or_else(newer)?))
+        }
         _ => Err(context.no_route()),
     }
 }

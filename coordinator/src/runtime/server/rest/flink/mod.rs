@@ -5,6 +5,7 @@ mod cluster;
 mod java;
 mod jobs;
 mod metrics;
+pub(super) mod rescaling;
 mod vertices;
 
 use serde_json::json;
@@ -56,13 +57,11 @@ async fn route_job(context: &Context<'_>, id: &str, path: &[&str]) -> Answer {
             ok(json!({ "url": format!("/ui/#/jobs/{}/logs", job.id) }))
         }
         ["jobmanager", call @ ("config" | "environment")] => cluster::route(context, &["jobmanager", call]).await,
-        ["rescales", "history"] => ok(json!([])),
+        ["rescales", "history"] if job.reshapes.is_empty() => ok(json!([])),
         ["rescales", ..] => {
-            Err(not_found("cannot show rescales: a job keeps its parallelism while it runs".to_owned()))
+            Err(not_found(format!("cannot show rescales in Flink's form; see /v1/tidemill/jobs/{id}/reshapes")))
         }
-        ["rescaling", _] => {
-            unsupported("cannot rescale a running job; use `tidemill stop`, then `tidemill run -s SAVEPOINT -p N`")
-        }
+        ["rescaling", id] => rescaling::poll(job, id),
         _ => Err(context.no_route()),
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tidemill_model::id::JobVertexId;
 use tidemill_model::job_graph::JobVertex;
 use tidemill_model::key::Key;
-use tidemill_model::status::{AttemptDetails, JobDetails, MetricValue, UserMetric, VertexFigures, Work};
+use tidemill_model::status::{AttemptDetails, JobDetails, MetricValue, ReshapePhase, UserMetric, VertexFigures, Work};
 use tonic::Status;
 
 use super::jobs::{times, with};
@@ -84,7 +84,10 @@ fn start(job: &JobDetails, attempts: &[&AttemptDetails]) -> u64 {
     let behind =
         newest(&mut job.attempts.iter()).zip(newest(&mut attempts.iter().copied())).map(|(all, own)| all - own);
     let mut deployments = job.history.iter().rev().filter(|entry| entry.status == "RUNNING");
-    behind.and_then(|behind| deployments.nth(behind as usize)).map_or(job.submitted, |entry| entry.at).0
+    let deployed = behind.and_then(|behind| deployments.nth(behind as usize)).map_or(job.submitted, |entry| entry.at);
+    // A hand-over replaces all attempts without a change of status. The reshape's end is the nearest known time.
+    let completed = job.reshapes.iter().rfind(|reshape| reshape.phase == ReshapePhase::Completed);
+    completed.and_then(|reshape| reshape.ended).map_or(deployed, |ended| ended.max(deployed)).0
 }
 
 fn group(

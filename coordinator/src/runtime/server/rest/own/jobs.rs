@@ -8,6 +8,7 @@ use tidemill_model::job::JobStatus;
 use tidemill_model::status::{Cause, JobDetails, ProcessFigures, VertexFigures, diagnose};
 
 use crate::runtime::server::rest::context::{Context, millis};
+use crate::runtime::server::rest::reshapes::Reshape;
 
 /// Time for which a failed job is listed before the healthy ones.
 const RECENT_MS: u64 = 3_600_000;
@@ -35,14 +36,18 @@ pub(super) struct JobRow {
     takes_checkpoints: bool,
     /// `None` before the first checkpoint.
     checkpoint_age_ms: Option<u64>,
+    /// The newest change, if the job has had any.
+    reshape: Option<Reshape>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Job {
     #[serde(flatten)]
     row: JobRow,
-    /// Whether the caller may cancel and save the job, and see its logs and keys.
+    /// Whether the caller may cancel, save and change the job, and see its logs and keys.
     may_control: bool,
+    /// Whether an upgrade can go back.
+    has_previous_program: bool,
     vertices: Vec<Vertex>,
     edges: Vec<Edge>,
     executors: Vec<Executor>,
@@ -101,6 +106,7 @@ fn row(context: &Context<'_>, job: &JobDetails) -> JobRow {
         causes,
         records_per_second: job.source_rate(),
         takes_checkpoints: job.checkpoints.is_some(),
+        reshape: job.reshapes.last().map(Reshape::from),
         checkpoint_age_ms: job.checkpoints.as_ref().and_then(|overview| overview.newest_age).map(millis),
     }
 }
@@ -144,6 +150,7 @@ pub(super) fn job(context: &Context<'_>, job: &JobDetails) -> Job {
     Job {
         row: row(context, job),
         may_control: context.node.may_control(context.call, job.id),
+        has_previous_program: context.read(job.id, |state| state.reshaping.last_upgrade.is_some()).unwrap_or(false),
         vertices: vertices.collect(),
         edges: edges.collect(),
         executors: executors.collect(),

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tonic::Status;
 
 use super::context::{Answer, Context, job_id, ok};
-use super::logs;
+use super::{logs, reshapes};
 use crate::runtime::server::refusal::user;
 
 const LIMIT: usize = 50;
@@ -42,6 +42,8 @@ pub(super) async fn route(context: &Context<'_>, path: &[&str]) -> Answer {
         ["jobs"] => ok(page(context, jobs::list(context).await)?),
         ["jobs", job] => ok(jobs::job(context, &context.job(job).await?)),
         ["jobs", job, "history"] => ok(history::history(context, &context.job(job).await?)?),
+        ["jobs", job, "reshapes"] => ok(page(context, reshapes::list(&context.job(job).await?))?),
+        ["jobs", job, "reshapes", number] => ok(reshapes::find(&context.job(job).await?, number)?),
         ["jobs", job, "subtasks"] => ok(page(context, subtasks::list(context, &context.job(job).await?)?)?),
         ["jobs", job, "logs"] => ok(logs::list(context, job_id(job)?).await?),
         ["jobs", job, "logs", name] => ok(logs::read(context, job_id(job)?, name, context.parameter("offset")?).await?),

@@ -1,18 +1,33 @@
 //! The OpenAPI document of Tidemill's own calls.
 
+use schemars::Schema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use super::{Page, cluster, history, jobs, subtasks};
-use crate::runtime::server::rest::logs;
+use crate::runtime::server::rest::{logs, programs, reshapes};
 
 fn query(name: &str, schema: &Value, description: &str) -> Value {
     json!({ "name": name, "in": "query", "schema": schema, "description": description })
 }
 
+fn operation(path: &str, summary: &str, (status, schema): (&str, &Schema), mut parameters: Vec<Value>) -> Value {
+    let errors = json!({ "type": "object", "required": ["errors"], "properties": { "errors": { "type": "array", "items": { "type": "string" } } } });
+    let names = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
+    parameters.extend(
+        names.map(|name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } })),
+    );
+    let responses = json!({
+        status: { "description": summary, "content": { "application/json": { "schema": schema } } },
+        "default": { "description": "A refusal; 503 while there is no leader.", "content": { "application/json": { "schema": errors } } },
+    });
+    json!({ "summary": summary, "parameters": parameters, "responses": responses })
+}
+
 pub(super) fn document() -> Value {
     let settings =
         SchemaSettings::draft2020_12().for_serialize().with(|it| it.definitions_path = "/components/schemas".into());
+    let mut bodies = settings.clone().for_deserialize().into_generator();
     let mut types = settings.into_generator();
     let count = json!({ "type": "integer", "minimum": 0 });
     let paging = vec![
@@ -25,6 +40,7 @@ pub(super) fn document() -> Value {
         query("sort", &orders, "The order; by default the busiest first."),
     ];
     let from = vec![query("offset", &count, "The first byte; by default the last 64 KiB are read.")];
+    let reshape = types.subschema_for::<reshapes::Reshape>();
     let calls = [
         (
             "/cluster",
@@ -41,6 +57,13 @@ pub(super) fn document() -> Value {
             Vec::new(),
         ),
         (
+            "/jobs/{job}/reshapes",
+            "A job's last 16 changes, the newest first.",
+            types.subschema_for::<Page<reshapes::Reshape>>(),
+            paging.clone(),
+        ),
+        ("/jobs/{job}/reshapes/{number}", "A change's progress or outcome.", reshape.clone(), Vec::new()),
+        (
             "/jobs/{job}/subtasks",
             "A job's subtasks.",
             types.subschema_for::<Page<subtasks::Subtask>>(),
@@ -54,28 +77,36 @@ pub(super) fn document() -> Value {
             from,
         ),
     ];
-    let errors = json!({ "type": "object", "required": ["errors"], "properties": { "errors": { "type": "array", "items": { "type": "string" } } } });
     let mut paths = Map::new();
-    for (path, summary, schema, mut parameters) in calls {
-        let names = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
-        parameters.extend(
-            names.map(|name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } })),
-        );
-        let responses = json!({
-            "200": { "description": summary, "content": { "application/json": { "schema": schema } } },
-            "default": { "description": "A refusal; 503 while there is no leader.", "content": { "application/json": { "schema": errors } } },
-        });
-        paths.insert(
-            format!("/v1/tidemill{path}"),
-            json!({ "get": { "summary": summary, "parameters": parameters, "responses": responses } }),
-        );
+    for (path, summary, schema, parameters) in calls {
+        let get = operation(path, summary, ("200", &schema), parameters);
+        paths.insert(format!("/v1/tidemill{path}"), json!({ "get": get }));
     }
+    let program = types.subschema_for::<programs::UploadedProgram>();
+    let executable = json!({ "application/octet-stream": {} });
+    let rescale = json!({ "application/json": { "schema": bodies.subschema_for::<reshapes::RescaleRequest>() } });
+    let upgrade = json!({ "application/json": { "schema": bodies.subschema_for::<reshapes::UpgradeRequest>() } });
+    let actions = [
+        ("/programs", "Stores an executable for an upgrade.", Some(executable), ("200", &program)),
+        ("/jobs/{job}/rescale", "Begins a rescale.", Some(rescale), ("202", &reshape)),
+        ("/jobs/{job}/upgrade", "Begins an upgrade, or the way back.", Some(upgrade), ("202", &reshape)),
+        ("/jobs/{job}/reshapes/{number}/cancel", "Withdraws a change, unless it has ended.", None, ("202", &reshape)),
+    ];
+    for (path, summary, body, answer) in actions {
+        let mut post = operation(path, summary, answer, Vec::new());
+        if let Some(content) = body {
+            post["requestBody"] = json!({ "required": true, "content": content });
+        }
+        paths.insert(format!("/v1/tidemill{path}"), json!({ "post": post }));
+    }
+    let mut schemas = types.take_definitions(true);
+    schemas.extend(bodies.take_definitions(true));
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Tidemill", "version": env!("CARGO_PKG_VERSION"), "description": "The calls that Flink's REST API lacks." },
         "security": [{ "token": [] }, {}],
         "paths": paths,
-        "components": { "schemas": types.take_definitions(true), "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } } },
+        "components": { "schemas": schemas, "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } } },
     })
 }
 

@@ -1,0 +1,182 @@
+//! Tidemill's calls that rescale and upgrade a running job, and show the progress.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tidemill_model::config::PARALLELISM_DEFAULT;
+use tidemill_model::id::JobId;
+use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget};
+use tidemill_model::savepoint::UnclaimedStatePolicy;
+use tidemill_model::status::{self, JobDetails};
+use tonic::Status;
+
+use super::context::{Answer, Context, millis, not_found, parse, with_status};
+use crate::runtime::server::refusal::user;
+use crate::runtime::server::reshape;
+
+/// Other recorded variables belong to Tidemill or to the system.
+const VARIABLE_PREFIX: &str = "TIDEMILL_JOB_";
+const NAME_BYTES_MAX: usize = 255;
+
+/// One change to a running job.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Reshape {
+    /// Counts the job's reshapes, from 1.
+    number: u32,
+    /// `None` if the leader began the reshape.
+    request_id: Option<String>,
+    /// `rescale`, `upgrade`, `drain` or `spread`.
+    kind: &'static str,
+    description: String,
+    /// As in `tidemill status`. The last phase is `COMPLETED`, `ABANDONED` or `ROLLED_BACK`.
+    phase: &'static str,
+    began_ms: u64,
+    /// `None` while the reshape is under way.
+    ended_ms: Option<u64>,
+    /// Time from the last barrier until all new subtasks ran; `None` if it was not measured.
+    pause_ms: Option<u64>,
+    /// The reason for a wait, an abandonment or a rollback.
+    reason: Option<String>,
+}
+
+impl From<&status::Reshape> for Reshape {
+    fn from(reshape: &status::Reshape) -> Self {
+        Self {
+            number: reshape.number,
+            request_id: reshape.request.map(|id| id.simple().to_string()),
+            kind: reshape.kind.name(),
+            description: reshape.description.clone(),
+            phase: reshape.phase.name(),
+            began_ms: reshape.began.0,
+            ended_ms: reshape.ended.map(|ended| ended.0),
+            pause_ms: reshape.pause.map(millis),
+            reason: reshape.reason.clone(),
+        }
+    }
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RescaleRequest {
+    /// The parallelism of operators that do not set their own.
+    parallelism: u32,
+    /// 32 hexadecimal digits. A repeated request with the same id has no further effect.
+    request_id: Option<String>,
+    /// Time after which the leader gives up; an hour by default.
+    timeout_ms: Option<u64>,
+}
+
+/// Absent fields retain the job's values.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UpgradeRequest {
+    program: Option<ProgramReference>,
+    /// The program's own arguments.
+    arguments: Option<Vec<String>>,
+    /// The absolute base of relative paths.
+    working_directory: Option<String>,
+    /// Options to set, as `key=value`.
+    options: Option<Vec<String>>,
+    /// Variables to set, whose names start with `TIDEMILL_JOB_`.
+    variables: Option<BTreeMap<String, String>>,
+    parallelism: Option<NonZeroU32>,
+    /// Whether to return to the program, arguments and options from before the last upgrade. Excludes other changes.
+    back: Option<bool>,
+    /// Whether to discard the state of operators that the program no longer has.
+    allow_non_restored_state: Option<bool>,
+    /// Time in which a fatal failure still rolls back; five minutes by default.
+    trial_ms: Option<u64>,
+    /// 32 hexadecimal digits. A repeated request with the same id has no further effect.
+    request_id: Option<String>,
+    /// Time after which the leader gives up; an hour by default.
+    timeout_ms: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ProgramReference {
+    /// The id that the upload has returned.
+    sha256: String,
+    /// The executable's file name.
+    name: String,
+}
+
+impl UpgradeRequest {
+    fn target(&self) -> Result<ReshapeTarget, Status> {
+        let refuse = |reason: &str| Err(user(format!("cannot upgrade the job: {reason}")));
+        let mut change = ProgramChange {
+            executable: None,
+            arguments: self.arguments.clone(),
+            working_directory: self.working_directory.clone(),
+            options: tidemill_startup::upgrade_options(self.options.as_deref().unwrap_or_default()).map_err(user)?,
+            variables: self.variables.clone().unwrap_or_default(),
+        };
+        change.options.extend(self.parallelism.map(|count| format!("{}={count}", PARALLELISM_DEFAULT.key())));
+        if let Some(ProgramReference { sha256, name }) = &self.program {
+            if name.trim_matches('.').is_empty() || name.len() > NAME_BYTES_MAX || name.contains(['/', '\0']) {
+                return refuse("the program's name is not a file name; give it without a folder");
+            }
+            change.executable = Some((parse("a SHA-256 of 64 hexadecimal digits", sha256)?, name.clone()));
+        }
+        if let Some(name) = change.variables.keys().find(|name| !name.starts_with(VARIABLE_PREFIX)) {
+            return refuse(&format!("the variable {name:?} does not start with {VARIABLE_PREFIX}"));
+        }
+        if change.working_directory.as_ref().is_some_and(|folder| !folder.starts_with('/')) {
+            return refuse("working_directory is relative; give an absolute path");
+        }
+        match (self.back == Some(true), change == ProgramChange::default()) {
+            (true, true) => Ok(ReshapeTarget::PreviousProgram),
+            (false, false) => Ok(ReshapeTarget::Program(change)),
+            (true, false) => refuse("back excludes other changes; send two requests"),
+            (false, true) => refuse("the request changes nothing; give a program, arguments or options"),
+        }
+    }
+}
+
+pub(super) async fn rescale(context: &Context<'_>, job: JobId) -> Answer {
+    let body: RescaleRequest = context.body()?;
+    let id = context.request_id(body.request_id.as_deref())?;
+    let mut request = ReshapeRequest::new(id, ReshapeTarget::Parallelism(body.parallelism));
+    request.timeout = body.timeout_ms.map_or(request.timeout, Duration::from_millis);
+    Ok(with_status(202, &begin(context, job, request).await?))
+}
+
+pub(super) async fn upgrade(context: &Context<'_>, job: JobId) -> Answer {
+    let body: UpgradeRequest = context.body()?;
+    let mut request = ReshapeRequest::new(context.request_id(body.request_id.as_deref())?, body.target()?);
+    request.timeout = body.timeout_ms.map_or(request.timeout, Duration::from_millis);
+    request.trial = body.trial_ms.map_or(request.trial, Duration::from_millis);
+    if body.allow_non_restored_state == Some(true) {
+        request.unclaimed = UnclaimedStatePolicy::Leave;
+    }
+    Ok(with_status(202, &begin(context, job, request).await?))
+}
+
+pub(super) async fn begin(context: &Context<'_>, job: JobId, request: ReshapeRequest) -> Result<Reshape, Status> {
+    Ok(Reshape::from(&reshape::begin(context.node, context.call, &context.handle, job, request).await?))
+}
+
+pub(super) async fn cancel(context: &Context<'_>, job: JobId, number: &str) -> Answer {
+    let id = job.to_string();
+    let reshape = find(&context.job(&id).await?, number)?;
+    if reshape.request_id.is_none() {
+        return Err(user(format!("cannot cancel the {}: the leader began it; wait for its end", reshape.kind)));
+    }
+    context.handle.cancel_reshape(job, reshape.number).await.map_err(|error| context.node.refused_by_leader(&error))?;
+    Ok(with_status(202, &find(&context.job(&id).await?, number)?))
+}
+
+/// Lists the newest first.
+pub(super) fn list(job: &JobDetails) -> Vec<Reshape> {
+    job.reshapes.iter().rev().map(Reshape::from).collect()
+}
+
+pub(super) fn find(job: &JobDetails, number: &str) -> Result<Reshape, Status> {
+    let number: u32 = parse("a reshape's number", number)?;
+    let found = job.reshapes.iter().find(|reshape| reshape.number == number).map(Reshape::from);
+    found
+        .ok_or_else(|| not_found(format!("cannot find reshape {number} of job {}: only the newest are listed", job.id)))
+}

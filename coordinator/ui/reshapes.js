@@ -1,0 +1,151 @@
+// Changes to a running job: the dialogs that begin them, their progress and their history.
+
+import { ask } from "./actions.js";
+import { call } from "./api.js";
+import { h, notice, section, statusBadge, table } from "./dom.js";
+import { duration, moment, sentence } from "./format.js";
+
+/** @typedef {import("./api.js").Schemas} Schemas */
+
+/** The phases before a change's end, in their order. */
+const STEPS = {
+  CHECKING: "Check",
+  WAITING_FOR_SLOTS: "Get slots",
+  PREPARING: "Prepare",
+  SWITCHING: "Switch",
+  STARTING: "Start",
+};
+
+/** @param {Schemas["Reshape"]} reshape */
+function subject({ kind, description }) {
+  return `${kind} ${description}`;
+}
+
+/**
+ * Sends a dialog's request. The dialog then closes, and the page shows the progress.
+ * @param {Schemas["Job"]} job
+ * @param {string} path
+ * @param {Schemas["RescaleRequest"] | Schemas["UpgradeRequest"]} [body]
+ */
+async function send(job, path, body) {
+  await call(`tidemill/jobs/${job.id}/${path}`, "POST", body);
+  return null;
+}
+
+/**
+ * @param {string} label
+ * @param {"input" | "textarea"} tag
+ * @param {string} name
+ * @param {import("./dom.js").Attributes} attributes
+ */
+function field(label, tag, name, attributes) {
+  return [h("label", { for: name }, label), h(tag, { id: name, name, ...attributes })];
+}
+
+function discardChoice() {
+  return h("label", {}, h("input", { type: "checkbox", name: "discard" }), " Discard the state of removed operators");
+}
+
+/** @param {Schemas["Job"]} job */
+function askToRescale(job) {
+  const value = Math.max(...job.vertices.map((vertex) => vertex.parallelism));
+  const fields = [
+    h("p", {}, "The job pauses while its state moves. Operators that set their own parallelism retain it."),
+    ...field("Parallelism", "input", "parallelism", { type: "number", min: 1, value, required: true }),
+  ];
+  ask(`Rescale ${job.name}`, fields, h("button.button.primary", {}, "Rescale"), (form) =>
+    send(job, "rescale", { parallelism: Number(form.get("parallelism")) }),
+  );
+}
+
+/** @param {Schemas["Job"]} job */
+function askToUpgrade(job) {
+  const fields = [
+    h("p", {}, "Empty fields retain the job's values. A task manager first tries the change on the job's state."),
+    ...field("Program", "input", "program", { type: "file" }),
+    ...field("Arguments, one per line", "textarea", "arguments", { spellcheck: "false" }),
+    ...field("Options, one key=value per line", "textarea", "options", { spellcheck: "false" }),
+    discardChoice(),
+  ];
+  ask(`Upgrade ${job.name}`, fields, h("button.button.primary", {}, "Upgrade"), async (form) => {
+    const lines = (/** @type {string} */ name) => String(form.get(name)).match(/^.*\S.*$/gm);
+    const file = /** @type {File} */ (form.get("program"));
+    /** @type {Schemas["UploadedProgram"] | null} */
+    const uploaded = file.name ? await call("tidemill/programs", "POST", file) : null;
+    return send(job, "upgrade", {
+      program: uploaded && { sha256: uploaded.sha256, name: file.name },
+      arguments: lines("arguments"),
+      options: lines("options"),
+      allow_non_restored_state: form.has("discard"),
+    });
+  });
+}
+
+/** @param {Schemas["Job"]} job */
+function askToGoBack(job) {
+  const text = "The program, arguments and options from before the last upgrade continue from the present state.";
+  const button = h("button.button.primary", {}, "Go back");
+  ask(`Return ${job.name} to its previous program?`, [h("p", {}, text), discardChoice()], button, (form) =>
+    send(job, "upgrade", { back: true, allow_non_restored_state: form.has("discard") }),
+  );
+}
+
+/**
+ * @param {Schemas["Job"]} job
+ * @param {Schemas["Reshape"]} reshape
+ */
+function askToWithdraw(job, reshape) {
+  const text = h("p", {}, "The job runs on as before. If it has switched already, it restarts once.");
+  ask(`Cancel the ${subject(reshape)}?`, [text], h("button.button.danger", {}, "Cancel the change"), () =>
+    send(job, `reshapes/${reshape.number}/cancel`),
+  );
+}
+
+/** @param {Schemas["Job"]} job */
+export function reshapeButtons(job) {
+  const { reshape } = job;
+  const button = (/** @type {string} */ text, /** @type {() => void} */ onclick) =>
+    h("button.button", { onclick }, text);
+  if (reshape && reshape.ended_ms == null) {
+    return [reshape.request_id && button("Cancel the change", () => askToWithdraw(job, reshape))];
+  }
+  if (!job.takes_checkpoints || !["RUNNING", "RESTARTING"].includes(job.status)) return [];
+  return [
+    button("Rescale", () => askToRescale(job)),
+    button("Upgrade", () => askToUpgrade(job)),
+    job.has_previous_program && button("Go back", () => askToGoBack(job)),
+  ];
+}
+
+/**
+ * Shows the progress or the outcome of the newest change.
+ * @param {Schemas["Reshape"]} reshape
+ */
+export function reshapeNotice(reshape) {
+  const { phase, reason, ended_ms, pause_ms } = reshape;
+  if (ended_ms == null) {
+    const steps = Object.entries(STEPS).map(([own, text]) =>
+      h("li", { "aria-current": own === phase && "step" }, text),
+    );
+    const title = `The ${subject(reshape)} is under way.`;
+    return notice(reason ? "warn" : "quiet", title, h("ol.steps", {}, steps), reason && h("p", {}, sentence(reason)));
+  }
+  const title = `The ${subject(reshape)} was ${phase.toLowerCase().replace("_", " ")} at ${moment(ended_ms)} UTC.`;
+  if (phase !== "COMPLETED") return notice("warn", title, h("pre", {}, reason));
+  return notice("quiet", title, pause_ms != null && ` The job paused for ${duration(pause_ms)}.`);
+}
+
+/** @param {Schemas["Job"]} job */
+export async function reshapeHistory(job) {
+  if (!job.reshape) return null;
+  /** @type {Schemas["PageOfReshape"]} */
+  const { items } = await call(`tidemill/jobs/${job.id}/reshapes`);
+  const rows = items.map((it) => [
+    h("time", {}, moment(it.began_ms)),
+    [h("b.name", {}, subject(it)), it.reason && h("p.reason", {}, it.reason)],
+    statusBadge(it.phase),
+    duration(it.ended_ms && it.ended_ms - it.began_ms),
+    duration(it.pause_ms),
+  ]);
+  return section("Changes", table("Changes", ["Began (UTC)", "Change", "Phase", "#Took", "#Pause"], rows));
+}
