@@ -1,4 +1,4 @@
-//! The demo: kills the leader of three coordinators during a word count, and verifies the takeover and the output.
+//! The demo: kills the leader of three coordinators during a word count, rescales the job, and verifies its output.
 
 pub mod observe;
 mod text;
@@ -64,17 +64,23 @@ impl Demo {
         self.bin_dir.join("examples").join(name)
     }
 
+    /// Uses streaming mode, because a rescale needs checkpoints.
+    fn word_count(&self, input: &Path, output: &Path) -> Command {
+        let mut command = Command::new(self.bin_dir.join("tidemill-demo-job"));
+        command.args([input, output]).arg("-Dexecution.runtime-mode=streaming").stdout(Stdio::null());
+        command
+    }
+
     /// Returns the number of text copies needed for the job to outlive the kill by [`AFTER_KILL`]. An embedded run over
     /// one copy measures the machine's speed.
     fn calibrate(&self, text: &text::InputFolder) -> Result<u32> {
         let begun = now();
         let output = self.dir.join("calibration");
-        let status = Command::new(self.example("word_count"))
-            .args([&text.generated(), &output])
+        let status = self
+            .word_count(&text.generated(), &output)
             .args(["-p", "4"])
-            .stdout(Stdio::null())
             .status()
-            .context("run word_count embedded")?;
+            .context("run the word count embedded")?;
         ensure!(status.success(), "the embedded word count failed: {status}");
         let seconds = now().duration_since(begun).as_secs_f64();
         println!("embedded word count of one copy: {seconds:.1} s");
@@ -105,12 +111,14 @@ impl Demo {
     /// Returns the ids of the processes that must have exited after the cluster stops.
     async fn kill_the_leader(&self, cluster: &mut LocalCluster, input: &Path) -> Result<Vec<u32>> {
         let output = self.dir.join("counts");
-        let mut job = Command::new(self.example("word_count"))
-            .args([input, output.as_path()])
-            .args(["-p", "4", "--coordinators", &cluster.addresses().join(",")])
-            .stdout(Stdio::null())
+        let checkpoints = std::path::absolute(self.dir.join("checkpoints"))?;
+        let mut job = self
+            .word_count(input, &output)
+            .args(["-p", "2", "--coordinators", &cluster.addresses().join(",")])
+            .arg("-Dexecution.checkpointing.interval=5s")
+            .arg(format!("-Dexecution.checkpointing.dir={}", checkpoints.display()))
             .spawn()
-            .context("start word_count in the client role")?;
+            .context("start the word count in the client role")?;
         let client = cluster.client();
         let id = poll("the job is there", || async { Some(client.list_jobs().await.ok()?.first()?.id) }).await?;
         let before = self.observe(&client, id, |details| details.records_in >= LINES_BEFORE_KILL).await?;
@@ -136,14 +144,16 @@ impl Demo {
         let at_takeover = client.get_job(id).await?.records_in.max(before.details.records_in);
         let after = self.observe(&client, id, |details| details.records_in > at_takeover).await?;
         self.check_takeover(&before, &after, &takeover, running)?;
+        let rescaled = rescale(&client, id).await?;
         let status = job.wait()?;
         let flowed = now().duration_since(killed);
-        ensure!(status.success(), "word_count in the client role failed: {status}");
+        ensure!(status.success(), "the word count in the client role failed: {status}");
         println!("the client noticed nothing: exit 0, {:.1} s after the kill", flowed.as_secs_f64());
         ensure!(flowed >= AFTER_KILL, "the job ended less than {AFTER_KILL:?} after the kill: nothing shown");
         let restarts = client.get_job(id).await?.restarts;
         ensure!(restarts == 0, "the job was restarted {restarts} times");
-        let executors = after.details.attempts.iter().filter_map(|attempt| attempt.process_id);
+        let executors =
+            after.details.attempts.iter().chain(&rescaled.attempts).filter_map(|attempt| attempt.process_id);
         Ok(cluster.layout().running().into_iter().map(|(_, pid)| pid).chain(executors).collect())
     }
 
@@ -193,6 +203,15 @@ impl Demo {
         println!("executor process ids unchanged: {processes:?}");
         Ok(())
     }
+}
+
+/// Doubles the running job's parallelism, and returns its details afterwards.
+async fn rescale(client: &JobClient, job: JobId) -> Result<JobDetails> {
+    let pause = client.rescale(job, 4).await?.pause.map_or("an unknown time".to_owned(), |pause| format!("{pause:?}"));
+    let details = client.get_job(job).await?;
+    ensure!(details.graph.slots_needed() == 4, "the job does not use 4 slots after its rescale");
+    println!("rescaled from parallelism 2 to 4: {} attempts run, the job paused for {pause}", details.attempts.len());
+    Ok(details)
 }
 
 fn victim(cluster: &LocalCluster, seen: &JobObservation) -> Result<ProcessName> {

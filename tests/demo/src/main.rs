@@ -8,7 +8,7 @@ use clap::Parser;
 use tidemill_demo::Demo;
 
 /// Starts three coordinators and two task managers and counts the words of real and generated text. Kills the leader
-/// with SIGKILL during the job, then verifies the takeover and the output.
+/// with SIGKILL during the job, verifies the takeover, rescales the job, and verifies the output.
 #[derive(Parser)]
 struct Arguments {
     /// Folder for text, output and cluster data. Defaults to a temporary folder.

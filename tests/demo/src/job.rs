@@ -1,0 +1,27 @@
+//! The demo's job: `tidemill-demo-job INPUT OUTPUT` counts words in streaming mode, and writes the totals at the end.
+
+use anyhow::{Result, bail};
+use tidemill::{Environment, SmolStr, Windows};
+
+/// Splits a line into lower-case runs of ASCII letters, digits and underscores, each with the count 1.
+fn words(mut line: String) -> Vec<(SmolStr, u64)> {
+    line.make_ascii_lowercase();
+    let runs = line.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    runs.filter(|run| !run.is_empty()).map(|word| (word.into(), 1)).collect()
+}
+
+fn main() -> Result<()> {
+    let env = Environment::from_args()?;
+    let [input, output] = env.args() else { bail!("usage: tidemill-demo-job INPUT OUTPUT") };
+    env.read_text_file(input.as_str())
+        .uid("lines")
+        .flat_map(words)
+        .key_by_ref(|pair| &pair.0)
+        .window(Windows::whole_input())
+        .reduce(|total, next| total.1 += next.1)
+        .uid("counts")
+        .write_as_csv(output.as_str(), "\n", " ")
+        .uid("output");
+    env.execute("word count")?;
+    Ok(())
+}
