@@ -94,6 +94,8 @@ pub(crate) enum Item<'a, 'de> {
     F32(f32),
     F64(f64),
     Char(char),
+    /// The identifier of a variant by its position. A stored number must not pass for one.
+    VariantNumber(u64),
     Str(&'a str),
     String(String),
     Bytes(&'a [u8]),

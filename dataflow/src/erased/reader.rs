@@ -96,6 +96,10 @@ fn text<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Valu
     }
 }
 
+fn identifier<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value, Error> {
+    if let Item::VariantNumber(number) = item { visitor.visit_u64(number) } else { text(visitor, item) }
+}
+
 /// Some formats have lists of numbers in place of bytes.
 fn bytes<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value, Error> {
     if matches!(item, Item::Seq(_)) { elements(visitor, item) } else { text(visitor, item) }
@@ -192,7 +196,7 @@ impl<'de> Deserializer<'de> for Reader<'_, 'de> {
         deserialize_string() => RequestedKind::String, text;
         deserialize_bytes() => RequestedKind::Bytes, bytes;
         deserialize_byte_buf() => RequestedKind::ByteBuf, bytes;
-        deserialize_identifier() => RequestedKind::Identifier, text;
+        deserialize_identifier() => RequestedKind::Identifier, identifier;
         deserialize_option() => RequestedKind::Option, simple;
         deserialize_unit() => RequestedKind::Unit, simple;
         deserialize_unit_struct(name: &'static str) => RequestedKind::UnitStruct(name), simple;

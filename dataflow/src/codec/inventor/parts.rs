@@ -122,7 +122,7 @@ struct VariantNumber(u64);
 
 impl ErasedDeserializer<'static> for VariantNumber {
     fn read(&mut self, _wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
-        into.visit(Item::U64(self.0))
+        into.visit(Item::VariantNumber(self.0))
     }
 
     fn is_human_readable(&self) -> bool {
