@@ -8,7 +8,7 @@ use tidemill::{
     Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, UserError, WatermarkGenerator,
 };
 
-use crate::halt::MidInputPause;
+use crate::halt::{MidInputAction, MidInputPause};
 
 const COUNT: u64 = 210;
 
@@ -83,6 +83,11 @@ pub(crate) fn events_of_part(index: u32, of: u32) -> Vec<Event> {
     events().into_iter().filter(|event| event.key % u64::from(of) == u64::from(index)).collect()
 }
 
+/// Returns the midpoint of a split, and the position of a second hand-over.
+pub(crate) fn pauses(events: usize) -> [usize; 2] {
+    [events / 2, events * 3 / 4]
+}
+
 impl Source for Events {
     type Out = Event;
     type Split = EventSplit;
@@ -143,7 +148,15 @@ pub(crate) struct EventSplitReader {
 
 impl EventSplitReader {
     fn is_in_the_middle(&self) -> bool {
-        self.part.next == self.events.len() / 2
+        self.part.next == pauses(self.events.len())[0]
+    }
+
+    fn is_paused(&self) -> Result<bool, UserError> {
+        if self.halt.middle == MidInputAction::HandOvers {
+            let pause = pauses(self.events.len()).iter().position(|pause| *pause == self.part.next);
+            return pause.map_or(Ok(false), |pause| self.halt.awaits_hand_over(pause, self.part.index));
+        }
+        Ok(self.is_in_the_middle() && !self.part.has_waited && self.halt.holds(self.part.index, self.barriers.get())?)
     }
 }
 
@@ -152,7 +165,7 @@ impl SplitReader for EventSplitReader {
     type Split = EventSplit;
 
     fn read<O: SourceOutput<Event>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
-        if self.is_in_the_middle() && !self.part.has_waited && self.halt.holds(self.part.index, self.barriers.get())? {
+        if self.is_paused()? {
             return Ok(Reading::Wait(POLL));
         }
         let Some(event) = self.events.get(self.part.next) else { return Ok(Reading::Ended) };

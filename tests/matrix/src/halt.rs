@@ -15,6 +15,9 @@ pub(crate) const WAITS: &str = "waits-";
 /// Marker file that a source creates when restored at the midpoint.
 pub(crate) const RESTORED: &str = "restored";
 
+/// Marker files that the runner creates after each hand-over.
+pub(crate) const HANDED_OVER: [&str; 2] = ["rescaled", "upgraded"];
+
 /// Number of barriers after which a paused source fails.
 const BARRIERS: u32 = 2;
 
@@ -25,6 +28,8 @@ pub(crate) enum MidInputAction {
     Failure,
     /// The job waits to be suspended.
     Suspension,
+    /// The job waits for a hand-over, and later for another.
+    HandOvers,
 }
 
 impl MidInputAction {
@@ -34,11 +39,14 @@ impl MidInputAction {
             Self::Nothing => "nothing",
             Self::Failure => "failure",
             Self::Suspension => "suspension",
+            Self::HandOvers => "hand-overs",
         }
     }
 
     pub(crate) fn of_name(name: &str) -> Option<Self> {
-        [Self::Nothing, Self::Failure, Self::Suspension].into_iter().find(|middle| middle.name() == name)
+        [Self::Nothing, Self::Failure, Self::Suspension, Self::HandOvers]
+            .into_iter()
+            .find(|middle| middle.name() == name)
     }
 }
 
@@ -59,14 +67,23 @@ impl MidInputPause {
             MidInputAction::Nothing => Ok(false),
             MidInputAction::Failure if barriers >= BARRIERS => Err("this failure is on purpose".into()),
             MidInputAction::Failure => Ok(true),
-            MidInputAction::Suspension => {
-                let says_so = self.folder.join(format!("{WAITS}{}-{part}", self.source));
-                if !says_so.exists() {
-                    fs::write(says_so, "")?;
-                }
-                Ok(true)
-            }
+            MidInputAction::Suspension => self.report_pause(0, part).map(|()| true),
+            MidInputAction::HandOvers => Ok(self.awaits_hand_over(0, part)? || self.awaits_hand_over(1, part)?),
         }
+    }
+
+    /// Returns whether a source stays paused for the hand-over with this index.
+    pub(crate) fn awaits_hand_over(&self, pause: usize, part: u32) -> Result<bool, UserError> {
+        if self.folder.join(HANDED_OVER[pause]).exists() {
+            Ok(false)
+        } else {
+            self.report_pause(pause, part).map(|()| true)
+        }
+    }
+
+    fn report_pause(&self, pause: usize, part: u32) -> Result<(), UserError> {
+        let marker = self.folder.join(format!("{WAITS}{pause}-{}-{part}", self.source));
+        if marker.exists() { Ok(()) } else { Ok(fs::write(marker, "")?) }
     }
 
     /// Records that the source was restored at the midpoint.

@@ -8,16 +8,18 @@ use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
 use tempfile::TempDir;
 use tidemill::job_client::JobClient;
+use tidemill_model::id::JobId;
+use tidemill_model::reshape::ProgramChange;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
 
-use crate::halt::{MidInputAction, RESTORED, WAITS};
+use crate::halt::{HANDED_OVER, MidInputAction, RESTORED, WAITS};
 use crate::job::{LAST, OUTPUT, WAITING};
 use crate::program::{LaunchOptions, Program};
 use crate::report::{Report, compare};
 use crate::row::Row;
 use crate::rows;
-use crate::setting::{Deployment, ExecutionScenario, RunConfiguration};
+use crate::setting::{Deployment, ExecutionScenario, PARALLELISM_BETWEEN, RunConfiguration};
 
 /// Number of concurrent jobs. Jobs spend most of their time waiting.
 const AT_A_TIME: usize = 4;
@@ -82,27 +84,66 @@ impl MatrixCase<'_> {
         (self.row.prepare)(folder.path(), self.setting)?;
         let savepoint = match self.setting.course {
             ExecutionScenario::Savepoint => Some(self.first_half(&folder).await.context("first half")?),
-            ExecutionScenario::Batch | ExecutionScenario::Streaming | ExecutionScenario::Failure => None,
+            ExecutionScenario::Batch
+            | ExecutionScenario::Streaming
+            | ExecutionScenario::Failure
+            | ExecutionScenario::HandOver => None,
         };
         let program = Program::start(&LaunchOptions {
             row: self.row,
             setting: self.setting,
-            parallelism: self.setting.parallelism,
+            parallelism: if savepoint.is_some() { self.setting.parallelism } else { self.setting.parallelism_before() },
             folder: folder.path(),
             stage: LAST,
-            middle: if self.setting.course == ExecutionScenario::Failure {
-                MidInputAction::Failure
-            } else {
-                MidInputAction::Nothing
+            middle: match self.setting.course {
+                ExecutionScenario::Failure => MidInputAction::Failure,
+                ExecutionScenario::HandOver => MidInputAction::HandOvers,
+                ExecutionScenario::Batch | ExecutionScenario::Streaming | ExecutionScenario::Savepoint => {
+                    MidInputAction::Nothing
+                }
             },
             savepoint: savepoint.as_deref(),
             coordinators: (self.setting.place == Deployment::Cluster).then_some(self.coordinators),
         })?;
+        if self.setting.course == ExecutionScenario::HandOver
+            && let Err(error) = self.hand_over_twice(&program, folder.path()).await
+        {
+            if let Some(job) = program.job() {
+                // The job may have ended already.
+                let _ = self.client.cancel_job(job).await;
+            }
+            return Err(error);
+        }
         self.to_its_end(program, folder.path()).await?;
         if matches!(self.setting.course, ExecutionScenario::Failure | ExecutionScenario::Savepoint) {
             ensure!(folder.path().join(RESTORED).exists(), "it did not go on from the middle of its input");
         }
         self.check(folder.path())
+    }
+
+    /// Rescales the job at its first pause, and upgrades it to the same program at its second.
+    async fn hand_over_twice(&self, program: &Program, folder: &Path) -> Result<()> {
+        let (job, splits) = first_pause(program, folder).await?;
+        self.client.rescale(job, PARALLELISM_BETWEEN).await.context("rescale")?;
+        fs::write(folder.join(HANDED_OVER[0]), "")?;
+        poll("all sources wait again", || async { (program.has_ended() || paused(folder, 1) >= splits).then_some(()) })
+            .await?;
+
+        let chains_before = self.client.get_job(job).await?.graph.vertices.len();
+        let options = vec![format!("parallelism.default={}", self.setting.parallelism)];
+        let change = ProgramChange { options, ..ProgramChange::default() };
+        self.client.upgrade(job, &std::env::current_exe()?, change).await.context("upgrade")?;
+        let details = self.client.get_job(job).await?;
+        ensure!(details.restarts == 0, "the job has restarted: {:?}", details.history);
+        // A job retains its newest savepoint. That is the upgrade's sample, unless the hold needed the savepoint form.
+        let oldest =
+            details.checkpoints.iter().flat_map(|checkpoints| &checkpoints.retained).map(|retained| retained.id).min();
+        let has_other_chains = details.graph.vertices.len() != chains_before;
+        ensure!(
+            has_other_chains || oldest < details.restored_checkpoint,
+            "the unchanged program seemed to have other state"
+        );
+        Ok(fs::write(folder.join(HANDED_OVER[1]), "")?)
     }
 
     /// Waits for the job to end. Drains an endless cluster job, and cancels a cluster job after an error.
@@ -144,9 +185,7 @@ impl MatrixCase<'_> {
             savepoint: None,
             coordinators: Some(self.coordinators),
         })?;
-        let waits = || async { (program.has_ended() || waiting(folder)?).then_some(()) };
-        poll("all sources wait in the middle", waits).await?;
-        let job = program.job().with_context(|| format!("submit it: {}", program.complaints()))?;
+        let (job, _) = first_pause(&program, folder).await?;
         let savepoint = format!("{}/savepoint", folder.display());
         let taken = self.client.suspend_job(job, Some(&savepoint)).await;
         if taken.is_err() {
@@ -159,11 +198,23 @@ impl MatrixCase<'_> {
     }
 }
 
-/// Returns whether all splits have paused; `None` until the job has written their number.
-fn waiting(folder: &Path) -> Option<bool> {
-    let parts: usize = fs::read_to_string(folder.join(WAITING)).ok()?.parse().ok()?;
-    let names = fs::read_dir(folder).ok()?.flatten().map(|entry| entry.file_name());
-    Some(names.filter(|name| name.as_encoded_bytes().starts_with(WAITS.as_bytes())).count() >= parts)
+/// Waits until all splits have paused at the midpoint. Returns the job and their number.
+async fn first_pause(program: &Program, folder: &Path) -> Result<(JobId, usize)> {
+    let all_paused = || {
+        let splits = fs::read_to_string(folder.join(WAITING)).ok()?.parse().ok()?;
+        (paused(folder, 0) >= splits).then_some((program.job()?, splits))
+    };
+    let waits = || async { if program.has_ended() { Some(None) } else { all_paused().map(Some) } };
+    poll("all sources wait in the middle", waits)
+        .await?
+        .with_context(|| format!("it ended early: {}", program.complaints()))
+}
+
+/// Counts the splits that have reached a pause.
+fn paused(folder: &Path, pause: usize) -> usize {
+    let prefix = format!("{WAITS}{pause}-");
+    let names = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.filter(|name| name.as_encoded_bytes().starts_with(prefix.as_bytes())).count()
 }
 
 /// Reads the lines of all non-hidden files, recursively.

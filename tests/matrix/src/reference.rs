@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use crate::events::{Event, events, events_of_part};
+use crate::events::{Event, events, events_of_part, pauses};
 use crate::setting::RunConfiguration;
 
 /// Formats records as a job writes them.
@@ -28,16 +28,17 @@ pub(crate) fn updates<T: Debug>(setting: RunConfiguration, of: impl Fn(&[Event])
     }))
 }
 
-/// Returns the events before and after the midpoint.
-pub(crate) fn halves(setting: RunConfiguration) -> [Vec<Event>; 2] {
+/// Returns the events before, between and after the two pauses.
+pub(crate) fn stretches(setting: RunConfiguration) -> [Vec<Event>; 3] {
     let parts = (0..setting.parallelism_before()).map(|index| events_of_part(index, setting.parallelism_before()));
-    let mut halves = [Vec::new(), Vec::new()];
+    let mut stretches = [Vec::new(), Vec::new(), Vec::new()];
     for part in parts {
-        let (before, after) = part.split_at(part.len() / 2);
-        halves[0].extend(before);
-        halves[1].extend(after);
+        let [first, second] = pauses(part.len());
+        stretches[0].extend(&part[..first]);
+        stretches[1].extend(&part[first..second]);
+        stretches[2].extend(&part[second..]);
     }
-    halves
+    stretches
 }
 
 pub(crate) fn ms(milliseconds: u64) -> Duration {

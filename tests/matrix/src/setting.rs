@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// The parallelism between two hand-overs.
+pub(crate) const PARALLELISM_BETWEEN: u32 = 2;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Deployment {
     Embedded,
@@ -18,6 +21,8 @@ pub(crate) enum ExecutionScenario {
     Failure,
     /// The job is suspended halfway on a cluster. A second job resumes with a different parallelism.
     Savepoint,
+    /// The job is rescaled halfway on a cluster. After three quarters, an upgrade gives it a third parallelism.
+    HandOver,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +48,7 @@ impl RunConfiguration {
             ExecutionScenario::Streaming,
             ExecutionScenario::Failure,
             ExecutionScenario::Savepoint,
+            ExecutionScenario::HandOver,
         ] {
             for place in [Deployment::Embedded, Deployment::Cluster] {
                 for backend in [Backend::Heap, Backend::RocksDb] {
@@ -50,6 +56,7 @@ impl RunConfiguration {
                 }
             }
         }
+        all.retain(|setting| setting.course != ExecutionScenario::HandOver || setting.place == Deployment::Cluster);
         all
     }
 
@@ -60,7 +67,7 @@ impl RunConfiguration {
     /// Returns the parallelism for the first half of the input.
     pub(crate) fn parallelism_before(self) -> u32 {
         match self.course {
-            ExecutionScenario::Savepoint => 4 - self.parallelism,
+            ExecutionScenario::Savepoint | ExecutionScenario::HandOver => 4 - self.parallelism,
             ExecutionScenario::Batch | ExecutionScenario::Streaming | ExecutionScenario::Failure => self.parallelism,
         }
     }
@@ -73,6 +80,7 @@ impl fmt::Display for ExecutionScenario {
             Self::Streaming => "streaming",
             Self::Failure => "failure",
             Self::Savepoint => "savepoint",
+            Self::HandOver => "hand-over",
         })
     }
 }

@@ -54,7 +54,7 @@ impl<T: Data> ProcessFunction<T> for MidInputThrottle {
     }
 
     fn restore(&mut self, _snapshots: Vec<Vec<u8>>) -> Result<(), UserError> {
-        self.is_open = true;
+        self.is_open = self.halt.middle != MidInputAction::HandOvers;
         self.halt.restored()
     }
 }

@@ -13,7 +13,7 @@ use tidemill::{
 use super::files::csv;
 use crate::events::{Event, events};
 use crate::job::{LAST, OUTPUT};
-use crate::reference::{halves, lines, ms};
+use crate::reference::{lines, ms, stretches};
 use crate::row::{Guarantee, ROW, Row};
 use crate::setting::ExecutionScenario;
 
@@ -179,10 +179,11 @@ pub(super) const ROWS: &[Row] = &[
         },
         // Counters restart at zero in a job restored from a savepoint.
         expected: |setting| match setting.course {
-            ExecutionScenario::Batch | ExecutionScenario::Streaming | ExecutionScenario::Failure => {
-                lines([events().len()])
-            }
-            ExecutionScenario::Savepoint => lines([halves(setting)[1].len()]),
+            ExecutionScenario::Batch
+            | ExecutionScenario::Streaming
+            | ExecutionScenario::Failure
+            | ExecutionScenario::HandOver => lines([events().len()]),
+            ExecutionScenario::Savepoint => lines([stretches(setting)[1..].concat().len()]),
         },
         ..ROW
     },

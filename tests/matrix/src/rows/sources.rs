@@ -71,7 +71,10 @@ pub(super) const ROWS: &[Row] = &[
         },
         expected: |_| lines((0..COUNT).map(|number| number.to_string())),
         guarantee: Guarantee::Loses("a socket cannot be read again"),
-        except: &[(ExecutionScenario::Batch, "a socket may never end")],
+        except: &[
+            (ExecutionScenario::Batch, "a socket may never end"),
+            (ExecutionScenario::HandOver, "a successor connects anew, and the test's server then ends"),
+        ],
         ..ROW
     },
     Row {

@@ -1,8 +1,9 @@
 //! Rows for union, shared streams, partitioning, chaining and slot sharing.
 
 use crate::events::events;
-use crate::reference::{halves, lines};
+use crate::reference::{lines, stretches};
 use crate::row::{ROW, Row};
+use crate::setting::{ExecutionScenario, PARALLELISM_BETWEEN};
 
 pub(super) const ROWS: &[Row] = &[
     Row {
@@ -67,10 +68,12 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| job.write(job.events("events").broadcast()),
         // Each event is written once per subtask of the job that reads it.
         expected: |setting| {
-            let [before, after] = halves(setting);
+            let between =
+                if setting.course == ExecutionScenario::HandOver { PARALLELISM_BETWEEN } else { setting.parallelism };
             let often = |times: u32| move |event| std::iter::repeat_n(event, usize::try_from(times).unwrap_or(0));
-            let before = before.into_iter().flat_map(often(setting.parallelism_before()));
-            lines(before.chain(after.into_iter().flat_map(often(setting.parallelism))))
+            let stretches =
+                stretches(setting).into_iter().zip([setting.parallelism_before(), between, setting.parallelism]);
+            lines(stretches.flat_map(|(events, subtasks)| events.into_iter().flat_map(often(subtasks))))
         },
         ..ROW
     },
