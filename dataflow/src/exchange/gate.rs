@@ -401,7 +401,8 @@ impl InputTask {
     /// Forwards the result of a merge.
     fn forward(&mut self, mut controls: Vec<ControlElement>) -> Result<(), TaskStopped> {
         // These watermarks preceded the barrier on their channels. Behind a hold, they would fire timers twice.
-        if matches!(controls[..], [ControlElement::Barrier(checkpoint), ..] if self.gate.context.holds_at(checkpoint)) {
+        // Behind any barrier, their changes could reach a store before its files are retained.
+        if matches!(controls[..], [ControlElement::Barrier(_), .., last] if last != ControlElement::EndOfInput) {
             controls.rotate_left(1);
         }
         self.gate.unmerged = 0;
