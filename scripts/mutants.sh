@@ -22,4 +22,6 @@ is_found_by sink-aborts-on-checkpoint-abort heap_state_resumes_exactly_at_the_ch
 is_found_by rename-without-sync no_part_is_renamed_before_it_is_on_the_disk
 is_found_by source-offset-off-by-one heap_state_resumes_exactly_at_the_checkpoint
 is_found_by foreign-key-group heap_state_resumes_exactly_at_the_checkpoint
+is_found_by last-changes-skipped rolling_aggregates_are_handed_over_warm
+is_found_by removal-not-noted states_and_timers_are_handed_over_warm
 is_found_by in-flight-forgotten unaligned_checkpoint_replays_in_flight_records

@@ -3,6 +3,7 @@
 mod checkpoints;
 mod finalization;
 mod restore;
+mod standby;
 mod state;
 mod subtask;
 
@@ -21,6 +22,7 @@ use tidemill_model::protocol::{CollectedRecords, ExecutorEvent};
 use tidemill_model::savepoint::SavepointRestore;
 use tidemill_storage::LocalCopy;
 
+use self::standby::StandbyThread;
 use self::subtask::run_subtask;
 use crate::checkpoint::{
     CheckpointConfig, CheckpointNotifications, OpenedSavepoint, SnapshotWriter, checkpoint_failure,
@@ -98,6 +100,8 @@ pub struct Executor {
     /// Watermark alignment groups, by attempt number and name.
     groups: BTreeMap<(AttemptNumber, String), SharedAlignmentGroup>,
     tasks: BTreeMap<ExecutionAttemptId, RunningTask>,
+    /// The threads that hold preloaded state, until their attempts start on them.
+    standbys: BTreeMap<ExecutionAttemptId, StandbyThread>,
     /// `Ok(None)` if checkpointing is disabled; `Err` if the storage cannot be opened.
     checkpointing: Result<Option<CheckpointConfig>, Failure>,
     writers: BTreeMap<AttemptNumber, SnapshotWriter>,
@@ -139,6 +143,7 @@ impl Executor {
             wirings: BTreeMap::new(),
             groups: BTreeMap::new(),
             tasks: BTreeMap::new(),
+            standbys: BTreeMap::new(),
             checkpointing: Ok(None),
             writers: BTreeMap::new(),
             savepoint: None,
@@ -170,6 +175,12 @@ impl Executor {
         self
     }
 
+    /// Sets the network for tasks deployed later.
+    #[must_use]
+    pub fn with_network(self, network: Arc<dyn Network>) -> Self {
+        Self { network, ..self }
+    }
+
     /// Sets the processing-time clock for tasks deployed later.
     #[must_use]
     pub fn with_clock(self, clock: ProcessingClock) -> Self {
@@ -198,6 +209,7 @@ impl Executor {
 
     /// Starts the deployment's attempts. For a known attempt, only repeats its latest report.
     pub fn deploy(&mut self, deployment: &JobDeployment) {
+        self.standbys.retain(|standby, _| deployment.start.iter().any(|attempt| attempt.attempt == standby.attempt));
         let mut prepared = Vec::new();
         for &attempt in &deployment.start {
             match self.tasks.get(&attempt) {
@@ -283,8 +295,14 @@ impl Executor {
         let name = format!("{} #{}", vertex.name(), attempt.vertex.subtask);
         let subtask_reporter = Arc::clone(&reporter);
         let flow = Arc::clone(&self.flow);
-        let body = move || on_behalf_of(attempt, || run_subtask(&flow, environment, resources, &subtask_reporter));
-        if let Err(error) = spawn_awaited(TaskKind::Subtask, &name, self.threads.clone(), body) {
+        let body = move |parked| {
+            on_behalf_of(attempt, || run_subtask(&flow, environment, resources, parked, &subtask_reporter))
+        };
+        let started = match self.standbys.remove(&attempt) {
+            Some(standby) => standby.run(Box::new(body)),
+            None => spawn_awaited(TaskKind::Subtask, &name, self.threads.clone(), || body(None)).map(drop),
+        };
+        if let Err(error) = started {
             let message =
                 format!("cannot start thread {name:?}: {error}; lower the job's parallelism or raise the limit");
             reporter.report(failed(FailureKind::Io, attempt, message), Vec::new());

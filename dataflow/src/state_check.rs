@@ -55,7 +55,7 @@ fn try_vertex(
         restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin, predecessor: None }),
         former_parallelism_max: 0,
     };
-    let setup = TaskSetup::open(&context(flow, vertex), resources)?;
+    let setup = TaskSetup::open(&context(flow, vertex), resources, None)?;
     // Ignore panics: the function may need resources that exist only where the job runs.
     let checked = catch_unwind(AssertUnwindSafe(|| flow.check_state(&setup))).ok().transpose()?;
     Ok(checked.map(|()| setup))
@@ -64,17 +64,28 @@ fn try_vertex(
 /// Builds a stand-alone context for a vertex's first subtask. It owns all key groups, so it accepts any sample.
 fn context(flow: &Arc<Flow>, vertex: &JobVertex) -> TaskContext {
     let first = ExecutionVertexId { vertex: vertex.id, subtask: SubtaskIndex(0) };
+    let attempt = ExecutionAttemptId { job: JobId(Uuid::nil()), vertex: first, attempt: AttemptNumber(0) };
+    detached_context(flow, attempt, KeyGroupRange(0..vertex.max_parallelism), ProcessingClock::System)
+}
+
+/// Builds the context of a subtask that only reads state.
+pub(crate) fn detached_context(
+    flow: &Flow,
+    attempt: ExecutionAttemptId,
+    key_groups: KeyGroupRange,
+    clock: ProcessingClock,
+) -> TaskContext {
     let (mailbox, mails) = bounded(1);
     TaskContext::new(TaskEnvironment {
-        attempt: ExecutionAttemptId { job: JobId(Uuid::nil()), vertex: first, attempt: AttemptNumber(0) },
+        attempt,
         plan: Arc::clone(flow.plan()),
         mailbox: mails,
         progress: Arc::default(),
-        clock: ProcessingClock::System,
+        clock,
         waker: TaskWaker::new(&Arc::new(mailbox)),
         async_pool: Arc::default(),
         aligned: None,
-        key_groups: KeyGroupRange(0..vertex.max_parallelism),
+        key_groups,
         next_subtask: None,
         notices: Arc::default(),
         checkpoints: None,

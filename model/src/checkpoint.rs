@@ -116,6 +116,12 @@ pub enum CheckpointAction {
     Hold(CheckpointKind),
     /// End any hold. Refers to no checkpoint.
     Resume,
+    /// Take an aligned periodic snapshot, and note changed keys from then on. After a completed round, the next round or
+    /// periodic hold stores only those changes. Any other snapshot or `Resume` ends the rounds.
+    Round {
+        /// Sources read for about 1/2^`slowdown` of the time.
+        slowdown: u8,
+    },
 }
 
 impl CheckpointAction {
@@ -124,6 +130,7 @@ impl CheckpointAction {
     pub fn snapshot(self) -> Option<CheckpointKind> {
         match self {
             Self::Trigger(kind) | Self::Hold(kind) => Some(kind),
+            Self::Round { .. } => Some(CheckpointKind::Periodic),
             Self::NotifyComplete | Self::Abort | Self::Drain | Self::Resume => None,
         }
     }
@@ -153,6 +160,7 @@ impl fmt::Display for CheckpointCommand {
             CheckpointAction::Hold(CheckpointKind::Periodic) => "hold",
             CheckpointAction::Hold(CheckpointKind::Savepoint) => "hold savepoint",
             CheckpointAction::Resume => "resume",
+            CheckpointAction::Round { .. } => "round",
         };
         write!(f, "{action} checkpoint {}", self.checkpoint)?;
         self.attempts.iter().try_for_each(|id| write!(f, " {}#{}", id.vertex, id.attempt))

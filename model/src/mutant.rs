@@ -117,6 +117,10 @@ mutants! {
     InFlightForgotten = "in-flight-forgotten",
     /// A key group restores the state of the preceding key group.
     ForeignKeyGroup = "foreign-key-group",
+    /// A successor starts from its preloaded state without the last changes.
+    LastChangesSkipped = "last-changes-skipped",
+    /// A round of a hand-over leaves out the removed keys.
+    RemovalNotNoted = "removal-not-noted",
     /// A leader serves reads from local state without confirming its leadership with a quorum.
     ReadsWithoutQuorum = "reads-without-quorum",
 }
@@ -141,6 +145,8 @@ impl Mutant {
                 | Self::RenameWithoutSync
                 | Self::InFlightForgotten
                 | Self::ForeignKeyGroup
+                | Self::LastChangesSkipped
+                | Self::RemovalNotNoted
         )
     }
 }

@@ -59,8 +59,11 @@ fn entries(content: &StateDataLocation) -> Option<u64> {
     match content {
         StateDataLocation::Keyed(groups) => Some(groups.iter().map(|group| group.keys).sum()),
         StateDataLocation::Value(_) | StateDataLocation::File(_) => Some(1),
-        // A savepoint made from a periodic checkpoint holds RocksDB files, which give no entry count.
-        StateDataLocation::Stored(_) | StateDataLocation::Store(_) => None,
+        // A savepoint made from a periodic checkpoint holds RocksDB files or changes, which give no entry count.
+        StateDataLocation::Stored(_)
+        | StateDataLocation::Store(_)
+        | StateDataLocation::Changes(_)
+        | StateDataLocation::Layers(_) => None,
     }
 }
 

@@ -8,10 +8,12 @@
 //! ```
 
 mod file;
+mod layers;
 mod local;
 mod notices;
 mod piece;
 mod restore;
+mod rounds;
 mod savepoint;
 mod store;
 mod subtask;
@@ -37,8 +39,9 @@ use crate::state::{KeyedStateSnapshot, ValueSnapshot};
 pub(crate) use notices::CheckpointNotifications;
 pub(crate) use piece::{LocalFileRange, StagedSinkBytes};
 pub(crate) use restore::{
-    PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateMatch,
+    LoadedLayers, PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateMatch,
 };
+pub(crate) use rounds::RoundCommand;
 pub(crate) use savepoint::OpenedSavepoint;
 pub(crate) use text::CheckpointedFilePrefix;
 pub(crate) use writer::{SnapshotWriter, WriterCommand};
@@ -108,6 +111,8 @@ pub(crate) enum Error {
     Piece(std::io::Error),
     #[error("cannot copy staged file: cancelled")]
     GivenUp,
+    #[error("cannot snapshot only the changes: their base is unknown; the next checkpoint stores all state")]
+    NoBase,
     #[error(
         "cannot use state.backend.type = rocksdb: this program was built without RocksDB; enable the feature \
          `rocksdb` of the crate `tidemill`, or set state.backend.type to heap"
@@ -131,7 +136,8 @@ impl Error {
             | Self::Store(_)
             | Self::Text { .. }
             | Self::Piece(_)
-            | Self::GivenUp => FailureKind::Io,
+            | Self::GivenUp
+            | Self::NoBase => FailureKind::Io,
             Self::Storage(error) if error.is_damage() => FailureKind::Restore,
             Self::Index(_) => FailureKind::Restore,
             Self::Panicked(_) => FailureKind::Panic,

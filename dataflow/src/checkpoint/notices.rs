@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tidemill_model::checkpoint::CheckpointKind;
 use tidemill_model::id::CheckpointId;
 
+use super::rounds::RoundNotifications;
+
 /// The latest checkpoint id for each kind of notification, or 0 before the first.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointNotifications {
@@ -21,6 +23,7 @@ pub(crate) struct CheckpointNotifications {
     completed: AtomicU64,
     aborted: AtomicU64,
     draining: AtomicBool,
+    pub(crate) rounds: RoundNotifications,
 }
 
 impl CheckpointNotifications {

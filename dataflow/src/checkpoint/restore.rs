@@ -1,14 +1,13 @@
 //! Restores a subtask from its predecessors' snapshots in a checkpoint or savepoint.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidemill_model::checkpoint::{StateHandle, SubtaskState};
-#[cfg(feature = "rocksdb")]
-use tidemill_model::id::SubtaskIndex;
-use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
-use tidemill_model::mutant::{self, Mutant};
+
+use tidemill_model::key_group::KeyGroupRange;
+
 use tidemill_storage::JobStorage;
 
 use super::{Error, StateName, waiting_runtime};
@@ -25,9 +24,11 @@ use crate::state::{EncodedKeyGroup, EncodedOperatorState};
 
 mod claims;
 mod files;
+mod layers;
 
 pub(crate) use claims::StateMatch;
 pub(crate) use files::RestoredInProgressFile;
+pub(crate) use layers::LoadedLayers;
 
 /// Largest handle that is read whole and cached. Larger handles are read part by part.
 const WHOLE_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -70,9 +71,24 @@ struct OpenedSubtaskSnapshot {
     handles: Vec<StateHandle>,
     /// Cached bytes, by handle index.
     read: RefCell<BTreeMap<u32, Bytes>>,
+    /// The earlier layers of a layered snapshot, starting with the base. Each is opened on first use.
+    below: Vec<OnceCell<Self>>,
+    /// Number of layers whose keyed state the subtask already has. The snapshot itself is the last layer.
+    loaded: usize,
 }
 
 impl OpenedSubtaskSnapshot {
+    fn open(earlier: PreviousSubtaskSnapshot, storage: &JobStorage) -> Result<Self, Error> {
+        let PreviousSubtaskSnapshot { subtask, parallelism, state: SubtaskState(handles) } = earlier;
+        let index = match handles.first() {
+            Some(handle) => SnapshotIndex::decode(&read(storage, handle)?)?,
+            // The subtask had no state.
+            None => SnapshotIndex::default(),
+        };
+        let below = index.layers().iter().map(|_| OnceCell::new()).collect();
+        Ok(Self { subtask, parallelism, index, handles, read: RefCell::default(), below, loaded: 0 })
+    }
+
     /// Locates a state and checks it against `wanted`. Returns `None` if the snapshot lacks the state.
     ///
     /// # Errors
@@ -126,6 +142,8 @@ pub(crate) struct RestoredStateStore<'a> {
     /// Each state's number within the store.
     pub(crate) states: BTreeMap<StateId, u32>,
     pub(crate) index: &'a StoreFileList,
+    /// Whether the files are a database. Otherwise they are a journal of its later changes.
+    pub(crate) is_base: bool,
     snapshot: &'a OpenedSubtaskSnapshot,
 }
 
@@ -137,14 +155,7 @@ impl RestoredSnapshots {
         (subtask, parallelism): (u32, u32),
         origin: RestoreSourceKind,
     ) -> Result<Self, Error> {
-        let open = |PreviousSubtaskSnapshot { subtask, parallelism, state: SubtaskState(handles) }| {
-            let index = match handles.first() {
-                Some(handle) => SnapshotIndex::decode(&read(storage, handle)?)?,
-                // The subtask had no state.
-                None => SnapshotIndex::default(),
-            };
-            Ok(OpenedSubtaskSnapshot { subtask, parallelism, index, handles, read: RefCell::default() })
-        };
+        let open = |earlier| OpenedSubtaskSnapshot::open(earlier, storage);
         let snapshots = earlier.into_iter().map(open).collect::<Result<_, Error>>()?;
         // Sampling skips state that needs a store.
         let store_is_open = Cell::new(origin.is_sample());
@@ -229,20 +240,18 @@ impl RestoredSnapshots {
         self.claim(id, wanted)?;
         for snapshot in &self.snapshots {
             match snapshot.content(id, wanted)? {
-                Some((form, StateDataLocation::Keyed(groups))) => {
-                    let mut groups: Vec<_> =
-                        groups.iter().filter(|group| range.contains(KeyGroup(group.group))).collect();
-                    if self.origin.is_sample() {
-                        groups = groups.into_iter().min_by_key(|group| group.location.length).into_iter().collect();
-                    }
-                    for (index, group) in groups.iter().enumerate() {
-                        let foreign = usize::from(mutant::active(Mutant::ForeignKeyGroup));
-                        let bytes = self.read(snapshot, id, groups[index.saturating_sub(foreign)].location)?;
-                        let section = EncodedKeyGroup { form, group: KeyGroup(group.group), max_parallelism, bytes };
-                        take(&section).map_err(|source| self.unreadable(id, wanted.types, source))?;
-                    }
+                Some((form, StateDataLocation::Keyed(_) | StateDataLocation::Changes(_))) => {
+                    self.sections_of(snapshot, (id, form), (range, max_parallelism), &mut |section| {
+                        take(section).map_err(|source| self.unreadable(id, wanted.types, source))
+                    })?;
                 }
-                Some((_, StateDataLocation::Value(_) | StateDataLocation::File(_) | StateDataLocation::Store(_))) => {
+                Some((
+                    _,
+                    StateDataLocation::Value(_)
+                    | StateDataLocation::File(_)
+                    | StateDataLocation::Store(_)
+                    | StateDataLocation::Layers(_),
+                )) => {
                     return Err(other_kind(id, "a value of the subtask", "values by key"));
                 }
                 // Restored with the store.
@@ -267,29 +276,6 @@ impl RestoredSnapshots {
             }
             None => Error::Record { state, source },
         }
-    }
-
-    /// Returns the earlier stores that overlap `range`. Afterwards, `sections` skips state held in stores.
-    #[cfg(feature = "rocksdb")]
-    pub(crate) fn stores(&self, range: &KeyGroupRange, max_parallelism: u32) -> Vec<RestoredStateStore<'_>> {
-        self.store_is_open.set(true);
-        let store = |snapshot: &'_ OpenedSubtaskSnapshot| {
-            let of = KeyGroupRange::of(SubtaskIndex(snapshot.subtask), snapshot.parallelism, max_parallelism);
-            let number = |state: &StateIndexEntry| match state.content {
-                StateDataLocation::Stored(number) => Some((state.id.clone(), number)),
-                StateDataLocation::Keyed(_)
-                | StateDataLocation::Value(_)
-                | StateDataLocation::Store(_)
-                | StateDataLocation::File(_) => None,
-            };
-            let states = snapshot.index.states.iter().filter_map(number).collect();
-            (of, states)
-        };
-        let stores = self.snapshots.iter().filter_map(|snapshot| {
-            let (of, states) = store(snapshot);
-            snapshot.index.store().map(|index| RestoredStateStore { range: of, states, index, snapshot })
-        });
-        stores.filter(|store| store.range.0.start < range.0.end && range.0.start < store.range.0.end).collect()
     }
 
     /// Creates `folder` and downloads a store's files into it. Blocks until done.
@@ -346,7 +332,14 @@ impl RestoredSnapshots {
                 )) => {
                     values.push(EncodedOperatorState { form, bytes: self.read(snapshot, id, *location)? });
                 }
-                Some((_, StateDataLocation::Keyed(_) | StateDataLocation::Stored(_) | StateDataLocation::Store(_))) => {
+                Some((
+                    _,
+                    StateDataLocation::Keyed(_)
+                    | StateDataLocation::Stored(_)
+                    | StateDataLocation::Store(_)
+                    | StateDataLocation::Changes(_)
+                    | StateDataLocation::Layers(_),
+                )) => {
                     return Err(other_kind(id, "values by key", "a value of the subtask"));
                 }
                 None => {}

@@ -14,7 +14,7 @@ use super::subtask::CheckpointFileRange;
 use crate::engine::snapshot::{
     HandleByteRange, StateDataLocation, StateId, StateIndexEntry, StoreFileList, StoredFile, ValueEncoding,
 };
-use crate::state::StoreFiles;
+use crate::state::{JOURNAL_FILE, StoreFiles};
 
 /// Number of files uploaded concurrently. Each is held in memory during the upload.
 const FILES_AT_ONCE: usize = 2;
@@ -36,7 +36,11 @@ pub(super) async fn keep(
     base: Option<&BTreeMap<String, CheckpointFileRange>>,
     (file, vertex): (&CheckpointFile, ExecutionVertexId),
 ) -> Result<UploadedStoreFiles, Error> {
-    let wanted = |name: &&String| name.ends_with(TABLE) || MANIFEST.iter().any(|prefix| name.starts_with(prefix));
+    let wanted = |name: &&String| {
+        name.starts_with(JOURNAL_FILE)
+            || name.ends_with(TABLE)
+            || MANIFEST.iter().any(|prefix| name.starts_with(prefix))
+    };
     let kept = files.names().iter().filter(wanted).map(|name| async move {
         let known = base.and_then(|base| base.get(name)).filter(|_| name.ends_with(TABLE));
         let handle = match known.cloned() {

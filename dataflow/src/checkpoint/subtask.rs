@@ -10,6 +10,7 @@ use tidemill_model::checkpoint::{CheckpointKind, StateHandle, SubtaskState};
 use tidemill_model::id::ExecutionVertexId;
 
 use super::file::{CheckpointFile, INLINE_BYTES_MAX, SubtaskByteRange};
+use super::layers::WrittenLayers;
 use super::{CheckpointedFilePrefix, Error, SnapshotContent, StagedSinkBytes, StateName, StateSnapshotEntry, store};
 use crate::engine::snapshot::{
     HandleByteRange, InProgressFileLocation, KeyGroupLocation, SnapshotIndex, StateDataLocation, StateId,
@@ -48,6 +49,7 @@ pub(super) struct IncrementalSnapshotBase {
     pieces: BTreeMap<(StateId, u64), CheckpointFileRange>,
     /// The store's immutable files, by name.
     files: BTreeMap<String, CheckpointFileRange>,
+    pub(super) layers: WrittenLayers,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +62,7 @@ pub(super) enum SnapshotTrigger {
 impl SnapshotTrigger {
     /// Returns whether state in a store is checkpointed as the store's files. Savepoints must work with any backend,
     /// and final snapshots become part of savepoints.
-    fn keeps_files(self) -> bool {
+    pub(super) fn keeps_files(self) -> bool {
         self == Self::Barrier(CheckpointKind::Periodic)
     }
 
@@ -117,6 +119,7 @@ async fn write_parts(
     base: Option<&IncrementalSnapshotBase>,
     file: &mut CheckpointFile,
 ) -> Result<(SubtaskState, IncrementalSnapshotBase), Error> {
+    let layers = WrittenLayers::below(parts, base.filter(|_| occasion.keeps_files()).map(|base| &base.layers))?;
     let reused = |base: &IncrementalSnapshotBase| parts.iter().map(|part| base.reusable(part)).sum::<usize>();
     let base = base.filter(|base| occasion.form() == ValueEncoding::Wire && reused(base) <= OLDER_RANGES_MAX);
     let range = SubtaskByteRange::begin(file);
@@ -135,14 +138,14 @@ async fn write_parts(
     for part in parts {
         writing.part(part).await?;
     }
-    writing.end(parts).await
+    writing.end(parts, layers).await
 }
 
 impl IncrementalSnapshotBase {
     /// Counts the ranges of older files that a snapshot of this state would reuse.
     fn reusable(&self, part: &StateSnapshotEntry) -> usize {
         let places: Vec<&CheckpointFileRange> = match &part.content {
-            SnapshotContent::Keyed(frozen) if frozen.stored().is_none() => {
+            SnapshotContent::Keyed(frozen) if frozen.stored().is_none() && frozen.changes_since().is_none() => {
                 let groups = frozen.groups().into_iter();
                 groups
                     .filter_map(|(group, version)| self.unchanged(&part.id, group.0, version)?.place.as_ref())
@@ -217,6 +220,9 @@ impl<'a> SnapshotInProgress<'a> {
                     }
                     (ValueEncoding::Wire, StateDataLocation::Stored(stored.number))
                 }
+                None if frozen.changes_since().is_some() => {
+                    (form, StateDataLocation::Changes(self.keyed(&part.id, frozen.as_ref()).await?))
+                }
                 None => (form, StateDataLocation::Keyed(self.keyed(&part.id, frozen.as_ref()).await?)),
             },
         };
@@ -271,7 +277,8 @@ impl<'a> SnapshotInProgress<'a> {
         let mut groups = Vec::new();
         for (index, (group, version)) in frozen.groups().into_iter().enumerate() {
             self.versions.insert((id.clone(), group.0), version);
-            let unchanged = self.base.and_then(|base| base.unchanged(id, group.0, version));
+            let base = self.base.filter(|_| frozen.changes_since().is_none());
+            let unchanged = base.and_then(|base| base.unchanged(id, group.0, version));
             if let Some(WrittenKeyGroup { keys, place: Some(place), .. }) = unchanged {
                 self.older.push((self.states.len(), groups.len(), place.clone()));
                 // `end` fills in the handle and offset once all ranges are known.
@@ -293,7 +300,16 @@ impl<'a> SnapshotInProgress<'a> {
         Ok(groups)
     }
 
-    async fn end(mut self, parts: &[StateSnapshotEntry]) -> Result<(SubtaskState, IncrementalSnapshotBase), Error> {
+    async fn end(
+        mut self,
+        parts: &[StateSnapshotEntry],
+        mut layers: WrittenLayers,
+    ) -> Result<(SubtaskState, IncrementalSnapshotBase), Error> {
+        // Inline bytes would be repeated in the metadata of every later layer.
+        let is_layered = !layers.handles.is_empty();
+        if is_layered && !self.range.buffer().is_empty() {
+            self.range.spill(self.file).await?;
+        }
         let new = self.range.end(self.file).await?;
         // Without new bytes, the handles of older ranges directly follow the index.
         let mut handles: Vec<StateHandle> = new.iter().cloned().collect();
@@ -303,7 +319,11 @@ impl<'a> SnapshotInProgress<'a> {
             let location = match &mut self.states[state].content {
                 StateDataLocation::Keyed(groups) => &mut groups[entry].location,
                 StateDataLocation::File(file) => &mut file.pieces[entry],
-                StateDataLocation::Value(_) | StateDataLocation::Stored(_) | StateDataLocation::Store(_) => continue,
+                StateDataLocation::Value(_)
+                | StateDataLocation::Stored(_)
+                | StateDataLocation::Changes(_)
+                | StateDataLocation::Layers(_)
+                | StateDataLocation::Store(_) => continue,
             };
             (location.handle, location.offset) = (handle, offset);
         }
@@ -325,10 +345,16 @@ impl<'a> SnapshotInProgress<'a> {
             self.states.push(kept.index(&mut handles)?);
             base.files = kept.places();
         }
+        if is_layered {
+            self.states.push(layers.index(handles.len() + 1));
+            // The base's files stay retained, so the next full snapshot can still refer to them.
+            (base.groups, base.files) =
+                self.base.map(|base| (base.groups.clone(), base.files.clone())).unwrap_or_default();
+        }
         let finished = self.occasion == SnapshotTrigger::End;
         let index = SnapshotIndex { finished, states: self.states }.encode()?;
         let index = match index.len() {
-            0..=INLINE_BYTES_MAX if !self.file.is_wanted() => StateHandle::Inline(index),
+            0..=INLINE_BYTES_MAX if !self.file.is_wanted() && !is_layered => StateHandle::Inline(index),
             _ => {
                 let mut range = SubtaskByteRange::begin(self.file);
                 range.buffer().extend_from_slice(&index);
@@ -337,7 +363,9 @@ impl<'a> SnapshotInProgress<'a> {
             }
         };
         handles.insert(0, index);
-        Ok((SubtaskState(handles), base))
+        let state = SubtaskState(handles.iter().chain(layers.handles.iter().flatten()).cloned().collect());
+        layers.handles.push(handles);
+        Ok((state, IncrementalSnapshotBase { layers, ..base }))
     }
 }
 

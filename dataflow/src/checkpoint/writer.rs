@@ -300,7 +300,8 @@ impl SnapshotWriterThread {
         let base = self.bases.get(&attempt).cloned();
         let Some(pending) = self.pending(checkpoint) else { return };
         match subtask::write(attempt.vertex, parts, occasion, base.as_ref(), &mut pending.file).await {
-            Ok((state, base)) => {
+            Ok((state, mut base)) => {
+                base.layers.checkpoint = occasion.keeps_files().then_some(checkpoint.0);
                 pending.states.insert(attempt, state);
                 self.written.entry(checkpoint).or_default().insert(attempt, base);
                 self.finish_if_whole(checkpoint).await;

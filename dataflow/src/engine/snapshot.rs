@@ -20,6 +20,8 @@ const VERSION: u8 = 2;
 
 /// The version of snapshots that list pages. A release without pages must refuse them: large maps would seem empty.
 const VERSION_WITH_PAGES: u8 = 3;
+/// The version of layered snapshots. A release without layers must refuse them: it would restore only changes.
+const VERSION_WITH_LAYERS: u8 = 4;
 
 /// The prefix of the name under which a state's pages are listed.
 const PAGES: &str = "$pages of ";
@@ -40,10 +42,15 @@ impl StateId {
         Self { operator: String::new(), name: "$store".to_owned() }
     }
 
+    /// Returns the id that lists the earlier layers of a layered snapshot.
+    pub(crate) fn layers() -> Self {
+        Self { operator: String::new(), name: "$layers".to_owned() }
+    }
+
     /// Returns whether the state only follows event time or counts, so that a changed program may leave it behind.
     #[must_use]
     pub fn is_dispensable(&self) -> bool {
-        ["$store", "$counters", "$watermark", "$sent-watermark", "$latest-time", "$latest-time-of-input"]
+        ["$store", "$layers", "$counters", "$watermark", "$sent-watermark", "$latest-time", "$latest-time-of-input"]
             .contains(&self.name.as_str())
     }
 
@@ -144,6 +151,11 @@ pub enum StateDataLocation {
     Store(StoreFileList),
     /// A non-keyed value that names a file, plus a prefix of that file.
     File(InProgressFileLocation),
+    /// The changes since the previous layer, by key group; unchanged groups are left out.
+    Changes(Vec<KeyGroupLocation>),
+    /// The index of each earlier layer's first handle, starting with the base. A layer has the handles of an earlier
+    /// snapshot, without that snapshot's layers. A store then lists files of changes.
+    Layers(Vec<u32>),
 }
 
 /// A value that names a file, and the file's text.
@@ -226,7 +238,7 @@ impl HandleByteRange {
 pub enum Error {
     /// Unsupported format version.
     #[error(
-        "cannot read snapshot: format {version}, this program reads formats {VERSION} and {VERSION_WITH_PAGES}; use a \
+        "cannot read snapshot: format {version}, this program reads formats {VERSION} to {VERSION_WITH_LAYERS}; use a \
          program built with a newer release"
     )]
     Version {
@@ -246,7 +258,13 @@ impl SnapshotIndex {
     pub fn encode(&self) -> Result<Vec<u8>, Error> {
         let failed = |error: postcard::Error| Error::Encode(error.to_string());
         let has_pages = self.states.iter().any(|state| state.id.name.starts_with(PAGES));
-        let version = if has_pages { VERSION_WITH_PAGES } else { VERSION };
+        let version = if !self.layers().is_empty() {
+            VERSION_WITH_LAYERS
+        } else if has_pages {
+            VERSION_WITH_PAGES
+        } else {
+            VERSION
+        };
         let bytes = postcard::to_extend(self, vec![version]).map_err(failed)?;
         let shapes: Vec<_> = self.states.iter().map(|state| state.shape.as_ref()).collect();
         let digests: Vec<_> = self.states.iter().map(|state| state.digest).collect();
@@ -262,7 +280,7 @@ impl SnapshotIndex {
     /// Decodes the output of [`encode`](Self::encode).
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let body = match bytes.split_first() {
-            Some((&(VERSION | VERSION_WITH_PAGES), body)) => body,
+            Some((&(VERSION | VERSION_WITH_PAGES | VERSION_WITH_LAYERS), body)) => body,
             Some((&version, _)) => return Err(Error::Version { version }),
             None => return Err(Error::Damaged),
         };
@@ -288,8 +306,11 @@ impl SnapshotIndex {
     pub fn has_keys(&self) -> bool {
         self.states.iter().any(|state| match &state.content {
             StateDataLocation::Keyed(groups) => !groups.is_empty(),
-            StateDataLocation::Stored(_) => true,
-            StateDataLocation::Value(_) | StateDataLocation::Store(_) | StateDataLocation::File(_) => false,
+            StateDataLocation::Changes(_) | StateDataLocation::Stored(_) => true,
+            StateDataLocation::Value(_)
+            | StateDataLocation::Store(_)
+            | StateDataLocation::Layers(_)
+            | StateDataLocation::File(_) => false,
         })
     }
 
@@ -299,6 +320,16 @@ impl SnapshotIndex {
         self.states
             .iter()
             .find_map(|state| if let StateDataLocation::Store(store) = &state.content { Some(store) } else { None })
+    }
+
+    /// Returns the first handle of each earlier layer. Only a layered snapshot has any.
+    pub(crate) fn layers(&self) -> &[u32] {
+        if let Some(StateIndexEntry { content: StateDataLocation::Layers(starts), .. }) = self.state(&StateId::layers())
+        {
+            starts
+        } else {
+            &[]
+        }
     }
 
     /// Looks up a state.

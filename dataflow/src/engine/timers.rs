@@ -57,11 +57,41 @@ type Run<K> = VecDeque<RegisteredTimer<K>>;
 pub struct TimerQueue<K> {
     runs: BTreeMap<Place, CopyOnWrite<Run<K>>>,
     len: usize,
+    /// `None`: changes are not noted.
+    noted: Option<Box<TimerChanges<K>>>,
+}
+
+/// The difference between a queue and its last snapshot. A timer that came and went is in neither part.
+#[derive(Debug, Clone)]
+pub(crate) struct TimerChanges<K> {
+    pub(crate) added: TimerQueue<K>,
+    pub(crate) removed: TimerQueue<K>,
+}
+
+/// Notes a change in `same`, unless it undoes a change in `opposite`.
+#[cold]
+#[inline(never)]
+fn note<K: Eq + Clone>(timer: &RegisteredTimer<K>, same: &mut TimerQueue<K>, opposite: &mut TimerQueue<K>) {
+    let before = opposite.len;
+    opposite.delete(timer.time, timer.hash, &timer.key);
+    if opposite.len == before {
+        same.set(timer.time, timer.hash, timer.key.clone());
+    }
+}
+
+impl<K: Eq + Clone> TimerChanges<K> {
+    fn on_added(&mut self, timer: &RegisteredTimer<K>) {
+        note(timer, &mut self.added, &mut self.removed);
+    }
+
+    fn on_removed(&mut self, timer: &RegisteredTimer<K>) {
+        note(timer, &mut self.removed, &mut self.added);
+    }
 }
 
 impl<K> Default for TimerQueue<K> {
     fn default() -> Self {
-        Self { runs: BTreeMap::new(), len: 0 }
+        Self { runs: BTreeMap::new(), len: 0, noted: None }
     }
 }
 
@@ -93,6 +123,9 @@ impl<K: Eq + Clone> TimerQueue<K> {
         }
         self.len += 1;
         let run = run.get_mut();
+        if let Some(noted) = &mut self.noted {
+            noted.on_added(&timer);
+        }
         run.insert(index, timer);
         self.split_if_long(from);
     }
@@ -101,6 +134,9 @@ impl<K: Eq + Clone> TimerQueue<K> {
     fn set_first(&mut self, timer: RegisteredTimer<K>) {
         let mut run = self.runs.pop_first().map(|(_, run)| run).unwrap_or_default();
         let place = timer.place();
+        if let Some(noted) = &mut self.noted {
+            noted.on_added(&timer);
+        }
         run.get_mut().push_front(timer);
         self.len += 1;
         self.runs.insert(place, run);
@@ -130,6 +166,9 @@ impl<K: Eq + Clone> TimerQueue<K> {
         let begin = run.get().partition_point(|other| other.place() < place);
         let mut same = run.get().range(begin..).take_while(|other| other.place() == place);
         let Some(index) = same.position(|other| other.key == *key) else { return };
+        if let Some(noted) = &mut self.noted {
+            noted.on_removed(&run.get()[begin + index]);
+        }
         run.get_mut().remove(begin + index);
         self.len -= 1;
         if run.get().is_empty() {
@@ -140,6 +179,12 @@ impl<K: Eq + Clone> TimerQueue<K> {
     /// Returns an immutable snapshot of all timers, ordered by time.
     pub fn share(&mut self) -> Vec<Arc<VecDeque<RegisteredTimer<K>>>> {
         self.runs.values_mut().map(CopyOnWrite::share).collect()
+    }
+
+    /// Starts or stops noting, and returns the changes so far.
+    pub(crate) fn set_noting(&mut self, notes: bool) -> Option<Box<TimerChanges<K>>> {
+        let none = || Box::new(TimerChanges { added: Self::default(), removed: Self::default() });
+        std::mem::replace(&mut self.noted, notes.then(none))
     }
 
     /// The time of the next timer.
@@ -164,6 +209,9 @@ impl<K: Eq + Clone> TimerQueue<K> {
         }
         let mut first = self.runs.first_entry()?;
         let run = first.get_mut().get_mut();
+        if let Some(noted) = &mut self.noted {
+            noted.on_removed(&run[0]);
+        }
         let popped = run.pop_front();
         if run.is_empty() {
             first.remove();

@@ -408,6 +408,7 @@ impl InputTask {
         self.gate.unmerged = 0;
         for control in controls {
             if let ControlElement::Barrier(checkpoint) = control {
+                self.gate.context.choose_scope(checkpoint)?;
                 self.gate.keep_time();
                 self.reached = Some(checkpoint);
             }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use tidemill_failpoint::FailPoint;
-use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport};
+use tidemill_model::checkpoint::{
+    CheckpointAction, CheckpointCommand, CheckpointKind, CheckpointOutcome, CheckpointReport,
+};
 use tidemill_model::execution::{Failure, Schedule};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId};
 use tidemill_model::protocol::ExecutorEvent;
@@ -49,7 +51,8 @@ impl Executor {
             FailPoint::CheckpointNotify.hit();
         }
         let message = || match command.action {
-            CheckpointAction::Trigger(kind) | CheckpointAction::Hold(kind) => {
+            CheckpointAction::Trigger(_) | CheckpointAction::Hold(_) | CheckpointAction::Round { .. } => {
+                let kind = command.action.snapshot()?;
                 Some(WriterCommand::Trigger { checkpoint, kind, attempts: command.attempts.clone() })
             }
             CheckpointAction::NotifyComplete => Some(WriterCommand::Completed(checkpoint)),
@@ -60,6 +63,10 @@ impl Executor {
         // Notify the writer first, so a notified task's next snapshot never builds on an older checkpoint.
         for writer in numbers.iter().filter_map(|number| self.writers.get(number)) {
             message().into_iter().for_each(|message| writer.tell_waiting(message));
+        }
+        // A source's barrier must not reach a local task before that task knows of the round.
+        for task in command.attempts.iter().filter_map(|attempt| self.tasks.get(attempt)) {
+            task.notices.rounds.hear(command.action, checkpoint);
         }
         let takes_part = command.action == CheckpointAction::Drain || matches!(self.checkpointing, Ok(Some(_)));
         for attempt in &command.attempts {
@@ -73,6 +80,7 @@ impl Executor {
                     task.notices.hold(checkpoint.0);
                     task.notices.trigger(checkpoint, kind, false);
                 }
+                CheckpointAction::Round { .. } => task.notices.trigger(checkpoint, CheckpointKind::Periodic, false),
                 CheckpointAction::NotifyComplete => task.notices.complete(checkpoint),
                 CheckpointAction::Abort => task.notices.abort(checkpoint),
                 CheckpointAction::Drain => task.notices.drain(),

@@ -49,7 +49,7 @@ impl Executor {
         usize::try_from(self.state_memory_bytes).ok().filter(|bytes| *bytes > 0)?.checked_div(outputs * parts)
     }
 
-    fn is_keyed(&self, vertex: JobVertexId) -> bool {
+    pub(super) fn is_keyed(&self, vertex: JobVertexId) -> bool {
         let mut edges = self.flow.graph().edges.iter().filter(|edge| edge.target == vertex);
         edges.any(|edge| edge.partitioning == Partitioning::Hash)
     }

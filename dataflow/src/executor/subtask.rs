@@ -8,7 +8,7 @@ use super::AttemptStateReporter;
 use crate::figures::ThreadActivity;
 use crate::flow::Flow;
 use crate::push::{TaskStopped, take_blamed};
-use crate::task::{StopReason, Task, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
+use crate::task::{LoadChain, ParkedState, StopReason, Task, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 use crate::user_error::panic_message;
 
 /// Runs a subtask and reports each of its state changes.
@@ -16,13 +16,16 @@ pub(super) fn run_subtask(
     flow: &Flow,
     environment: TaskEnvironment,
     resources: TaskResources,
+    parked: Option<ParkedState>,
     reporter: &AttemptStateReporter,
 ) {
     reporter.report(ExecutionState::Initializing, Vec::new());
     let context = TaskContext::new(environment);
     let mut task: Option<Box<dyn Task>> = None;
     let run = || {
-        let opened = TaskSetup::open(&context, resources).and_then(|setup| flow.task(&setup));
+        let load: LoadChain<'_> = &|setup| flow.check_state(setup);
+        let opened = TaskSetup::open(&context, resources, parked.map(|parked| (parked, load)))
+            .and_then(|setup| flow.task(&setup));
         let task = task.insert(opened.map_err(|failure| context.fail(failure))?);
         reporter.report(ExecutionState::Running, Vec::new());
         context.meter().enter(ThreadActivity::Busy);

@@ -223,3 +223,4 @@ mod split_times;
 mod splits;
 mod unaligned;
 mod upgrades;
+mod warm;

@@ -143,7 +143,7 @@ impl SubtaskMeter {
     }
 
     /// Returns the figures that need no history.
-    pub(super) fn read(&self) -> SubtaskFigures {
+    pub(crate) fn read(&self) -> SubtaskFigures {
         let mut times = lock(&self.times);
         times.settle();
         let total = Work {

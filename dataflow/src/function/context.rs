@@ -12,7 +12,7 @@ use crate::function::StateStore;
 use crate::id::{OperatorIndex, Subtask};
 use crate::push::{Push, TaskStopped};
 use crate::record::{ControlElement, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::state::{TimersSnapshot, decode_entries};
+use crate::state::{freeze_timers, restore_timers};
 use crate::support::counter::Counter;
 pub use crate::support::counter::LATE_RECORDS_DROPPED;
 use crate::task::{OperatorUid, TaskContext, TaskSetup};
@@ -183,6 +183,14 @@ pub(crate) struct KeyedOperatorServices<K> {
     pub(crate) task: TaskContext,
 }
 
+/// The timers and states that a standby has preloaded.
+pub(crate) struct ParkedServices<K> {
+    event_timers: TimerQueue<K>,
+    processing_timers: TimerQueue<K>,
+    states: StateStore<K>,
+    watermark: Timestamp,
+}
+
 impl<K: Key> KeyedOperatorServices<K> {
     pub(crate) fn new(operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
         let uid = setup.context().operator_uid(operator);
@@ -295,11 +303,15 @@ impl<K: Key> KeyedOperatorServices<K> {
         let timers = StateShape::of(StateKind::Timers);
         for (name, queue) in [(EVENT_TIMERS, &mut self.event_timers), (PROCESSING_TIMERS, &mut self.processing_timers)]
         {
-            let frozen =
-                TimersSnapshot::new(queue, self.timers_kept, self.task.key_groups().0, self.task.max_parallelism());
+            let frozen = freeze_timers(
+                queue,
+                self.task.snapshot_scope(),
+                self.timers_kept,
+                (self.task.key_groups().0, self.task.max_parallelism()),
+            );
             let types = timer_types::<K>();
             let of = ExpectedStateType::keyed::<K, Timestamp>(&types, &timers);
-            self.task.keep_keyed(self.uid.state(name), of, Box::new(frozen));
+            self.task.keep_keyed(self.uid.state(name), of, frozen);
         }
         self.keep_watermark();
         self.states.keep(&self.uid, &self.task);
@@ -312,14 +324,32 @@ impl<K: Key> KeyedOperatorServices<K> {
         {
             let types = timer_types::<K>();
             let of = ExpectedStateType::keyed::<K, Timestamp>(&types, &timers);
-            setup.restore_keyed(&self.uid.state(name), of, |section| {
-                decode_entries(section, |key: K, time| queue.set(time, key.key_hash(), key))
-            })?;
+            setup.restore_keyed(&self.uid.state(name), of, |section| restore_timers(queue, section))?;
         }
         if let Some(time) = self.processing_timers.next_time() {
             self.task.wake_at(time);
         }
         self.states.restore(&self.uid, setup)
+    }
+
+    pub(crate) fn park(self) -> ParkedServices<K> {
+        let Self { event_timers, processing_timers, states, watermark, .. } = self;
+        ParkedServices { event_timers, processing_timers, states, watermark }
+    }
+
+    pub(crate) fn unpark(&mut self, parked: ParkedServices<K>, setup: &TaskSetup) -> Result<(), Failure> {
+        if self.watermark < parked.watermark {
+            return Err(setup.obstacle(&self.uid.state(WATERMARK), "event time has started again"));
+        }
+        self.event_timers = parked.event_timers;
+        self.processing_timers = parked.processing_timers;
+        self.states = parked.states;
+        Ok(())
+    }
+
+    /// Returns whether all restored subtasks had reached exactly this subtask's watermark.
+    pub(crate) fn has_common_watermark(&self, setup: &TaskSetup) -> Result<bool, Failure> {
+        Ok(setup.union_values::<Timestamp>(&self.uid.state(WATERMARK))?.iter().all(|time| *time == self.watermark))
     }
 
     pub(crate) fn queue(&mut self, domain: TimeDomain) -> &mut TimerQueue<K> {

@@ -40,7 +40,7 @@ pub use watermarks::{BoundedOutOfOrderness, WatermarkGenerator};
 pub use window::{ProcessWindowFunction, WindowContext};
 
 pub(crate) use async_call::AsyncOutcome;
-pub(crate) use context::{KeyedOperatorServices, WATERMARK};
+pub(crate) use context::{KeyedOperatorServices, ParkedServices, WATERMARK};
 pub(crate) use process::warn_of_copies;
 pub(crate) use side_output::{SideOutputs, open_side_port};
 pub(crate) use state::{PREPARED_TOGETHER, StateStore};

@@ -13,14 +13,16 @@ use crate::engine::interval_join::{Buffers, JoinBounds, JoinTimeRange};
 use crate::engine::snapshot::ExpectedStateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timer_wheel::TimerWheel;
-use crate::function::{Either, KeyedOperatorServices, OutputTag};
+use crate::function::{Either, KeyedOperatorServices, OutputTag, ParkedServices};
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
 use crate::pipe::{Input, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame_on};
 use crate::record::{Batch, BatchRecords, ControlElement, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::state::{CandidateJoinSlices, JoinSliceLimits, JoinTimeSlices, KeyedTable, PREFETCH_DISTANCE, Table};
+use crate::state::{
+    CandidateJoinSlices, EntryChange, JoinSliceLimits, JoinTimeSlices, KeyedTable, PREFETCH_DISTANCE, Table,
+};
 use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
@@ -73,7 +75,7 @@ where
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        JoinState::<S::Key, L, R>::open(self.bounds, self.operator, setup).map(|_| ())
+        JoinState::<S::Key, L, R>::open(self.bounds, self.operator, setup)?.park(self.bounds, setup)
     }
 
     fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
@@ -82,7 +84,8 @@ where
     }
 }
 
-/// The retained records of one subtask. Invariant: each key of the table has a timer at its next expiry.
+/// The retained records of one subtask. Invariant: each key of the table has a timer at its next expiry, or at
+/// the restored watermark if that is later.
 struct JoinState<K, L, R> {
     table: KeyedTable<K, Buffers<L, R>>,
     timers: TimerWheel,
@@ -91,20 +94,49 @@ struct JoinState<K, L, R> {
     operator: OperatorName,
 }
 
+/// The records that a standby has preloaded.
+struct ParkedJoin<K, L, R> {
+    table: KeyedTable<K, Buffers<L, R>>,
+    timers: TimerWheel,
+    /// A time that no record in the table exceeds.
+    boundary: Timestamp,
+    services: ParkedServices<K>,
+}
+
 impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
     fn open(bounds: JoinBounds, operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
-        let runtime = KeyedOperatorServices::new(operator, setup)?;
+        let mut runtime = KeyedOperatorServices::new(operator, setup)?;
         let operator = setup.context().operator_name(operator);
-        let mut table = Self::typed(|of| setup.open_table::<K, Buffers<L, R>>(&runtime.state(BUFFERS), of))?;
-        let mut timers = TimerWheel::default();
+        let id = runtime.state(BUFFERS);
+        let parked = setup.unpark::<ParkedJoin<K, L, R>>(&id);
+        let was_parked = parked.is_some();
+        let (mut table, mut timers, mut boundary) = match parked {
+            Some(ParkedJoin { table, timers, boundary, services }) => {
+                runtime.unpark(services, setup)?;
+                (table, timers, boundary)
+            }
+            None => (setup.empty_table(&id)?, TimerWheel::default(), NO_TIME),
+        };
         // Slices would evade the memory limit of a table on disk, and never expire in batch mode.
-        let uses_slices = !table.is_on_disk() && setup.context().mode() == RuntimeMode::Streaming;
-        let mut boundary = if uses_slices { NO_TIME } else { END_OF_TIME };
-        let Ok(()) = table.revise(|hash, _, buffers| {
-            boundary = boundary.max(buffers.latest().unwrap_or(NO_TIME));
-            buffers.next_expiry(bounds).into_iter().for_each(|time| timers.set(time, hash));
-            Ok::<_, Infallible>(false)
-        });
+        if table.is_on_disk() || setup.context().mode() != RuntimeMode::Streaming {
+            boundary = END_OF_TIME;
+        }
+        let mut follow = |change, hash, _: &K, buffers: &Buffers<L, R>| {
+            if change == EntryChange::Added {
+                boundary = boundary.max(buffers.latest().unwrap_or(NO_TIME));
+                buffers.next_expiry(bounds).into_iter().for_each(|time| timers.set(time.max(runtime.watermark), hash));
+            }
+        };
+        if was_parked {
+            setup.observe_journals(&id, &mut follow)?;
+            Self::typed(|of| setup.restore_keyed(&id, of, |section| table.apply_section(section, &mut follow)))?;
+        } else {
+            Self::typed(|of| setup.restore_keyed(&id, of, |section| table.restore_section(section)))?;
+            let Ok(()) = table.revise(|hash, key, buffers| {
+                follow(EntryChange::Added, hash, key, buffers);
+                Ok::<_, Infallible>(false)
+            });
+        }
         table.settle().map_err(|error| user_failure(setup.context(), &operator, &error))?;
         let limits = if setup.context().takes_checkpoints() {
             JoinSliceLimits::WITH_SNAPSHOTS
@@ -112,6 +144,31 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
             JoinSliceLimits::WITHOUT_SNAPSHOTS
         };
         Ok(Self { table, timers, slices: JoinTimeSlices::new(bounds, boundary, limits), runtime, operator })
+    }
+
+    /// Parks the state, without the timers that the predecessor has fired. They would delay the first watermark.
+    fn park(self, bounds: JoinBounds, setup: &TaskSetup) -> Result<(), Failure> {
+        let Self { mut table, mut timers, slices, runtime, operator } = self;
+        let (mut due, mut fired) = (Vec::new(), Vec::new());
+        while timers.pop_due(runtime.watermark, &mut due).is_some() {
+            fired.append(&mut due);
+        }
+        fired.sort_unstable();
+        fired.dedup();
+        for hashes in fired.chunks(EXPIRED_TOGETHER) {
+            // A predecessor with wider bounds retains records that have expired here.
+            table.peek(hashes, &mut |hash, buffers| {
+                if buffers.next_expiry(bounds).is_some_and(|time| time <= runtime.watermark) {
+                    timers.set(runtime.watermark, hash);
+                }
+            });
+        }
+        table.settle().map_err(|error| user_failure(setup.context(), &operator, &error))?;
+        setup.park(
+            &runtime.state(BUFFERS),
+            ParkedJoin { table, timers, boundary: slices.boundary(), services: runtime.park() },
+        );
+        Ok(())
     }
 
     /// Passes the description that snapshots store with the state.
@@ -156,7 +213,7 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
                 for (index, &hash) in hashes.iter().enumerate() {
                     self.table.look_ahead(hashes, index);
                     self.table.group(hash).retain_hash(hash, |_, buffers| {
-                        if buffers.next_expiry(bounds) != Some(time) {
+                        if buffers.next_expiry(bounds).is_none_or(|next| next > time) {
                             // An earlier timer has replaced this one.
                             return true;
                         }

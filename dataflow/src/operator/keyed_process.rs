@@ -10,8 +10,8 @@ use super::process::user_failure;
 use crate::engine::timers::TimeDomain;
 use crate::flow::OperatorIndex;
 use crate::function::{
-    Collector, KeyedContext, KeyedOperatorServices, KeyedProcessFunction, OperatorListStates, PREPARED_TOGETHER,
-    ProcessContext, StateRegistry, Timer,
+    Collector, EVENT_TIMERS, KeyedContext, KeyedOperatorServices, KeyedProcessFunction, OperatorListStates,
+    PREPARED_TOGETHER, ParkedServices, ProcessContext, StateRegistry, Timer,
 };
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
@@ -75,18 +75,34 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for Ke
 }
 
 /// Opens a function to register its states, and checks that they can be restored from `setup`.
-pub(super) fn check_states<K: Key, F>(
-    (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
+pub(super) fn check_states<K: Key, F: 'static>(
+    function: (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
     operator: OperatorIndex,
     setup: &TaskSetup,
 ) -> Result<(), Failure> {
     let mut runtime = KeyedOperatorServices::new(operator, setup)?;
-    let operator = setup.context().operator_name(operator);
-    match blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states))) {
-        Ok(()) => runtime.restore(setup),
+    let function = match open_function(function, &setup.context().operator_name(operator), &mut runtime, setup) {
         // `open` may need resources that exist only where the job runs.
-        Err(_) => Ok(()),
+        Err(_) if !setup.is_preloading() => return Ok(()),
+        opened => opened?,
+    };
+    runtime.restore(setup)?;
+    setup.park(&runtime.state(EVENT_TIMERS), (function, runtime.park()));
+    Ok(())
+}
+
+/// Opens a function, or takes the function that a standby has opened, with its states.
+fn open_function<K: Key, F: 'static>(
+    (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
+    operator: &OperatorName,
+    runtime: &mut KeyedOperatorServices<K>,
+    setup: &TaskSetup,
+) -> Result<F, Failure> {
+    if let Some((function, parked)) = setup.unpark::<(F, ParkedServices<K>)>(&runtime.state(EVENT_TIMERS)) {
+        return runtime.unpark(parked, setup).map(|()| function);
     }
+    let opened = blame(operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states)));
+    opened.map(|()| function).map_err(|error| user_failure(setup.context(), operator, &error))
 }
 
 pub(super) struct KeyedFunctionRunner<K, F, O, N> {
@@ -97,17 +113,16 @@ pub(super) struct KeyedFunctionRunner<K, F, O, N> {
     pub(super) next: N,
 }
 
-impl<K: Key, F, O, N: Push<O>> KeyedFunctionRunner<K, F, O, N> {
+impl<K: Key, F: 'static, O, N: Push<O>> KeyedFunctionRunner<K, F, O, N> {
     pub(super) fn open(
-        (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
+        function: (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
         operator: OperatorIndex,
         next: N,
         setup: &TaskSetup,
     ) -> Result<Self, Failure> {
         let mut runtime = KeyedOperatorServices::new(operator, setup)?;
         let operator = setup.context().operator_name(operator);
-        blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states)))
-            .map_err(|error| user_failure(setup.context(), &operator, &error))?;
+        let function = open_function(function, &operator, &mut runtime, setup)?;
         runtime.restore(setup)?;
         Ok(Self { function, operator, runtime, out: Collector::default(), next })
     }

@@ -175,7 +175,10 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Rolling<T, S, R>
     fn open_table(&self, setup: &TaskSetup) -> Result<KeyedTable<S::Key, R::Value>, Failure> {
         let (types, shape) = (value_types::<S::Key, R::Value>(), StateShape::of(R::KIND));
         let of = ExpectedStateType::keyed::<S::Key, R::Value>(&types, &shape);
-        setup.open_table(&self.state(setup.context()), of)
+        let state = self.state(setup.context());
+        let mut table = setup.unpark(&state).map_or_else(|| setup.empty_table(&state), Ok)?;
+        setup.restore_keyed(&state, of, |section| table.restore_section(section))?;
+        Ok(table)
     }
 }
 
@@ -202,7 +205,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Pipe for Rolling
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        self.open_table(setup).map(|_| ())
+        self.open_table(setup).map(|table| setup.park(&self.state(setup.context()), table))
     }
 
     fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded, select, tick};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
-use tidemill_model::execution::{Failure, Finalization, JobDeployment};
-use tidemill_model::id::AttemptNumber;
+use tidemill_model::execution::{Failure, Finalization, JobDeployment, Schedule};
+use tidemill_model::id::{AttemptNumber, CheckpointId};
 use tidemill_model::protocol::{
     ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, FinalizationKind, Progress,
 };
@@ -58,6 +58,13 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
     while let Some(command) = control.read()? {
         match command {
             ExecutorCommand::Deploy(deployment) => service.deploy(&deployment, &events)?,
+            ExecutorCommand::Load { schedule, checkpoint } => {
+                let control = Arc::clone(&control);
+                service.load(&schedule, checkpoint, &events, move |obstacle| {
+                    // A closed socket also ends the main loop.
+                    let _ = control.write(ExecutorMessage::Loaded { checkpoint, obstacle });
+                });
+            }
             ExecutorCommand::Cancel(attempts) => {
                 if let Some(deployed) = &mut *service.deployed() {
                     deployed.executor.cancel(&attempts);
@@ -90,6 +97,8 @@ pub(super) struct ExecutorService {
     start: ExecutorLaunchConfig,
     flow: Arc<Flow>,
     deployed: Mutex<Option<Deployment>>,
+    /// The executor with preloaded state, until the first deployment. `None`: no load was requested.
+    standby: Mutex<Option<Executor>>,
     /// Set by the first deployment. Kept outside `deployed`, because tasks may finish while `deploy` holds that lock.
     progress: OnceLock<ProgressMonitor>,
     door: Mutex<IncomingConnectionHandler>,
@@ -110,7 +119,14 @@ impl ExecutorService {
     pub(super) fn new(start: ExecutorLaunchConfig, flow: Arc<Flow>) -> Self {
         let deployed = Mutex::new(None);
         let progress = OnceLock::new();
-        Self { start, flow, deployed, progress, door: Mutex::new(IncomingConnectionHandler::Waiting(Vec::new())) }
+        Self {
+            start,
+            flow,
+            deployed,
+            progress,
+            standby: Mutex::new(None),
+            door: Mutex::new(IncomingConnectionHandler::Waiting(Vec::new())),
+        }
     }
 
     /// Starts tasks. The first deployment fixes this process's attempt number.
@@ -141,7 +157,7 @@ impl ExecutorService {
         deployment: &JobDeployment,
         events: &Sender<ExecutorEvent>,
     ) -> Deployment {
-        let ExecutorLaunchConfig { spec, cluster, task_manager, folder, memory_bytes, peer_timeout, .. } = &self.start;
+        let ExecutorLaunchConfig { spec, cluster, task_manager, peer_timeout, .. } = &self.start;
         let identity = ExecutorIdentity { cluster: *cluster, job: spec.id, attempt, task_manager: *task_manager };
         let network = Arc::new(
             TcpNetwork::new(identity, self.flow.graph(), &deployment.schedule).with_peer_timeout(*peer_timeout),
@@ -150,13 +166,31 @@ impl ExecutorService {
         if let IncomingConnectionHandler::Waiting(waiting) = before {
             waiting.into_iter().for_each(|(handshake, stream)| network.accept(handshake, stream));
         }
-        let executor = Executor::new(spec.id, Arc::clone(&self.flow), *task_manager, network, events.clone())
+        let executor = self.standby().take().unwrap_or_else(|| self.new_executor(events)).with_network(network);
+        self.progress.get_or_init(|| executor.watch());
+        Deployment { attempt, executor }
+    }
+
+    fn new_executor(&self, events: &Sender<ExecutorEvent>) -> Executor {
+        let ExecutorLaunchConfig { spec, task_manager, folder, memory_bytes, .. } = &self.start;
+        Executor::new(spec.id, Arc::clone(&self.flow), *task_manager, Arc::new(NoNetwork), events.clone())
             .with_checkpoints(spec.settings.checkpointing.as_ref())
             .with_local_state(self.start.local_state.as_deref())
             .with_savepoint(spec.settings.savepoint.as_ref())
-            .with_state(spec.settings.state_backend, folder, *memory_bytes);
-        self.progress.get_or_init(|| executor.watch());
-        Deployment { attempt, executor }
+            .with_state(spec.settings.state_backend, folder, *memory_bytes)
+    }
+
+    fn load(
+        &self,
+        schedule: &Schedule,
+        checkpoint: CheckpointId,
+        events: &Sender<ExecutorEvent>,
+        answer: impl Fn(Option<String>) + Send + Sync + 'static,
+    ) {
+        match &mut *self.deployed() {
+            Some(deployed) => deployed.executor.load(schedule, checkpoint, answer),
+            None => self.standby().get_or_insert_with(|| self.new_executor(events)).load(schedule, checkpoint, answer),
+        }
     }
 
     /// Finalizes the job's output. Also works in a process without a deployment.
@@ -187,6 +221,10 @@ impl ExecutorService {
 
     fn deployed(&self) -> MutexGuard<'_, Option<Deployment>> {
         self.deployed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn standby(&self) -> MutexGuard<'_, Option<Executor>> {
+        self.standby.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn door(&self) -> MutexGuard<'_, IncomingConnectionHandler> {

@@ -167,9 +167,10 @@ impl FakeTaskManager {
                 }
                 PbEvent::Progress(_) => {}
                 other @ (PbEvent::Ready(_)
-                | PbEvent::Planned(_)
                 | PbEvent::Finalized(_)
                 | PbEvent::Refused(_)
+                | PbEvent::Planned(_)
+                | PbEvent::Loaded(_)
                 | PbEvent::Checkpoint(_)) => {
                     panic!("{other:?}")
                 }
@@ -202,8 +203,9 @@ impl FakeTaskManager {
                 event @ (PbEvent::Attempt(_)
                 | PbEvent::Finalized(_)
                 | PbEvent::Ready(_)
-                | PbEvent::Planned(_)
                 | PbEvent::Refused(_)
+                | PbEvent::Planned(_)
+                | PbEvent::Loaded(_)
                 | PbEvent::Checkpoint(_)) => {
                     return event;
                 }
@@ -246,15 +248,29 @@ fn final_record_counts_are_reported_before_the_last_task_ends() {
                 ends += i32::from(report.state.is_terminal());
             }
             other @ (PbEvent::Ready(_)
-            | PbEvent::Planned(_)
             | PbEvent::Finalized(_)
             | PbEvent::Refused(_)
+            | PbEvent::Planned(_)
+            | PbEvent::Loaded(_)
             | PbEvent::Checkpoint(_)) => {
                 panic!("{other:?}")
             }
         }
     }
     assert_eq!(progress, Some((5_000, 5_000)));
+}
+
+#[test]
+fn standby_reports_its_obstacle_and_still_runs_the_job() {
+    let flow = greatest(2, Some(1_000));
+    let (agent, _served) = FakeTaskManager::with_thread(0, &flow);
+    let deployment = deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0);
+    let schedule = Some(deployment.schedule.clone().into());
+    agent.say(Command::Load(pb::executor_command::LoadState { schedule, checkpoint: 7 }));
+    let obstacle = Some("cannot preload state: the job takes no checkpoints".to_owned());
+    assert_eq!(agent.hear(), PbEvent::Loaded(pb::executor_event::Loaded { checkpoint: 7, obstacle }));
+    agent.say(Command::Deploy(deployment.into()));
+    assert_eq!(agent.hear_ends(4).1.len(), 1_000);
 }
 
 #[test]

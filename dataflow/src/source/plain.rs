@@ -88,7 +88,8 @@ impl<T, R: SplitlessReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
                 self.context.wait(std::time::Duration::from_secs(1))?;
                 continue;
             }
-            match self.reader.read(&mut self.next, &self.context)? {
+            let rest = self.context.rest().map(Reading::Wait);
+            match rest.map_or_else(|| self.reader.read(&mut self.next, &self.context), Ok)? {
                 Reading::More => {}
                 Reading::Wait(duration) => {
                     self.next.flush()?;

@@ -463,7 +463,13 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> Task for SplitTas
             }
             match self.next_split() {
                 _ if self.context.is_suspending() => self.wait(Timestamp::MAX)?,
-                Ok(()) => self.read()?,
+                Ok(()) => match self.context.rest() {
+                    Some(rest) => {
+                        let millis = Timestamp::try_from(rest.as_millis()).unwrap_or(0).max(1);
+                        self.wait(self.context.processing_time().saturating_add(millis))?;
+                    }
+                    None => self.read()?,
+                },
                 Err(until) => self.wait(until)?,
             }
         }

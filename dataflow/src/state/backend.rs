@@ -9,6 +9,7 @@ use tidemill_model::key_group::KeyGroupRange;
 use super::KeyedTable;
 #[cfg(feature = "rocksdb")]
 use super::RocksStore;
+use super::scope::{SharedScope, SnapshotScope};
 use crate::engine::snapshot::StateId;
 use crate::record::Data;
 
@@ -16,6 +17,7 @@ use crate::record::Data;
 pub(crate) struct StateBackend {
     key_groups: KeyGroupRange,
     max_parallelism: u32,
+    scope: SharedScope,
     /// `None`: all state is on the heap.
     #[cfg(feature = "rocksdb")]
     store: Option<Rc<RocksStore>>,
@@ -26,6 +28,7 @@ impl StateBackend {
         Self {
             key_groups,
             max_parallelism,
+            scope: SharedScope::default(),
             #[cfg(feature = "rocksdb")]
             store: None,
         }
@@ -34,7 +37,31 @@ impl StateBackend {
     /// Uses `store` for all tables created afterwards.
     #[cfg(feature = "rocksdb")]
     pub(crate) fn store_in(&mut self, store: Rc<RocksStore>) {
+        self.scope = Rc::clone(&store.scope);
         self.store = Some(store);
+    }
+
+    /// Returns `None` if all state is on the heap.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn store(&self) -> Option<&RocksStore> {
+        self.store.as_deref()
+    }
+
+    pub(crate) fn is_on_disk(&self) -> bool {
+        #[cfg(feature = "rocksdb")]
+        if self.store.is_some() {
+            return true;
+        }
+        false
+    }
+
+    pub(crate) fn scope(&self) -> SnapshotScope {
+        self.scope.get()
+    }
+
+    /// Sets the scope of the barrier that enters the chain.
+    pub(crate) fn set_scope(&self, scope: SnapshotScope) {
+        self.scope.set(scope);
     }
 
     /// Creates a state's table. The caller restores the snapshot sections.
@@ -44,7 +71,7 @@ impl StateBackend {
         if let Some(store) = &self.store {
             return KeyedTable::with_cache(&self.key_groups, self.max_parallelism, store.table(id));
         }
-        KeyedTable::of(&self.key_groups, self.max_parallelism)
+        KeyedTable::of(&self.key_groups, self.max_parallelism).with_scope(SharedScope::clone(&self.scope))
     }
 
     /// Retains the store's files for a snapshot. Called after the barrier has passed the whole chain.
@@ -53,5 +80,6 @@ impl StateBackend {
         if let Some(store) = &self.store {
             store.set_aside();
         }
+        self.scope.set(SnapshotScope::Full);
     }
 }

@@ -11,6 +11,7 @@ use tidemill_model::key::{Key, KeyHash};
 use self::memory::CacheMemoryShare;
 use self::residency::CacheEntryMetadata;
 use super::KeyedStateSnapshot;
+use super::changes::stored_hash;
 use super::dirty_entries::{DirtyEntries, EncodedSizes};
 use super::groups::KeyGroupTables;
 use super::table::Table;
@@ -62,12 +63,6 @@ pub(crate) struct Cache<K, V> {
     /// The cursor of [`retain_some`](Self::retain_some).
     scanned_to: KeyHash,
     missing: Vec<KeyHash>,
-}
-
-/// Maps hash 0 to 1, as tables do.
-#[inline(always)]
-fn kept(hash: KeyHash) -> KeyHash {
-    KeyHash(hash.0.max(1))
 }
 
 impl<K: Key, V: Data> Cache<K, V> {
@@ -172,7 +167,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
     fn prepare(&mut self, hashes: &mut dyn Iterator<Item = KeyHash>, groups: &mut KeyGroupTables<K, V>) {
         self.take_sizes();
         self.make_room(groups);
-        self.missing.extend(hashes.map(kept));
+        self.missing.extend(hashes.map(stored_hash));
         self.missing.iter().for_each(|&hash| self.resident.prefetch_index(hash));
         self.missing.iter().for_each(|&hash| self.resident.prefetch_guess(self.resident.guess(hash)));
         self.missing.retain(|&hash| match self.resident.find(hash, |()| true) {
@@ -190,7 +185,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
     }
 
     fn look(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>) {
-        match self.residency(kept(hash)) {
+        match self.residency(stored_hash(hash)) {
             Some(residency) => residency.set_used(),
             None => self.prepare(&mut [hash].into_iter(), groups),
         }
@@ -198,7 +193,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
 
     fn change(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>) {
         self.look(hash, groups);
-        let hash = kept(hash);
+        let hash = stored_hash(hash);
         let Some(residency) = self.resident.get_mut(hash, |()| true) else { return };
         if Self::ON_HEAP {
             residency.heap_bytes = residency.heap_bytes.saturating_add(GROWTH_BYTES);
@@ -210,8 +205,12 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         }
     }
 
+    fn peek(&mut self, hashes: &[KeyHash], each: &mut dyn FnMut(KeyHash, &V)) {
+        self.disk.read(hashes, &mut |hash, entries, _| entries.iter().for_each(|(_, value)| each(hash, value)));
+    }
+
     fn note_growth(&mut self, hash: KeyHash, bytes: usize) {
-        let Some(residency) = self.residency(kept(hash)) else { return };
+        let Some(residency) = self.residency(stored_hash(hash)) else { return };
         let bytes = Self::heap_bytes(bytes);
         residency.heap_bytes = residency.heap_bytes.saturating_add(bytes);
         self.bytes += bytes as usize;
@@ -308,8 +307,8 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
 
     fn take_in(&mut self, mut entries: Vec<(KeyHash, K, V)>) {
         entries.sort_unstable_by_key(|(hash, _, _)| *hash);
-        for together in entries.chunk_by(|(one, _, _), (other, _, _)| kept(*one) == kept(*other)) {
-            let hash = kept(together[0].0);
+        for together in entries.chunk_by(|(one, _, _), (other, _, _)| stored_hash(*one) == stored_hash(*other)) {
+            let hash = stored_hash(together[0].0);
             self.disk.write(hash, &together.iter().map(|(_, key, value)| (key, value)).collect::<Vec<_>>());
         }
         self.disk.commit();

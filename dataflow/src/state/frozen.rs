@@ -10,8 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
+use tidemill_model::mutant::{self, Mutant};
 
+use super::changes::{ChangedHashes, EncodedChanges, distinct, stored_hash};
 use super::kept::EncodedKeyGroup;
+use super::prefetch::PREFETCH_BLOCK;
 use super::stored::RocksStateFiles;
 use super::table::Table;
 use crate::engine::snapshot::ValueEncoding;
@@ -40,6 +43,11 @@ pub trait KeyedStateSnapshot: Send {
     fn stored(&self) -> Option<&RocksStateFiles> {
         None
     }
+
+    /// Returns the checkpoint whose changes the sections or files hold. `None`: they hold the whole state.
+    fn changes_since(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// Returns the first of 2³² versions that no other table of this process uses.
@@ -54,16 +62,47 @@ pub(super) fn first_version() -> u64 {
 #[derive(Debug)]
 pub(crate) struct TableSnapshot<K, V> {
     first: u32,
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
+
     max_parallelism: u32,
     /// Each key group's version and table.
     groups: Vec<(u64, Arc<Table<K, V>>)>,
+    /// A checkpoint, and each group's changes since then. `None`: the snapshot has all entries.
+    pub(super) changes: Option<(u64, Vec<ChangedHashes>)>,
 }
 
 impl<K, V> TableSnapshot<K, V> {
     /// `groups` holds consecutive key groups, starting at `first`.
     pub(super) fn new((first, max_parallelism): (u32, u32), groups: Vec<(u64, Arc<Table<K, V>>)>) -> Self {
-        Self { first, max_parallelism, groups }
+        Self { first, max_parallelism, groups, changes: None }
+    }
+
+    pub(super) fn changed(&self, index: usize) -> impl Iterator<Item = KeyHash> {
+        self.changes.iter().flat_map(move |(_, groups)| groups[index].iter())
+    }
+
+    pub(super) fn since(&self) -> Option<u64> {
+        self.changes.as_ref().map(|(since, _)| *since)
+    }
+
+    /// Appends a group's changes, and returns their number. `encode` appends the entries that it gets.
+    pub(super) fn encode_changes<'a>(
+        &'a self,
+        index: usize,
+        section: &mut Vec<u8>,
+        encode: impl FnOnce(&mut dyn Iterator<Item = (&'a K, &'a V)>, &mut Vec<u8>) -> Result<u64, record::Error>,
+    ) -> Result<u64, record::Error> {
+        let table = &self.groups[index].1;
+
+        let mut hashes = distinct(self.changed(index).collect());
+        if mutant::active(Mutant::RemovalNotNoted) {
+            hashes.retain(|hash| table.of_hash(*hash).next().is_some());
+        }
+        if !hashes.is_empty() {
+            EncodedChanges::begin_hashes(&hashes, None, section)?;
+            let blocks = hashes.chunks(PREFETCH_BLOCK).inspect(|block| table.prefetch_all(block));
+            encode(&mut blocks.flatten().flat_map(|hash| table.of_hash(*hash)), section)?;
+        }
+        Ok(hashes.len() as u64)
     }
 
     /// Returns the version and table of the group at `index`.
@@ -80,7 +119,6 @@ impl<K, V> TableSnapshot<K, V> {
         self.groups.len()
     }
 
-    #[cfg(feature = "rocksdb")]
     pub(super) fn table(&self, hash: KeyHash) -> &Table<K, V> {
         let group = KeyGroup::of(hash, self.max_parallelism).0 - self.first;
         &self.groups[group as usize].1
@@ -93,7 +131,14 @@ impl<K: Key, V: Data> KeyedStateSnapshot for TableSnapshot<K, V> {
     }
 
     fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+        if self.changes.is_some() {
+            return self.encode_changes(index, section, |entries, section| encode_entries(entries, form, section));
+        }
         encode_entries(self.groups[index].1.iter().map(|(_, key, value)| (key, value)), form, section)
+    }
+
+    fn changes_since(&self) -> Option<u64> {
+        self.since()
     }
 }
 
@@ -149,7 +194,7 @@ pub(super) fn entries_of<K: Key, V: Data>(section: &EncodedKeyGroup) -> Result<V
     Ok(entries)
 }
 
-/// Decodes a section and passes each entry to `entry`.
+/// Decodes a section and passes each entry to `entry`. The newest layer with a hash decides its entries.
 ///
 /// # Errors
 /// The section cannot be decoded, or a key belongs to another key group.
@@ -157,13 +202,24 @@ pub(crate) fn decode_entries<K: Key, V: Data>(
     section: &EncodedKeyGroup,
     mut entry: impl FnMut(K, V),
 ) -> Result<(), record::Error> {
-    decode_chunks(section.form, &section.bytes, |chunk| {
-        for (key, value) in chunk {
-            section.check(&key)?;
-            entry(key, value);
+    let mut superseded = Table::<(), ()>::new();
+    let layers = section.changes.iter().rev().map(|changes| (&changes.entries, Some(changes)));
+    let mut layers = layers.chain((!section.bytes.is_empty()).then_some((&section.bytes, None))).peekable();
+    while let Some((bytes, changes)) = layers.next() {
+        decode_chunks(section.form, bytes, |chunk: Vec<(K, V)>| {
+            for (key, value) in chunk {
+                section.check(&key)?;
+                if superseded.len() == 0 || superseded.get(stored_hash(key.key_hash()), |()| true).is_none() {
+                    entry(key, value);
+                }
+            }
+            Ok(())
+        })?;
+        if let Some(changes) = changes.filter(|_| layers.peek().is_some()) {
+            changes.hashes().for_each(|hash| superseded.put(hash, (), ()));
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 /// Passes each chunk of a section's bytes to `each`.

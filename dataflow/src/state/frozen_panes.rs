@@ -5,9 +5,10 @@ use std::cell::OnceCell;
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
-use super::KeyedStateSnapshot;
-use super::frozen::{TableSnapshot, encode_converted};
+use super::changes::{EncodedChanges, PaneProgress, distinct};
+use super::frozen::{TableSnapshot, encode_converted, entries_of};
 use super::table::Table;
+use super::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 use crate::engine::few::SmallDeque;
 use crate::engine::snapshot::ValueEncoding;
 use crate::engine::window::{KeyWindows, PaneLayout};
@@ -26,6 +27,10 @@ pub(super) struct PanesSnapshot<K, A> {
     panes: Vec<(i64, TableSnapshot<K, A>)>,
     /// Sorted index of the small panes' keys: key group, pane index, hash.
     few: OnceCell<Vec<(u32, usize, KeyHash)>>,
+    /// The checkpoint whose changes the snapshot holds. `None`: it holds all keys.
+    since: Option<u64>,
+    /// For each key group, the changed hashes of all panes.
+    changed: OnceCell<Vec<Vec<KeyHash>>>,
 }
 
 impl<K, A> PanesSnapshot<K, A> {
@@ -34,8 +39,19 @@ impl<K, A> PanesSnapshot<K, A> {
         (first, max_parallelism): (u32, u32),
         versions: Vec<u64>,
         panes: Vec<(i64, TableSnapshot<K, A>)>,
+        since: Option<u64>,
     ) -> Self {
-        Self { layout, passed, first, max_parallelism, versions, panes, few: OnceCell::new() }
+        Self {
+            layout,
+            passed,
+            first,
+            max_parallelism,
+            versions,
+            panes,
+            few: OnceCell::new(),
+            since,
+            changed: OnceCell::new(),
+        }
     }
 
     fn has_few(&self, pane: &TableSnapshot<K, A>) -> bool {
@@ -61,12 +77,72 @@ impl<K, A> PanesSnapshot<K, A> {
     }
 }
 
+impl<K: Key, A: Data> PanesSnapshot<K, A> {
+    fn changed(&self) -> &[Vec<KeyHash>] {
+        self.changed.get_or_init(|| {
+            let mut groups = vec![Vec::new(); self.versions.len()];
+            for (_, pane) in &self.panes {
+                for hash in (0..pane.count()).flat_map(|index| pane.changed(index)) {
+                    groups[(KeyGroup::of(hash, self.max_parallelism).0 - self.first) as usize].push(hash);
+                }
+            }
+            groups.into_iter().map(distinct).collect()
+        })
+    }
+
+    /// Returns the keys with this hash, each with its contents in all panes.
+    fn of_hash(&self, hash: KeyHash) -> impl Iterator<Item = (&K, KeyWindows<A>)> {
+        let mut keys: Vec<(&K, Vec<(i64, A)>)> = Vec::new();
+        for (start, pane) in &self.panes {
+            for (key, held) in pane.table(hash).of_hash(hash) {
+                match keys.iter_mut().find(|(other, _)| *other == key) {
+                    Some((_, panes)) => panes.push((*start, held.clone())),
+                    None => keys.push((key, vec![(*start, held.clone())])),
+                }
+            }
+        }
+        keys.into_iter().map(|(key, panes)| (key, KeyWindows::of_panes(&self.layout, panes, self.passed)))
+    }
+
+    fn encode_changes(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+        let hashes = &self.changed()[index];
+        EncodedChanges::begin_hashes(hashes, Some(PaneProgress { layout: self.layout, passed: self.passed }), section)?;
+        // The progress counts as a change, because a group without changed keys needs it too.
+        Ok(1 + encode_converted(hashes.iter().flat_map(|hash| self.of_hash(*hash)), form, section)?)
+    }
+}
+
+/// Restores a section of windows into an empty key group. Unchanged keys follow the progress of the newest layer.
+pub(crate) fn restore_windows<K: Key, A: Data>(
+    table: &mut KeyedTable<K, KeyWindows<A>>,
+    section: &EncodedKeyGroup,
+) -> Result<(), record::Error> {
+    let mut entries = entries_of::<K, KeyWindows<A>>(section)?;
+    if let Some(PaneProgress { layout, passed }) = section.pane_progress() {
+        entries.retain_mut(|(_, _, windows)| {
+            let panes = std::mem::take(windows).into_panes();
+            let left = panes.filter(|(start, _)| layout.forgotten(layout.start(*start)) > passed);
+            *windows = KeyWindows::of_panes(&layout, left.collect(), passed);
+            !windows.is_empty()
+        });
+    }
+    table.take_in(entries);
+    Ok(())
+}
+
 impl<K: Key, A: Data> KeyedStateSnapshot for PanesSnapshot<K, A> {
+    fn changes_since(&self) -> Option<u64> {
+        self.since
+    }
+
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         (self.first..).map(KeyGroup).zip(self.versions.iter().copied()).collect()
     }
 
     fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+        if self.since.is_some() {
+            return self.encode_changes(index, form, section);
+        }
         if let [(start, pane)] = &self.panes[..]
             && !self.has_few(pane)
         {

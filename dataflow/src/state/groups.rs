@@ -4,6 +4,7 @@
 //! therefore go into a small overlay, as in a log-structured tree. They are merged back once the snapshot is written.
 //! Under heavy writes the tables are also copied, but one at a time.
 
+mod noting;
 mod one_by_one;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use tidemill_model::key::KeyHash;
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
+use super::changes::ChangedHashes;
 use super::frozen::{TableSnapshot, first_version};
 use super::prefetch::PREFETCH_BLOCK;
 use super::table::Table;
@@ -227,6 +229,10 @@ pub(crate) struct KeyGroupTables<K, V> {
     max_parallelism: u32,
     /// Remaining budget for copying shared tables, in slots.
     copyable: usize,
+    /// Each group's changes since the last snapshot. `None`: changes are not noted, or a bulk operation has run.
+    ///
+    /// Invariant: a method that lets entries change notes their hashes, or discards the notes.
+    noted: Option<Vec<ChangedHashes>>,
 }
 
 impl<K, V> KeyGroupTables<K, V> {
@@ -244,7 +250,7 @@ impl<K, V> KeyGroupTables<K, V> {
         let version = first_version();
         let group = |(index, _)| KeyGroupTable { version, table: CopyOnWriteTable::Own(table(index)) };
         let groups = range.clone().enumerate().map(group).collect();
-        Self { groups, first: range.start, max_parallelism, copyable: 0 }
+        Self { groups, first: range.start, max_parallelism, copyable: 0, noted: None }
     }
 
     /// Returns the index of a hash's key group.
@@ -289,6 +295,9 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     #[inline(always)]
     pub(super) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         let index = self.index(hash);
+        if let Some(noted) = &mut self.noted {
+            noted[index].note(hash);
+        }
         if !matches!(self.groups[index].table, CopyOnWriteTable::Own(_)) {
             return self.open(index, hash);
         }
@@ -320,7 +329,7 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     }
 
     /// Scans up to `budget` slots from a cursor, and removes entries that `keep` rejects. Returns the next cursor.
-    /// Skips groups that a snapshot shares.
+    /// Skips groups that a snapshot shares. Only removals are noted, so `keep` may change only what no read returns.
     pub(super) fn retain_from(
         &mut self,
         (mut index, mut slot): (usize, usize),
@@ -332,9 +341,14 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
         // Stop after one round, even if budget remains.
         for _ in 0..=count {
             let Some(group) = self.groups.get_mut(index).filter(|_| left > 0) else { break };
-            let next = group
-                .free()
-                .and_then(|table| table.retain_from(slot, &mut left, &mut |_, key, value| keep(key, value)));
+            let mut noting = |hash, key: &K, value: &mut V| {
+                let stays = keep(key, value);
+                if !stays && let Some(noted) = &mut self.noted {
+                    noted[index].note(hash);
+                }
+                stays
+            };
+            let next = group.free().and_then(|table| table.retain_from(slot, &mut left, &mut noting));
             (index, slot) = next.map_or(((index + 1) % count, 0), |slot| (index, slot));
         }
         (index, slot)
@@ -342,6 +356,7 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
 
     /// Visits each key and its mutable value, group by group.
     pub(super) fn revise<E>(&mut self, each: &mut dyn FnMut(KeyHash, &K, &mut V) -> Result<bool, E>) -> Result<(), E> {
+        self.noted = None;
         let mut entries = self.groups.iter_mut().flat_map(|group| group.whole().iter_mut());
         entries.try_for_each(|(hash, key, value)| each(hash, key, value).map(|_| ()))
     }

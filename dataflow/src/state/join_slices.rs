@@ -83,6 +83,10 @@ impl<K, L, R> JoinTimeSlices<K, L, R> {
         }
     }
 
+    pub(crate) fn boundary(&self) -> Timestamp {
+        self.boundary
+    }
+
     /// Starts a run: the leading `times` that are after the watermark and share their neighbourhood. The first time
     /// must be after the watermark. The caller adds the run's records to their slice.
     #[inline]

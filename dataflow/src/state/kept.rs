@@ -22,6 +22,7 @@ use serde_describe::SelfDescribed;
 use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
+use super::changes::{EncodedChanges, PaneProgress};
 use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier};
 use crate::engine::snapshot::ValueEncoding;
 use crate::erased::{self, ErasedSeed, FieldNameRequest, SeedAdapter, SeedWithResult};
@@ -144,10 +145,18 @@ pub struct EncodedKeyGroup {
     pub(crate) group: KeyGroup,
     /// Total number of key groups.
     pub(crate) max_parallelism: u32,
+    /// Empty if the subtask has already loaded these entries.
     pub(crate) bytes: Bytes,
+    /// The later layers of a layered snapshot, oldest first.
+    pub(crate) changes: Vec<EncodedChanges>,
 }
 
 impl EncodedKeyGroup {
+    /// Returns how far the newest layer's panes had fired. `None`: no layer has panes.
+    pub(crate) fn pane_progress(&self) -> Option<PaneProgress> {
+        self.changes.last()?.panes
+    }
+
     /// Checks that a key belongs to this section's key group. If a type change altered the hash, lookups would miss the
     /// key.
     ///
@@ -208,7 +217,7 @@ pub(crate) mod tests {
         let section = |(index, (group, _))| {
             let mut bytes = Vec::new();
             let entries = frozen.encode(index, form, &mut bytes).unwrap();
-            (EncodedKeyGroup { form, group, max_parallelism, bytes: bytes.into() }, entries)
+            (EncodedKeyGroup { form, group, max_parallelism, bytes: bytes.into(), changes: Vec::new() }, entries)
         };
         frozen.groups().into_iter().enumerate().map(section).collect()
     }

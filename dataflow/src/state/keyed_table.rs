@@ -8,10 +8,12 @@
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
 
+use super::changes::{ChangeObserver, EntryChange};
 use super::frozen::entries_of;
 use super::groups::KeyGroupTables;
 use super::look_ahead::PrefetchedSlots;
 use super::prefetch::{CACHED_BYTES, DISTANT_BYTES};
+use super::scope::SharedScope;
 use super::table::{NO_GUESS, Table};
 use super::table_cache::TableCache;
 use super::{EncodedKeyGroup, KeyedStateSnapshot};
@@ -29,6 +31,7 @@ pub(crate) struct KeyedTable<K, V> {
     /// `None`: all entries are in memory. Otherwise `groups` holds the active entries, and the cache must be notified
     /// before each change.
     cache: Option<Box<dyn TableCache<K, V>>>,
+    scope: SharedScope,
 }
 
 impl<K: Key, V: Data> KeyedTable<K, V> {
@@ -39,7 +42,12 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
             bytes: 0,
             cursor: (0, 0),
             cache: None,
+            scope: SharedScope::default(),
         }
+    }
+
+    pub(super) fn with_scope(self, scope: SharedScope) -> Self {
+        Self { scope, ..self }
     }
 
     pub(crate) fn is_on_disk(&self) -> bool {
@@ -218,11 +226,41 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         if let Some(cache) = &mut self.cache {
             return cache.freeze(&mut self.groups);
         }
-        Box::new(self.groups.share())
+        Box::new(self.groups.freeze(self.scope.get()))
     }
 
     pub(crate) fn restore_section(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
+        self.remove_changed(section);
         entries_of(section).map(|entries| self.take_in(entries))
+    }
+
+    /// Removes the loaded entries that a section's layers replace.
+    pub(super) fn remove_changed(&mut self, section: &EncodedKeyGroup) {
+        self.groups.remove_changed(&section.changes, |_, _, _| ());
+    }
+
+    /// Works like [`restore_section`](Self::restore_section), and shows each change to `observer`.
+    pub(crate) fn apply_section(
+        &mut self,
+        section: &EncodedKeyGroup,
+        observer: ChangeObserver<'_, K, V>,
+    ) -> Result<(), record::Error> {
+        self.groups
+            .remove_changed(&section.changes, |hash, key, value| observer(EntryChange::Removed, hash, key, value));
+        let entries = entries_of(section)?;
+        entries.iter().for_each(|(hash, key, value)| observer(EntryChange::Added, *hash, key, value));
+        self.take_in(entries);
+        Ok(())
+    }
+
+    /// Reads the values of ascending `hashes` in a preloaded table. Its cache must stay empty, as changes bypass it.
+    pub(crate) fn peek(&mut self, hashes: &[KeyHash], each: &mut dyn FnMut(KeyHash, &V)) {
+        if let Some(cache) = &mut self.cache {
+            return cache.peek(hashes, each);
+        }
+        for &hash in hashes {
+            self.groups.table(hash).of_hash(hash).for_each(|(_, value)| each(hash, value));
+        }
     }
 
     /// Bulk-loads new keys of one key group. All entries of a hash must be in the same call.

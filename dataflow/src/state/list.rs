@@ -213,6 +213,7 @@ impl<K: Key, T: Data> AnyState<K> for ListTable<K, T> {
                 }
             }
         }
+        self.lists.remove_changed(section);
         self.lists.take_in(lists);
         Ok(())
     }

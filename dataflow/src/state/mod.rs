@@ -4,6 +4,7 @@ mod any_state;
 mod backend;
 #[cfg(feature = "rocksdb")]
 mod cache;
+mod changes;
 mod descriptor;
 #[cfg(feature = "rocksdb")]
 mod dirty_entries;
@@ -24,6 +25,7 @@ mod pane_tables;
 mod prefetch;
 #[cfg(feature = "rocksdb")]
 pub(crate) mod rocks;
+mod scope;
 mod session_tables;
 mod state_table;
 mod stored;
@@ -35,12 +37,14 @@ mod value;
 pub(crate) use backend::StateBackend;
 #[cfg(feature = "rocksdb")]
 pub(crate) use cache::{Cache, CacheMemoryBudget};
+pub(crate) use changes::{ChangeObserver, EncodedChanges, EntryChange};
 pub(crate) use join_slices::{CandidateJoinSlices, JoinSliceLimits, JoinTimeSlices};
 pub(crate) use keyed_table::KeyedTable;
 pub(crate) use pane_tables::{PaneCallbacks, PaneTables};
 pub(crate) use prefetch::{PREFETCH_BLOCK, PREFETCH_DISTANCE, prefetch};
 #[cfg(feature = "rocksdb")]
 pub(crate) use rocks::{RocksStore, StoreFolder};
+pub(crate) use scope::SnapshotScope;
 pub(crate) use session_tables::SessionTables;
 pub(crate) use table::{NO_GUESS, Table};
 
@@ -49,7 +53,8 @@ pub(crate) use any_state::{AnyState, StateTableFactory};
 pub use descriptor::{StateDescriptor, StateSchema};
 pub use frozen::KeyedStateSnapshot;
 pub(crate) use frozen::decode_entries;
-pub(crate) use frozen_timers::TimersSnapshot;
+pub(crate) use frozen_panes::restore_windows;
+pub(crate) use frozen_timers::{freeze_timers, restore_timers};
 pub use kept::EncodedKeyGroup;
 #[cfg(test)]
 pub(crate) use kept::tests::{FORMS, sections};
@@ -57,6 +62,7 @@ pub(crate) use kept::{ClonedValueSnapshot, EncodedOperatorState, ValueSnapshot};
 pub(crate) use list::ListTable;
 pub(crate) use map::MapStateEntries;
 pub use state_table::{MapTable, StateTable};
+pub(crate) use stored::JOURNAL_FILE;
 pub use stored::{DeferredStoreSnapshot, LaterFiles, RocksStateFiles, StoreFiles};
 pub(crate) use time_to_live::ExpiryChecker;
 pub use time_to_live::TimeToLive;

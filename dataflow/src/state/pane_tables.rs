@@ -12,6 +12,7 @@ use super::frozen_panes::PanesSnapshot;
 use super::groups::KeyGroupTables;
 use super::look_ahead::PrefetchedSlots;
 use super::prefetch::CACHED_BYTES;
+use super::scope::SnapshotScope;
 use super::table::Table;
 use crate::engine::window::PaneLayout;
 use crate::record::Data;
@@ -62,6 +63,8 @@ pub(crate) struct PaneTables<K, A> {
     next_id: u64,
     /// Each key group's version, and its tables when that version was assigned.
     versions: Vec<(u64, GroupTableVersions)>,
+    /// Whether all panes note their changes.
+    notes: bool,
 }
 
 impl<K: Key, A: Data> PaneTables<K, A> {
@@ -71,7 +74,16 @@ impl<K: Key, A: Data> PaneTables<K, A> {
 
     pub(crate) fn new(layout: PaneLayout, range: KeyGroupRange, max_parallelism: u32) -> Self {
         let versions = vec![(first_version(), Vec::new()); range.0.len()];
-        Self { layout, range, max_parallelism, panes: Vec::new(), ahead: PrefetchedSlots::new(), next_id: 0, versions }
+        Self {
+            layout,
+            range,
+            max_parallelism,
+            panes: Vec::new(),
+            ahead: PrefetchedSlots::new(),
+            next_id: 0,
+            versions,
+            notes: false,
+        }
     }
 
     pub(crate) fn panes(&self) -> &[Pane<K, A>] {
@@ -115,11 +127,13 @@ impl<K: Key, A: Data> PaneTables<K, A> {
 
     /// Returns tables with a total capacity of `keys`: one table per key group, or one for all groups.
     fn groups_for(&self, keys: usize, by_group: bool) -> KeyGroupTables<K, A> {
-        if by_group {
+        let mut groups = if by_group {
             KeyGroupTables::with_room(&self.range, self.max_parallelism, |_| keys / self.versions.len().max(1))
         } else {
             KeyGroupTables::with_room(&KeyGroupRange(0..1), 1, |_| keys)
-        }
+        };
+        groups.set_noting(self.notes);
+        groups
     }
 
     fn insert(&mut self, start: i64, groups: KeyGroupTables<K, A>) {
@@ -250,14 +264,16 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     }
 
     /// Returns a snapshot in the general window form. `passed` is the current watermark.
-    pub(crate) fn freeze(&mut self, passed: i64) -> Box<dyn KeyedStateSnapshot> {
+    pub(crate) fn freeze(&mut self, passed: i64, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot> {
         if needs_drop::<A>() && self.panes.len() <= SPLIT_FOR_SNAPSHOTS {
             // Even a small pane may hold long lists. Changing one list must not copy and rewrite all of them.
             (0..self.panes.len()).for_each(|index| self.split(index));
         }
         let layout = self.layout;
         let is_small: Vec<bool> = self.panes.iter().map(|pane| self.is_small(pane)).collect();
-        let tables: Vec<_> = self.panes.iter_mut().map(|pane| (pane.start, pane.groups.share())).collect();
+        let tables: Vec<_> = self.panes.iter_mut().map(|pane| (pane.start, pane.groups.freeze(scope))).collect();
+        let has_notes = std::mem::replace(&mut self.notes, scope.notes())
+            && tables.iter().all(|(_, table)| table.changes.is_some());
         for (group, (version, had)) in self.versions.iter_mut().enumerate() {
             let tables = tables.iter().zip(&self.panes).zip(&is_small);
             let has = tables.filter_map(|(((start, table), pane), is_small)| {
@@ -273,7 +289,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         }
         let versions = self.versions.iter().map(|(version, _)| *version).collect();
         let of = (self.range.0.start, self.max_parallelism);
-        Box::new(PanesSnapshot::new((layout, passed), of, versions, tables))
+        Box::new(PanesSnapshot::new((layout, passed), of, versions, tables, scope.since().filter(|_| has_notes)))
     }
 }
 

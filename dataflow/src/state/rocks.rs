@@ -7,6 +7,7 @@
 //!
 //! The write-ahead log is disabled. As on the heap, changes since the last checkpoint are lost with the process.
 
+mod journal;
 mod key;
 mod options;
 mod store;
@@ -14,4 +15,4 @@ mod table;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use store::{RocksStore, StoreFolder};
+pub(crate) use store::{RocksStore, StoreFolder, StoreObserver};

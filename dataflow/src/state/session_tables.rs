@@ -5,11 +5,13 @@ use std::convert::Infallible;
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
-use super::frozen::{KeyedStateSnapshot, TableSnapshot, encode_converted};
+use super::frozen::{KeyedStateSnapshot, TableSnapshot, decode_entries, encode_converted};
 use super::groups::KeyGroupTables;
+use super::kept::EncodedKeyGroup;
 use super::keyed_table::KeyedTable;
 use super::look_ahead::PrefetchedSlots;
 use super::prefetch::{PREFETCH_BLOCK, prefetch};
+use super::scope::SnapshotScope;
 use super::table::Table;
 use crate::engine::snapshot::ValueEncoding;
 use crate::engine::window::{KeyWindows, OpenSessions};
@@ -66,9 +68,30 @@ impl<K: Key, A: Data> SessionTables<K, A> {
         }
     }
 
+    /// Applies a section's layers, and passes each changed key's sessions to `taken`. Returns false if a key needs the
+    /// general form.
+    pub(crate) fn apply_section(
+        &mut self,
+        section: &EncodedKeyGroup,
+        watermark: i64,
+        mut taken: impl FnMut(KeyHash, &OpenSessions<A>),
+    ) -> Result<bool, record::Error> {
+        self.groups.remove_changed(&section.changes, |_, _, _| ());
+        let mut fits = true;
+        decode_entries(section, |key: K, windows: KeyWindows<A>| {
+            fits &= windows.are_open_sessions(watermark);
+            if fits && let Some(sessions) = windows.into_sessions() {
+                let hash = key.key_hash();
+                taken(hash, &sessions);
+                self.groups.table_mut(hash).add(hash, key, sessions);
+            }
+        })?;
+        Ok(fits)
+    }
+
     /// Shares the sessions with a snapshot.
-    pub(crate) fn freeze(&mut self, watermark: i64) -> Box<dyn KeyedStateSnapshot> {
-        Box::new(SessionsSnapshot { tables: self.groups.share(), watermark })
+    pub(crate) fn freeze(&mut self, watermark: i64, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot> {
+        Box::new(SessionsSnapshot { tables: self.groups.freeze(scope), watermark })
     }
 }
 
@@ -83,8 +106,17 @@ impl<K: Key, A: Data> KeyedStateSnapshot for SessionsSnapshot<K, A> {
     }
 
     fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+        let general = |(key, sessions)| (key, KeyWindows::of_sessions(sessions, self.watermark));
+        if self.tables.changes.is_some() {
+            return self.tables.encode_changes(index, section, |entries, section| {
+                encode_converted(entries.map(general), form, section)
+            });
+        }
         let (_, table) = self.tables.group(index);
-        let entries = table.iter().map(|(_, key, sessions)| (key, KeyWindows::of_sessions(sessions, self.watermark)));
-        encode_converted(entries, form, section)
+        encode_converted(table.iter().map(|(_, key, sessions)| general((key, sessions))), form, section)
+    }
+
+    fn changes_since(&self) -> Option<u64> {
+        self.tables.since()
     }
 }

@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+/// Name prefix of the files that hold a store's changes in a layered snapshot.
+pub(crate) const JOURNAL_FILE: &str = "changes-";
+
 /// The files of a subtask's store as of one barrier, deleted on drop.
 #[derive(Debug)]
 pub struct StoreFiles {

@@ -101,6 +101,12 @@ impl<K, V> Table<K, V> {
         prefetch(self.slots.as_ptr().wrapping_add(slot as usize));
     }
 
+    /// Prefetches the slots of a few hashes.
+    pub(super) fn prefetch_all(&self, hashes: &[KeyHash]) {
+        hashes.iter().for_each(|hash| self.prefetch_index(*hash));
+        hashes.iter().for_each(|hash| self.prefetch_guess(self.guess(*hash)));
+    }
+
     /// Returns the value in a slot, if any.
     #[inline(always)]
     pub(super) fn peek(&self, slot: u32) -> Option<&V> {

@@ -26,6 +26,9 @@ pub(crate) trait TableCache<K, V> {
     /// Makes a hash's entries resident and marks them dirty.
     fn change(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>);
 
+    /// Reads the values of ascending `hashes` without making them resident. No entry may be resident yet.
+    fn peek(&mut self, hashes: &[KeyHash], each: &mut dyn FnMut(KeyHash, &V));
+
     /// Records that a resident hash's entries have grown by about `bytes`.
     fn note_growth(&mut self, hash: KeyHash, bytes: usize);
 

@@ -30,6 +30,7 @@ use crate::support::watermark_group::WatermarkAlignedSubtask;
 
 mod checkpoints;
 mod hold;
+mod rounds;
 
 pub(crate) use checkpoints::OperatorUid;
 pub(super) use checkpoints::{COUNTERS, IN_FLIGHT};
@@ -74,6 +75,7 @@ struct TaskContextInner {
     /// Earliest processing time at which an operator requested a wake-up, if any.
     wake_at: Cell<Option<Timestamp>>,
     checkpoints: checkpoints::CheckpointProgress,
+    rounds: rounds::RoundProgress,
     /// Unset until the subtask is set up.
     backend: OnceCell<StateBackend>,
     sends_splits: bool,
@@ -93,6 +95,7 @@ impl TaskContext {
             collected: RefCell::default(),
             wake_at: Cell::new(None),
             checkpoints: checkpoints::CheckpointProgress::default(),
+            rounds: rounds::RoundProgress::default(),
             backend: OnceCell::new(),
         };
         Self { inner: Rc::new(inner) }

@@ -8,7 +8,8 @@ pub use self::context::TaskContext;
 pub(crate) use self::context::{OperatorUid, StopReason, TaskEnvironment};
 pub use self::setup::TaskSetup;
 pub(crate) use self::setup::{
-    KeyedStateLocation, OutputEdge, PredecessorCheckpoint, RestoreSource, SideOutput, SideOutputSender, TaskResources,
+    KeyedStateLocation, LoadChain, OutputEdge, ParkedState, PredecessorCheckpoint, RestoreSource, SideOutput,
+    SideOutputSender, TaskResources,
 };
 pub(crate) use self::turn::ChainHead;
 use crate::push::TaskStopped;

@@ -1,10 +1,13 @@
 //! Resources needed only to open a subtask's chain: restored state, channels, tables and side outputs.
 
 mod in_flight;
+mod journals;
+mod parked;
 mod restored;
 mod store;
 
 use std::any::Any;
+use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,10 +18,12 @@ use tidemill_model::id::{ExecutionVertexId, SubtaskIndex};
 use tidemill_model::key::Key;
 use tidemill_storage::JobStorage;
 
+use self::parked::ParkedOperators;
+pub(crate) use self::parked::{LoadChain, ParkedState};
 pub(crate) use self::store::KeyedStateLocation;
 use super::context::{COUNTERS, TaskContext};
 use crate::checkpoint::{PreviousSubtaskSnapshot, RestoreSourceKind, RestoredSnapshots};
-use crate::engine::snapshot::{ExpectedStateType, StateId, ValueType};
+use crate::engine::snapshot::{StateId, ValueType};
 use crate::engine::width::{BatchByteLimits, ChannelCount};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::network::ChannelId;
@@ -39,6 +44,12 @@ pub struct TaskSetup {
     local_folder: PathBuf,
     /// `None`: the subtask starts without state.
     restored: Option<RestoredSnapshots>,
+    parked: RefCell<ParkedOperators>,
+    is_preloading: bool,
+    /// Whether keyed operators get only the layers that their parked state lacks.
+    skips_layers: bool,
+    /// Whether the store has the changes of all layers.
+    has_replayed: Cell<bool>,
     /// The time of the restored checkpoint. `None` unless another shape of this job took it.
     reshaped_at: Option<Timestamp>,
     former_parallelism_max: u32,
@@ -102,8 +113,19 @@ pub(crate) trait SideOutputSender {
 }
 
 impl TaskSetup {
-    /// Opens the snapshot to restore and the store of keyed state.
-    pub(crate) fn open(context: &TaskContext, resources: TaskResources) -> Result<Self, Failure> {
+    /// Opens the snapshot to restore and the store of keyed state. `parked` is `None` unless a standby has loaded state.
+    pub(crate) fn open(
+        context: &TaskContext,
+        resources: TaskResources,
+        parked: Option<(ParkedState, LoadChain<'_>)>,
+    ) -> Result<Self, Failure> {
+        let (mut setup, place) = Self::with_snapshot(context, resources)?;
+        setup.open_keyed(&place, parked)?;
+        context.start(&setup.backend, setup.restored.as_ref().is_some_and(RestoredSnapshots::finished));
+        Ok(setup)
+    }
+
+    fn with_snapshot(context: &TaskContext, resources: TaskResources) -> Result<(Self, KeyedStateLocation), Failure> {
         let TaskResources { wiring, side_outputs, output_bytes, state, local_folder, restore, former_parallelism_max } =
             resources;
         let backend = StateBackend::heap(context.key_groups(), context.max_parallelism());
@@ -115,15 +137,17 @@ impl TaskSetup {
             backend,
             local_folder,
             restored: None,
+            parked: RefCell::default(),
+            is_preloading: false,
+            skips_layers: false,
+            has_replayed: Cell::new(false),
             reshaped_at: None,
             former_parallelism_max,
         };
         if let Some(source) = restore {
             setup.open_snapshot(source)?;
         }
-        setup.open_store(&state)?;
-        context.start(&setup.backend, setup.restored.as_ref().is_some_and(RestoredSnapshots::finished));
-        Ok(setup)
+        Ok((setup, state))
     }
 
     fn open_snapshot(&mut self, source: RestoreSource) -> Result<(), Failure> {
@@ -174,21 +198,15 @@ impl TaskSetup {
         &self.backend
     }
 
-    /// Opens the table of a keyed state and restores it.
-    pub(crate) fn open_table<K: Key, V: Data>(
-        &self,
-        id: &StateId,
-        wanted: ExpectedStateType<'_>,
-    ) -> Result<KeyedTable<K, V>, Failure> {
+    /// Opens the table of a keyed state. The caller restores its sections.
+    pub(crate) fn empty_table<K: Key, V: Data>(&self, id: &StateId) -> Result<KeyedTable<K, V>, Failure> {
         let checked = record::check::<K>().and_then(|()| record::check::<V>());
         checked.map_err(|error| self.context.failure(FailureKind::InvalidInput, None, error.to_string()))?;
-        let mut table = self.backend.table(id);
-        self.restore_keyed(id, wanted, |section| table.restore_section(section))?;
-        Ok(table)
+        Ok(self.backend.table(id))
     }
 
     pub(crate) fn side_outputs(&self, operator: OperatorIndex) -> impl Iterator<Item = &SideOutput> {
-        self.side_outputs.iter().filter(move |side| side.operator == operator)
+        self.side_outputs.iter().filter(move |side| side.operator == operator && !self.is_preloading)
     }
 
     pub(crate) fn receiver(&self, channel: ChannelId, button: ChannelNotifier) -> Result<ReceivingHalf, Failure> {

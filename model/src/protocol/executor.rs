@@ -11,8 +11,8 @@ use bytes::Bytes;
 use super::FinalizationKind;
 use super::preparation::JobPlan;
 use crate::checkpoint::{CheckpointCommand, CheckpointReport};
-use crate::execution::{AttemptReport, Failure, Finalization, JobDeployment};
-use crate::id::{ClusterId, ExecutionAttemptId, SubtaskIndex, TaskManagerId};
+use crate::execution::{AttemptReport, Failure, Finalization, JobDeployment, Schedule};
+use crate::id::{CheckpointId, ClusterId, ExecutionAttemptId, SubtaskIndex, TaskManagerId};
 use crate::job::JobSpec;
 use crate::job_graph::Fingerprint;
 use crate::security::SecretValue;
@@ -45,6 +45,11 @@ pub enum ExecutorCommand {
     /// Publish or discard staged output.
     Finalize(Finalization),
     Checkpoint(CheckpointCommand),
+    /// Preload the keyed state of a completed checkpoint for the schedule's local attempts, before their deployment.
+    Load {
+        schedule: Schedule,
+        checkpoint: CheckpointId,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +61,12 @@ pub enum ExecutorMessage {
         hands_over: bool,
     },
     Planned(Box<JobPlan>),
+    /// The answer to [`ExecutorCommand::Load`].
+    Loaded {
+        checkpoint: CheckpointId,
+        /// The reason why the executor holds no state. `None`: it holds the checkpoint's.
+        obstacle: Option<String>,
+    },
     /// The program cannot run the submitted job.
     Refused(Failure),
     Task(ExecutorEvent),

@@ -38,6 +38,7 @@ impl fmt::Display for TaskManagerCommand {
 impl fmt::Display for ExecutorCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Load { checkpoint, .. } => write!(f, "load checkpoint {checkpoint}"),
             Self::Deploy(deployment) => {
                 write!(f, "deploy {}", list(&deployment.start))
             }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tidemill_model::id::SubtaskIndex;
+use tidemill_model::id::{CheckpointId, SubtaskIndex};
 use tidemill_model::protocol::{
     CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark, Progress,
 };
@@ -15,8 +15,8 @@ use super::{
 };
 use crate::data_socket::PEER_TIMEOUT_DEFAULT;
 use crate::pb;
-use crate::pb::executor_command::{CancelTasks, Command, FinalizeExecutor};
-use crate::pb::executor_event::{self, AttemptChanged, Event, Finalized, Ready};
+use crate::pb::executor_command::{CancelTasks, Command, FinalizeExecutor, LoadState};
+use crate::pb::executor_event::{self, AttemptChanged, Event, Finalized, Loaded, Ready};
 
 impl From<ExecutorLaunchConfig> for pb::ExecutorCommand {
     fn from(launch: ExecutorLaunchConfig) -> Self {
@@ -69,6 +69,9 @@ impl From<ExecutorCommand> for pb::ExecutorCommand {
                 Command::Finalize(FinalizeExecutor { action: action.into(), attempts, checkpoint, keeps_staged })
             }
             ExecutorCommand::Checkpoint(command) => Command::Checkpoint(command.into()),
+            ExecutorCommand::Load { schedule, checkpoint } => {
+                Command::Load(LoadState { schedule: Some(schedule.into()), checkpoint: checkpoint.0 })
+            }
         };
         pb::ExecutorCommand { command: Some(command) }
     }
@@ -86,6 +89,10 @@ impl TryFrom<pb::ExecutorCommand> for ExecutorCommand {
                 Self::Finalize(finalization_from_pb(action, attempts, checkpoint, keeps_staged)?)
             }
             Command::Checkpoint(checkpoint) => Self::Checkpoint(checkpoint.try_into()?),
+            Command::Load(LoadState { schedule, checkpoint }) => Self::Load {
+                schedule: required(schedule, "LoadState.schedule")?.try_into()?,
+                checkpoint: CheckpointId(checkpoint),
+            },
             Command::Start(_) => return Err(Error::Duplicate { field, key: "start".to_owned() }),
         })
     }
@@ -98,6 +105,9 @@ impl From<ExecutorMessage> for pb::ExecutorEvent {
                 Event::Ready(Ready { fingerprint: fingerprint_bytes(fingerprint), hands_over })
             }
             ExecutorMessage::Planned(plan) => Event::Planned((*plan).into()),
+            ExecutorMessage::Loaded { checkpoint, obstacle } => {
+                Event::Loaded(Loaded { checkpoint: checkpoint.0, obstacle })
+            }
             ExecutorMessage::Refused(failure) => Event::Refused(failure.into()),
             ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected }) => {
                 let collected = collected.into_iter().map(collected_to_pb).collect();
@@ -131,6 +141,9 @@ impl TryFrom<pb::ExecutorEvent> for ExecutorMessage {
                 hands_over: ready.hands_over,
             },
             Event::Planned(plan) => Self::Planned(Box::new(plan.try_into()?)),
+            Event::Loaded(Loaded { checkpoint, obstacle }) => {
+                Self::Loaded { checkpoint: CheckpointId(checkpoint), obstacle }
+            }
             Event::Refused(failure) => Self::Refused(failure.try_into()?),
             Event::Attempt(changed) => Self::Task(ExecutorEvent::Attempt {
                 report: required(changed.report, "AttemptChanged.report")?.try_into()?,

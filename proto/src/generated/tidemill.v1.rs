@@ -333,6 +333,9 @@ pub struct CheckpointCommand {
     /// Whether the job stops at the triggered savepoint. Sources then pause behind its barrier.
     #[prost(bool, tag = "4")]
     pub suspends: bool,
+    /// After a round, sources read for about 1/2^slowdown of the time.
+    #[prost(uint32, tag = "5")]
+    pub slowdown: u32,
 }
 /// Nested message and enum types in `CheckpointCommand`.
 pub mod checkpoint_command {
@@ -365,6 +368,8 @@ pub mod checkpoint_command {
         HoldSavepoint = 7,
         /// End any hold. Refers to no checkpoint.
         Resume = 8,
+        /// Take an aligned snapshot that stores only the changes since the previous round.
+        Round = 9,
     }
     impl Action {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -382,6 +387,7 @@ pub mod checkpoint_command {
                 Self::Hold => "ACTION_HOLD",
                 Self::HoldSavepoint => "ACTION_HOLD_SAVEPOINT",
                 Self::Resume => "ACTION_RESUME",
+                Self::Round => "ACTION_ROUND",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -396,6 +402,7 @@ pub mod checkpoint_command {
                 "ACTION_HOLD" => Some(Self::Hold),
                 "ACTION_HOLD_SAVEPOINT" => Some(Self::HoldSavepoint),
                 "ACTION_RESUME" => Some(Self::Resume),
+                "ACTION_ROUND" => Some(Self::Round),
                 _ => None,
             }
         }
@@ -5007,11 +5014,19 @@ pub struct ExecutorStart {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecutorCommand {
-    #[prost(oneof = "executor_command::Command", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "executor_command::Command", tags = "1, 2, 3, 4, 5, 6")]
     pub command: ::core::option::Option<executor_command::Command>,
 }
 /// Nested message and enum types in `ExecutorCommand`.
 pub mod executor_command {
+    /// Preloads keyed state before the deployment. Only programs with `hands_over` receive it.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct LoadState {
+        #[prost(message, optional, tag = "1")]
+        pub schedule: ::core::option::Option<super::Schedule>,
+        #[prost(uint64, tag = "2")]
+        pub checkpoint: u64,
+    }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct CancelTasks {
         #[prost(message, repeated, tag = "1")]
@@ -5042,6 +5057,8 @@ pub mod executor_command {
         Finalize(FinalizeExecutor),
         #[prost(message, tag = "5")]
         Checkpoint(super::CheckpointCommand),
+        #[prost(message, tag = "6")]
+        Load(LoadState),
     }
 }
 /// The inline output of a `collect()` subtask. The task manager stores it as a blob.
@@ -5056,11 +5073,19 @@ pub struct CollectedRecords {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecutorEvent {
-    #[prost(oneof = "executor_event::Event", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "executor_event::Event", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub event: ::core::option::Option<executor_event::Event>,
 }
 /// Nested message and enum types in `ExecutorEvent`.
 pub mod executor_event {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Loaded {
+        #[prost(uint64, tag = "1")]
+        pub checkpoint: u64,
+        /// The reason why the executor holds no state. Absent if it holds the checkpoint's.
+        #[prost(string, optional, tag = "2")]
+        pub obstacle: ::core::option::Option<::prost::alloc::string::String>,
+    }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Ready {
         #[prost(bytes = "bytes", tag = "1")]
@@ -5116,6 +5141,8 @@ pub mod executor_event {
         Checkpoint(super::CheckpointReport),
         #[prost(message, tag = "7")]
         Planned(super::JobPlan),
+        #[prost(message, tag = "8")]
+        Loaded(Loaded),
     }
 }
 /// The first frame on a data connection, from the connecting executor to the other task manager's data port.

@@ -87,7 +87,7 @@ impl StoreFixture {
     /// Restores a snapshot's entries from its store files.
     fn restored_from_files(&self, state: SubtaskState) -> BTreeMap<u64, String> {
         let restored = RestoredSnapshots::of_one(state, &self.storage).unwrap();
-        let stores = restored.stores(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS);
+        let stores = restored.stores(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS).unwrap();
         let files = self.folder.path().join("fetched");
         restored.fetch(&stores[0], &files).unwrap();
         let target = TestStore::of_groups(GROUPS);

@@ -1,5 +1,7 @@
 //! Panes: the disjoint intervals that overlapping windows share.
 
+use serde::{Deserialize, Serialize};
+
 use super::assigner::AlignedWindows;
 use super::time_window::{ceil_wide, clamp, floor, floor_wide};
 use super::{TimeDomain, TimeWindow};
@@ -14,7 +16,9 @@ use super::{TimeDomain, TimeWindow};
 ///
 /// Panes and windows are identified by their unclamped starts, which may lie below `i64`. Stored starts are clamped but
 /// remain unique, because only the pane containing `i64::MIN` is affected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+///
+/// Layered snapshots store this type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PaneLayout {
     windows: AlignedWindows,
     pub(crate) domain: TimeDomain,

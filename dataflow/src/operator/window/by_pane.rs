@@ -13,9 +13,10 @@ use crate::engine::window::{FiredWindowContents, KeyWindows, PaneLayout, TimeWin
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, TaskStopped, blame};
-use crate::record::{Batch, Data, NO_TIME, Timestamp};
+use crate::record::{self, Batch, Data, NO_TIME, Timestamp};
 use crate::state::{
-    KeyedStateSnapshot, KeyedTable, NO_GUESS, PREFETCH_BLOCK, PaneCallbacks, PaneTables, Table, prefetch,
+    EncodedKeyGroup, KeyedStateSnapshot, KeyedTable, NO_GUESS, PREFETCH_BLOCK, PaneCallbacks, PaneTables,
+    SnapshotScope, Table, decode_entries, prefetch,
 };
 use crate::task::TaskContext;
 
@@ -77,8 +78,41 @@ impl<K: Key, A: Data> PaneWindowState<K, A> {
         }
     }
 
-    pub(super) fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
-        self.tables.freeze(self.passed)
+    pub(super) fn freeze(&mut self, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot> {
+        self.tables.freeze(self.passed, scope)
+    }
+
+    /// Discards the preloaded panes that the predecessor has discarded, and marks those that it has fired.
+    pub(super) fn skip_to(&mut self, watermark: Timestamp) {
+        self.passed = watermark;
+        self.tables.pass(watermark);
+    }
+
+    /// Applies a section's layers to preloaded panes. Returns false if a key needs the general form.
+    ///
+    /// A key leaves a pane only when the whole pane is discarded, so no entry is removed here.
+    pub(super) fn apply_section(
+        &mut self,
+        section: &EncodedKeyGroup,
+        watermark: Timestamp,
+    ) -> Result<bool, record::Error> {
+        let Self { layout, tables, .. } = self;
+        let mut fits =
+            section.pane_progress().is_none_or(|progress| progress.layout == *layout && progress.passed == watermark);
+        decode_entries(section, |key: K, windows: KeyWindows<A>| {
+            fits &= windows.as_panes(watermark).is_some() && tables.panes().len() <= PANES_MAX;
+            let hash = key.key_hash();
+            for (start, held) in
+                windows.into_panes().filter(|(start, _)| fits && layout.forgotten(layout.start(*start)) > watermark)
+            {
+                let place = tables.place(start);
+                if let Some(pane) = tables.get_mut(place) {
+                    pane.table_mut(hash).put(hash, key.clone(), held);
+                }
+            }
+        })?;
+        tables.split_large();
+        Ok(fits)
     }
 
     /// Returns the index of the pane that contains all `times`, if none of its windows has fired.

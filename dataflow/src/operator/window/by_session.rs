@@ -12,8 +12,8 @@ use crate::engine::window::{
 };
 use crate::key_selector::KeySelector;
 use crate::push::{Push, TaskStopped, blame};
-use crate::record::{Batch, Data, NO_TIME, Timestamp};
-use crate::state::{KeyedStateSnapshot, KeyedTable, SessionTables};
+use crate::record::{self, Batch, Data, NO_TIME, Timestamp};
+use crate::state::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable, SessionTables, SnapshotScope};
 use crate::task::TaskContext;
 
 /// Invariant: each session has a timer within its window and after the watermark.
@@ -40,8 +40,24 @@ impl<K: Key, A: Data> SessionWindowState<K, A> {
         Some(Self { tables, timers, due: Vec::new() })
     }
 
-    pub(super) fn freeze(&mut self, watermark: Timestamp) -> Box<dyn KeyedStateSnapshot> {
-        self.tables.freeze(watermark)
+    pub(super) fn freeze(&mut self, watermark: Timestamp, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot> {
+        self.tables.freeze(watermark, scope)
+    }
+
+    /// Applies a section's layers to preloaded sessions. Returns false if a key needs the general form.
+    pub(super) fn apply_section(
+        &mut self,
+        section: &EncodedKeyGroup,
+        watermark: Timestamp,
+    ) -> Result<bool, record::Error> {
+        self.tables.apply_section(section, watermark, |hash, sessions| {
+            sessions.iter().for_each(|session| self.timers.set(session.window.max_timestamp(), hash));
+        })
+    }
+
+    /// Discards the timers that the predecessor has fired. Each preloaded session has a timer at its end.
+    pub(super) fn skip_to(&mut self, watermark: Timestamp) {
+        while self.timers.pop_due(watermark, &mut self.due).is_some() {}
     }
 }
 

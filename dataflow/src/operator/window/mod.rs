@@ -155,7 +155,7 @@ where
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        WindowState::<S::Key, F::Contents>::open(self, setup, None).map(|_| ())
+        WindowState::<S::Key, F::Contents>::open(self, setup, None).map(|(state, _)| state.park(setup))
     }
 
     fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {

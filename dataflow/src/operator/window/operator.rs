@@ -301,9 +301,10 @@ where
             ControlElement::ProcessingTime(time) => self.fire_timers(TimeDomain::Processing, time)?,
             ControlElement::EndOfInput => self.fire_timers(TimeDomain::Processing, END_OF_TIME)?,
             ControlElement::Barrier(_) if self.works.runtime.task.takes_checkpoints() => {
+                let scope = self.works.runtime.task.snapshot_scope();
                 let frozen = match &mut self.path {
-                    WindowRepresentation::Panes(panes) => panes.freeze(),
-                    WindowRepresentation::Sessions(sessions) => sessions.freeze(self.works.runtime.watermark),
+                    WindowRepresentation::Panes(panes) => panes.freeze(scope),
+                    WindowRepresentation::Sessions(sessions) => sessions.freeze(self.works.runtime.watermark, scope),
                     WindowRepresentation::General => self.table.freeze(),
                 };
                 let runtime = &self.works.runtime;

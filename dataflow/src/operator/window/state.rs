@@ -13,9 +13,9 @@ use crate::checkpoint::{Error, StateName};
 use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::StateShape;
 use crate::engine::window::{KeyWindows, TimeDomain, WatermarkAndProcessingTime, WindowDefinition};
-use crate::function::KeyedOperatorServices;
+use crate::function::{KeyedOperatorServices, ParkedServices};
 use crate::record::Data;
-use crate::state::KeyedTable;
+use crate::state::{EntryChange, KeyedTable, restore_windows};
 use crate::task::TaskSetup;
 
 /// State name of the per-key windows.
@@ -47,6 +47,13 @@ pub(super) struct WindowState<K, A> {
     pub(super) state: StateId,
     pub(super) runtime: KeyedOperatorServices<K>,
     pub(super) path: WindowRepresentation<K, A>,
+}
+
+/// The windows that a standby has preloaded.
+struct ParkedWindows<K, A> {
+    table: KeyedTable<K, KeyWindows<A>>,
+    path: WindowRepresentation<K, A>,
+    services: ParkedServices<K>,
 }
 
 /// The representation of a subtask's windows. Snapshots always use the general form.
@@ -89,9 +96,21 @@ impl<K: Key, A: Data> WindowState<K, A> {
         T: Data,
         F: WindowFunction<K, T, Contents = A>,
     {
-        let runtime = KeyedOperatorServices::new(window.operator, setup)?;
+        let mut runtime = KeyedOperatorServices::new(window.operator, setup)?;
         let state = runtime.state(WINDOWS);
-        let table = typed::<K, T, F, _>(&window.windowing, |of| setup.open_table(&state, of))?;
+        let (table, parked_path) = match setup.unpark::<ParkedWindows<K, A>>(&state) {
+            Some(ParkedWindows { table, path, services }) => {
+                runtime.unpark(services, setup)?;
+                (table, Some(path))
+            }
+            None => {
+                let mut table = setup.empty_table(&state)?;
+                typed::<K, T, F, _>(&window.windowing, |of| {
+                    setup.restore_keyed(&state, of, |section| restore_windows(&mut table, section))
+                })?;
+                (table, None)
+            }
+        };
         let kept = setup.restored_values::<u64>(&runtime.state(RECORDS_KEPT))?.into_iter().min();
         if let Some((kept, wanted)) = kept.zip(window.function.records_kept()).filter(|(kept, wanted)| kept < wanted) {
             let message = format!(
@@ -108,17 +127,66 @@ impl<K: Key, A: Data> WindowState<K, A> {
             discarded = discarded.max(runtime.watermark.saturating_sub(before.lateness()));
         }
         let windowing = window.windowing.clone().with_discarded(discarded);
-        let chooses_path = merge.is_some() && !table.is_on_disk();
+        let chooses_path = (merge.is_some() || setup.is_preloading()) && !table.is_on_disk();
         let mut opened = Self { table, state, runtime, path: WindowRepresentation::General };
-        opened.go_on(&windowing, merge, !chooses_path, setup)?;
-        if chooses_path {
-            opened.path = WindowRepresentation::choose(&windowing, F::BY_PANE, &mut opened.table, &opened.runtime);
-            arm(&windowing, &mut opened.table, &mut opened.runtime);
+        if let Some(path) = parked_path {
+            opened.path = path;
+            typed::<K, T, F, _>(&windowing, |of| opened.apply_layers(&windowing, of, setup))?;
+        } else {
+            opened.go_on(&windowing, merge, !chooses_path, setup)?;
+            if chooses_path {
+                opened.path = WindowRepresentation::choose(&windowing, F::BY_PANE, &mut opened.table, &opened.runtime);
+                arm(&windowing, &mut opened.table, &mut opened.runtime);
+            }
         }
         if let Some(time) = opened.runtime.queue(TimeDomain::Processing).next_time() {
             setup.context().wake_at(time);
         }
         Ok((opened, windowing))
+    }
+
+    pub(super) fn park(self, setup: &TaskSetup) {
+        let Self { table, state, runtime, mut path } = self;
+        match &mut path {
+            WindowRepresentation::General => {}
+            WindowRepresentation::Panes(panes) => panes.skip_to(runtime.watermark),
+            WindowRepresentation::Sessions(sessions) => sessions.skip_to(runtime.watermark),
+        }
+        setup.park(&state, ParkedWindows { table, path, services: runtime.park() });
+    }
+
+    /// Applies the missing layers to preloaded windows and their timers.
+    fn apply_layers<T: Data>(
+        &mut self,
+        windowing: &WindowDefinition<T>,
+        of: ExpectedStateType<'_>,
+        setup: &TaskSetup,
+    ) -> Result<(), Failure> {
+        let Self { table, state, runtime, path } = self;
+        let watermark = runtime.watermark;
+        // All keys of a pane fire together, so the earlier subtasks must have fired the same windows.
+        let mut fits = !matches!(path, WindowRepresentation::Panes(_)) || runtime.has_common_watermark(setup)?;
+        let mut follow = |change, hash, key: &K, windows: &KeyWindows<A>| {
+            for (domain, time) in windowing.armed(windows) {
+                match change {
+                    EntryChange::Removed => runtime.queue(domain).delete(time, hash, key),
+                    EntryChange::Added => runtime.queue(domain).set(time, hash, key.clone()),
+                }
+            }
+        };
+        setup.observe_journals(state, &mut follow)?;
+        setup.restore_keyed(state, of, |section| {
+            fits &= match path {
+                WindowRepresentation::General => {
+                    table.apply_section(section, &mut follow)?;
+                    section.pane_progress().is_none()
+                }
+                WindowRepresentation::Panes(panes) => panes.apply_section(section, watermark)?,
+                WindowRepresentation::Sessions(sessions) => sessions.apply_section(section, watermark)?,
+            };
+            Ok(())
+        })?;
+        if fits { Ok(()) } else { Err(setup.obstacle(state, "the running job keeps its windows in another form")) }
     }
 
     /// Adapts each key's restored windows to the current window settings. Sets their timers if `has_timers` is true.

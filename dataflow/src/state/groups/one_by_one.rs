@@ -42,10 +42,12 @@ impl<K, V> KeyGroupTables<K, V> {
         self.groups.len()
     }
 
-    /// Returns the only group's table; `None` if there are several groups or a snapshot shares the table.
+    /// Returns the only group's table; `None` if there are several groups, a snapshot shares it, or changes are noted.
     #[inline]
     pub(in crate::state) fn only_table(&mut self) -> Option<&mut Table<K, V>> {
-        if let [KeyGroupTable { table: CopyOnWriteTable::Own(table), .. }] = &mut self.groups[..] {
+        if let [KeyGroupTable { table: CopyOnWriteTable::Own(table), .. }] = &mut self.groups[..]
+            && self.noted.is_none()
+        {
             Some(table)
         } else {
             None
@@ -78,6 +80,7 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
 
     /// Empties a group.
     pub(in crate::state) fn take(&mut self, index: usize) -> DetachedTable<K, V> {
+        self.noted = None;
         let group = &mut self.groups[index];
         if !matches!(group.table, CopyOnWriteTable::Own(_)) {
             group.version += 1;

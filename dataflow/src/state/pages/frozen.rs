@@ -68,4 +68,8 @@ impl<K: Key, U: Ord + Data, V: Data, C: Data> KeyedStateSnapshot for PagesSnapsh
     fn stored(&self) -> Option<&RocksStateFiles> {
         self.stored.as_ref()
     }
+
+    fn changes_since(&self) -> Option<u64> {
+        self.whole.changes_since()
+    }
 }

@@ -74,7 +74,7 @@ fn window_results_are_correct_while_a_snapshot_shares_their_panes() {
                     (0..tables.panes.len()).step_by(2).for_each(|index| tables.split(index));
                 }
                 if step == 10_000 {
-                    snapshot = Some((tables.freeze(-1), records.len()));
+                    snapshot = Some((tables.freeze(-1, SnapshotScope::Full), records.len()));
                 }
             }
             let layout = tables.layout;
@@ -114,7 +114,7 @@ fn snapshot_stores_a_large_pane_as_per_key_window_state() {
     let mut tables = tables(10, 10, 0);
     keys.clone().for_each(|key| add(&mut tables, 13, key, key + 1));
     tables.split_large();
-    let frozen = tables.freeze(5);
+    let frozen = tables.freeze(5, SnapshotScope::Full);
     add(&mut tables, 13, 0, 100);
     assert!(stored(&*frozen, &tables.layout, 5).into_iter().eq(keys.map(|key| (key, vec![(10, key + 1)]))));
 }
@@ -125,7 +125,7 @@ fn a_key_group_has_another_version_whenever_it_has_changed() {
         let mut tables = tables(10, 2, 0);
         (0..keys).for_each(|key| add(&mut tables, 1, key, 1));
         tables.split_large();
-        let versions = |tables: &mut PaneTables<u64, u64>, passed| tables.freeze(passed).groups();
+        let versions = |tables: &mut PaneTables<u64, u64>, passed| tables.freeze(passed, SnapshotScope::Full).groups();
         let first = versions(&mut tables, -1);
         assert_eq!(versions(&mut tables, -1), first, "nothing has happened");
         add(&mut tables, 1, 0, 1);
@@ -140,7 +140,7 @@ fn a_key_group_has_another_version_whenever_it_has_changed() {
 
 #[test]
 fn pane_and_keyed_tables_never_share_key_group_versions() {
-    let empty = tables(10, 10, 0).freeze(-1).groups();
+    let empty = tables(10, 10, 0).freeze(-1, SnapshotScope::Full).groups();
     let mut by_key = crate::state::KeyedTable::<u64, u64>::of(&KeyGroupRange(0..128), 128);
     by_key.put(7u64.key_hash(), &7, 7);
     assert!(by_key.freeze().groups().iter().all(|group| !empty.contains(group)));

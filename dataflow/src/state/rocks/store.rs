@@ -5,19 +5,21 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, IteratorMode, ReadOptions, WriteBatch};
 use tidemill_model::key::{Key, KeyHash};
-use tidemill_model::key_group::KeyGroupRange;
+use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
+use super::journal::{Journal, next_write};
 use super::key::{end_of, key};
 use super::options::{cache_bytes, options, unlogged};
 use super::table::RocksTable;
 use crate::engine::snapshot::StateId;
-use crate::record::Data;
-use crate::state::{Cache, CacheMemoryBudget, LaterFiles, StoreFiles};
+use crate::record::{self, Data};
+use crate::state::scope::{SharedScope, SnapshotScope};
+use crate::state::{Cache, CacheMemoryBudget, EntryChange, LaterFiles, StoreFiles};
 
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
@@ -33,7 +35,21 @@ pub(crate) enum Error {
     /// Writing a barrier's dirty entries failed, on either the task thread or the snapshot writer.
     #[error("{0}")]
     Barrier(String),
+    #[error("cannot snapshot the changes in RocksDB: some were not noted; the next checkpoint stores all state")]
+    JournalIncomplete,
+    #[error("cannot apply changes to RocksDB: their file is damaged")]
+    JournalDamaged,
+    #[error(transparent)]
+    Record(#[from] record::Error),
 }
+
+/// Sees the encoded entries of each hash that a journal changes in one state.
+pub(crate) struct StoreObserver<'a> {
+    pub(crate) state: &'a StateId,
+    pub(crate) see: SeeEncoded<'a>,
+}
+
+type SeeEncoded<'a> = &'a mut dyn FnMut(EntryChange, KeyHash, &[u8]) -> Result<(), record::Error>;
 
 pub(super) fn database(action: &'static str) -> impl FnOnce(rocksdb::Error) -> Error {
     move |source| Error::Database { action, source }
@@ -64,6 +80,10 @@ impl StoreFolder {
         self.0.join("earlier")
     }
 
+    fn journal(&self, number: u64) -> PathBuf {
+        self.0.join(format!("journal-{number}"))
+    }
+
     fn checkpoint(&self, number: u64) -> PathBuf {
         self.0.join(format!("barrier-{number}"))
     }
@@ -90,6 +110,8 @@ impl Drop for StoreFolder {
 /// A database and its folder, shared by the subtask and the snapshot writer.
 pub(super) struct OpenDatabase {
     pub(super) db: DB,
+    /// All writes since the last round. `None`: changes are not noted.
+    journal: Mutex<Option<Journal>>,
     /// Declared after `db`, so that the database closes before its folder is deleted.
     folder: StoreFolder,
 }
@@ -99,6 +121,7 @@ pub(crate) struct RocksStore {
     pub(super) opened: Arc<OpenDatabase>,
     pub(super) range: KeyGroupRange,
     pub(super) max_parallelism: u32,
+    pub(in crate::state) scope: SharedScope,
     memory: Rc<CacheMemoryBudget>,
     numbers: RefCell<BTreeMap<StateId, u32>>,
     next_state: Cell<u32>,
@@ -120,7 +143,8 @@ impl RocksStore {
         let options = options(memory_bytes);
         let db = DB::open_cf_with_opts(&options, folder.database(), [(FAMILY, options.clone())]);
         Ok(Rc::new(Self {
-            opened: Arc::new(OpenDatabase { db: db.map_err(database("open"))?, folder }),
+            opened: Arc::new(OpenDatabase { db: db.map_err(database("open"))?, journal: Mutex::default(), folder }),
+            scope: SharedScope::default(),
             range,
             max_parallelism,
             memory: CacheMemoryBudget::new(cache_bytes(memory_bytes)),
@@ -173,10 +197,48 @@ impl RocksStore {
         Ok(())
     }
 
+    /// Repeats the writes of a journal's file in this store's key groups. No cache may have entries yet.
+    pub(crate) fn replay(
+        &self,
+        mut file: &[u8],
+        states: &BTreeMap<StateId, u32>,
+        mut observer: Option<&mut StoreObserver<'_>>,
+    ) -> Result<(), Error> {
+        let numbers: BTreeMap<u32, u32> = states.iter().map(|(id, from)| (*from, self.number(id))).collect();
+        let observed = observer.as_ref().map(|observer| self.number(observer.state));
+        let mut batch = WriteBatch::default();
+        while !file.is_empty() {
+            let (from, hash, value) = next_write(&mut file).ok_or(Error::JournalDamaged)?;
+            if !self.range.contains(KeyGroup::of(hash, self.max_parallelism)) {
+                continue;
+            }
+            let to = *numbers.get(&from).ok_or(Error::JournalDamaged)?;
+            if let Some(observer) = observer.as_mut().filter(|_| observed == Some(to)) {
+                // The batch may have an earlier write of this key.
+                self.write(&mut batch)?;
+                if let Some(old) = self.opened.db.get_pinned(key(to, hash)).map_err(database("read"))? {
+                    (observer.see)(EntryChange::Removed, hash, &old)?;
+                }
+                if !value.is_empty() {
+                    (observer.see)(EntryChange::Added, hash, value)?;
+                }
+            }
+            if value.is_empty() {
+                batch.delete(key(to, hash));
+            } else {
+                batch.put(key(to, hash), value);
+            }
+            if batch.size_in_bytes() >= BATCH_BYTES {
+                self.write(&mut batch)?;
+            }
+        }
+        self.write(&mut batch)
+    }
+
     /// Returns the hash range of this store's key groups. An end of `None` is unbounded.
     fn hashes(&self) -> Range<Option<KeyHash>> {
         let KeyGroupRange(Range { start, end }) = self.range;
-        let first = |group: u32| tidemill_model::key_group::KeyGroup(group).first_hash(self.max_parallelism);
+        let first = |group: u32| KeyGroup(group).first_hash(self.max_parallelism);
         let end = (end < self.max_parallelism).then(|| first(end));
         Some(first(start))..end
     }
@@ -187,7 +249,7 @@ impl RocksStore {
             return Ok(());
         }
         self.settle()?;
-        write(&self.opened.db, batch)
+        self.opened.write(batch)
     }
 
     /// Writes all handed-over entries, so that barrier files include them and subsequent writes are ordered after them.
@@ -236,27 +298,49 @@ impl RocksStore {
         if let Some(passing) = self.passing.take() {
             let opened = Arc::clone(&self.opened);
             let next_state = self.next_state.get();
-            passing
-                .complete(Box::new(move || opened.link_files(number, next_state).map_err(|error| error.to_string())));
+            let scope = self.scope.get();
+            passing.complete(Box::new(move || {
+                opened.retain_files(number, next_state, scope).map_err(|error| error.to_string())
+            }));
             *self.passed.borrow_mut() = Some(passing);
         }
     }
 }
 
-/// Writes a batch and empties it.
-pub(super) fn write(db: &DB, batch: &mut WriteBatch) -> Result<(), Error> {
-    if batch.is_empty() {
-        return Ok(());
-    }
-    db.write_opt(std::mem::take(batch), &unlogged()).map_err(database("write"))
-}
-
 impl OpenDatabase {
-    fn link_files(&self, number: u64, next_state: u32) -> Result<StoreFiles, Error> {
+    /// Writes a batch and empties it. Every change of the database passes here, and so reaches the journal.
+    pub(super) fn write(&self, batch: &mut WriteBatch) -> Result<(), Error> {
+        if batch.is_empty() {
+            return Ok(());
+        }
+        let mut journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Err(error)) = journal.as_mut().map(|journal| journal.append(batch)) {
+            tracing::warn!(%error, "cannot note changes of state for the hand-over");
+            *journal = None;
+        }
+        self.db.write_opt(std::mem::take(batch), &unlogged()).map_err(database("write"))
+    }
+
+    /// Retains the database's files, or for a snapshot of changes the journal's.
+    fn retain_files(&self, number: u64, next_state: u32, scope: SnapshotScope) -> Result<StoreFiles, Error> {
         let folder = self.folder.checkpoint(number);
-        let checkpoint = Checkpoint::new(&self.db).and_then(|checkpoint| checkpoint.create_checkpoint(&folder));
-        checkpoint.map_err(database("keep"))?;
-        let files = StoreFiles::take_over(folder.clone(), next_state);
-        files.map_err(|source| Error::Folder { action: "read", folder, source })
+        let failed = |action, source| Error::Folder { action, folder: folder.clone(), source };
+        let mut journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
+        if scope.since().is_some() {
+            journal
+                .take()
+                .ok_or(Error::JournalIncomplete)?
+                .move_to(&folder)
+                .map_err(|source| failed("make", source))?;
+        } else {
+            *journal = None;
+            let checkpoint = Checkpoint::new(&self.db).and_then(|checkpoint| checkpoint.create_checkpoint(&folder));
+            checkpoint.map_err(database("keep"))?;
+        }
+        let files = StoreFiles::take_over(folder.clone(), next_state).map_err(|source| failed("read", source))?;
+        if scope.notes() {
+            *journal = Some(Journal::begin(self.folder.journal(number)).map_err(|source| failed("make", source))?);
+        }
+        Ok(files)
     }
 }

@@ -11,7 +11,7 @@ use tidemill_model::key_group::KeyGroup;
 
 use super::key::{KEY_BYTES, end_of, hash_of, key};
 use super::options::options;
-use super::store::{BATCH_BYTES, FAMILY, RocksStore, write};
+use super::store::{BATCH_BYTES, FAMILY, OpenDatabase, RocksStore};
 use crate::codec::{self, EncodingPurpose, TypeEncoding};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data, not_encoded};
@@ -141,12 +141,13 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
         let number = self.number;
         let opened = Arc::clone(&self.store.opened);
         let files = self.store.passing();
-        files.add(Box::new(move || write_back(&opened.db, number, changed).map_err(|error| error.to_string())));
+        files.add(Box::new(move || write_back(&opened, number, changed).map_err(|error| error.to_string())));
         Box::new(RocksTableSnapshot {
             stored: RocksStateFiles { number, pages: None, files },
             groups: range.clone().map(KeyGroup).collect(),
             max_parallelism: self.store.max_parallelism,
             version: self.store.barriers(),
+            since: self.store.scope.get().since(),
             opened: RefCell::new(None),
             types: PhantomData::<fn() -> (K, V)>,
         })
@@ -185,17 +186,21 @@ fn put<K: Key, V: Data>(
 }
 
 /// Writes a state's dirty entries as of a barrier.
-fn write_back<K: Key, V: Data>(db: &DB, number: u32, changed: DirtyEntries<K, V>) -> Result<(), UserError> {
+fn write_back<K: Key, V: Data>(
+    opened: &OpenDatabase,
+    number: u32,
+    changed: DirtyEntries<K, V>,
+) -> Result<(), UserError> {
     let mut batch = WriteBatch::default();
     let mut carrier = None;
     changed.try_for_each(|hash, entries| {
         let length = put(&mut batch, key(number, hash), entries, &mut carrier)?;
         if batch.size_in_bytes() >= BATCH_BYTES {
-            write(db, &mut batch)?;
+            opened.write(&mut batch)?;
         }
         Ok::<_, UserError>(length)
     })?;
-    Ok(write(db, &mut batch)?)
+    Ok(opened.write(&mut batch)?)
 }
 
 /// Visits a state's entries in a hash range until `each` returns false. An `end` of `None` is unbounded.
@@ -223,6 +228,8 @@ struct RocksTableSnapshot<K, V> {
     groups: Vec<KeyGroup>,
     max_parallelism: u32,
     version: u64,
+    /// The checkpoint whose changes the files hold. `None`: they are the database's.
+    since: Option<u64>,
     opened: RefCell<Option<DB>>,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -277,5 +284,9 @@ impl<K: Key, V: Data> KeyedStateSnapshot for RocksTableSnapshot<K, V> {
 
     fn stored(&self) -> Option<&RocksStateFiles> {
         Some(&self.stored)
+    }
+
+    fn changes_since(&self) -> Option<u64> {
+        self.since
     }
 }

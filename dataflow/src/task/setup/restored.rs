@@ -53,6 +53,9 @@ impl TaskSetup {
         mut take: impl FnMut(&EncodedKeyGroup) -> Result<(), crate::record::Error>,
     ) -> Result<(), Failure> {
         let Some(restored) = &self.restored else { return Ok(()) };
+        self.check_layering(id, wanted)?;
+        #[cfg(feature = "rocksdb")]
+        self.replay_journals(None)?;
         let place = (&self.context.key_groups(), self.context.max_parallelism());
         restored.sections(id, wanted, place, &mut take).map_err(|error| self.context.restore_failure(&error))
     }

@@ -39,7 +39,9 @@ impl TaskSetup {
         let restored = &self.restored;
         let range = self.context.key_groups();
         let max_parallelism = self.context.max_parallelism();
-        let earlier = restored.as_ref().map(|restored| restored.stores(&range, max_parallelism)).unwrap_or_default();
+        let earlier = restored.as_ref().map(|restored| restored.stores(&range, max_parallelism)).transpose();
+        let mut earlier = earlier.map_err(|error| self.context.restore_failure(&error))?.unwrap_or_default();
+        earlier.retain(|store| store.is_base);
         let fetch = |store, folder: &std::path::Path| {
             let fetched = restored.as_ref().map_or(Ok(()), |restored| restored.fetch(store, folder));
             fetched.map_err(|error| self.context.restore_failure(&error))
@@ -81,7 +83,7 @@ impl TaskSetup {
 
     #[cfg(feature = "rocksdb")]
     #[cold]
-    fn store_failure(&self, action: &str, error: &dyn std::fmt::Display) -> Failure {
+    pub(super) fn store_failure(&self, action: &str, error: &dyn std::fmt::Display) -> Failure {
         self.context.failure(FailureKind::Io, None, format!("cannot {action} state: {error}"))
     }
 }

@@ -1,0 +1,141 @@
+//! Keyed state that a standby loads before its subtask starts.
+//!
+//! Loading is a pass of `check_state` over the chain. Each keyed operator takes what it has parked, restores the layers
+//! that are missing, and parks the result. `fuse` then takes it for good.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+
+use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::mutant::{self, Mutant};
+
+use super::{KeyedStateLocation, TaskResources, TaskSetup};
+use crate::checkpoint::{LoadedLayers, StateName};
+use crate::engine::snapshot::{ExpectedStateType, StateId};
+use crate::state::{StateBackend, StateKind};
+use crate::task::TaskContext;
+
+/// Each keyed operator's state in its running form, by uid. `None`: the operator has taken it.
+pub(super) type ParkedOperators = BTreeMap<String, Option<Box<dyn Any>>>;
+
+/// Runs `check_state` over a subtask's chain.
+pub(crate) type LoadChain<'a> = &'a dyn Fn(&TaskSetup) -> Result<(), Failure>;
+
+/// The preloaded state of one subtask. It stays on the thread that will run the subtask.
+pub(crate) struct ParkedState {
+    operators: ParkedOperators,
+    backend: StateBackend,
+    layers: LoadedLayers,
+}
+
+impl TaskSetup {
+    /// Loads a checkpoint's keyed state, from scratch unless `parked` leads to that checkpoint.
+    pub(crate) fn preload(
+        context: &TaskContext,
+        resources: TaskResources,
+        parked: Option<ParkedState>,
+        load: LoadChain<'_>,
+    ) -> Result<ParkedState, Failure> {
+        let (mut setup, place) = Self::with_snapshot(context, resources)?;
+        setup.open_keyed(&place, parked.map(|parked| (parked, load)))?;
+        if !setup.skips_layers {
+            setup.load(load)?;
+        }
+        Ok(ParkedState { layers: setup.layers(), operators: setup.parked.into_inner(), backend: setup.backend })
+    }
+
+    /// Brings parked state up to the restored checkpoint. If that fails, discards it and opens the store as usual.
+    pub(super) fn open_keyed(
+        &mut self,
+        place: &KeyedStateLocation,
+        parked: Option<(ParkedState, LoadChain<'_>)>,
+    ) -> Result<(), Failure> {
+        let Some((ParkedState { operators, backend, mut layers }, load)) = parked else {
+            return self.open_store(place);
+        };
+        if mutant::active(Mutant::LastChangesSkipped) && self.context.takes_checkpoints() {
+            layers = self.layers();
+        }
+        let unused = std::mem::replace(&mut self.backend, backend);
+        self.parked.replace(operators);
+        self.skip(&layers);
+        let reason = match self.skips_layers.then(|| self.load(load)) {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(failure)) => failure.message,
+            None => "the checkpoint has another base".to_owned(),
+        };
+        tracing::info!(attempt = %self.context.attempt(), reason, "discarding preloaded state");
+        self.skip(&LoadedLayers::default());
+        self.skips_layers = false;
+        // The old store must close before the new store takes its folder.
+        self.parked.take();
+        self.backend = unused;
+        self.open_store(place)
+    }
+
+    fn load(&mut self, load: LoadChain<'_>) -> Result<(), Failure> {
+        self.is_preloading = true;
+        let loaded = load(self);
+        self.is_preloading = false;
+        loaded.map(|()| self.skip(&self.layers()))
+    }
+
+    fn layers(&self) -> LoadedLayers {
+        let (range, max_parallelism) = (self.context.key_groups(), self.context.max_parallelism());
+        self.restored.as_ref().map(|restored| restored.layers(&range, max_parallelism)).unwrap_or_default()
+    }
+
+    fn skip(&mut self, layers: &LoadedLayers) {
+        let (range, max_parallelism) = (self.context.key_groups(), self.context.max_parallelism());
+        self.skips_layers =
+            self.restored.as_mut().is_some_and(|restored| restored.skip(layers, &range, max_parallelism));
+        self.has_replayed.set(false);
+    }
+
+    /// Returns whether `check_state` loads all keyed state, rather than a sample.
+    pub(crate) fn is_preloading(&self) -> bool {
+        self.is_preloading
+    }
+
+    /// Retains all keyed state of the operator that owns `state`.
+    pub(crate) fn park<T: Any>(&self, state: &StateId, loaded: T) {
+        if self.is_preloading {
+            self.parked.borrow_mut().insert(state.operator.clone(), Some(Box::new(loaded)));
+        }
+    }
+
+    /// Takes what the operator that owns `state` has parked. `None`: the operator starts with empty tables.
+    pub(crate) fn unpark<T: Any>(&self, state: &StateId) -> Option<T> {
+        let parked = self.parked.borrow_mut().get_mut(&state.operator)?.take_if(|parked| parked.is::<T>())?;
+        parked.downcast().ok().map(|parked| *parked)
+    }
+
+    /// Checks that a state can be restored one layer after another, if this setup does so.
+    pub(super) fn check_layering(&self, id: &StateId, wanted: ExpectedStateType<'_>) -> Result<(), Failure> {
+        if self.skips_layers && !matches!(self.parked.borrow().get(&id.operator), Some(None)) {
+            return Err(self.obstacle(id, "the operator retains no preloaded state"));
+        }
+        if !self.is_preloading {
+            return Ok(());
+        }
+        let Some((old, new)) = self.stored_shape(id).zip(wanted.shape) else { return Ok(()) };
+        let is_in_store = self.backend.is_on_disk() && new.kind != StateKind::Timers;
+        let reason = if old.windows != new.windows {
+            "the windows have changed"
+        } else if old.time_to_live.is_some() != new.time_to_live.is_some() {
+            "a time to live was added or removed"
+        } else if self.ignores_watermarks() {
+            "event time starts again"
+        } else if is_in_store && self.restored.as_ref().is_some_and(|restored| restored.has_sections(id)) {
+            "the state moves to RocksDB"
+        } else {
+            return Ok(());
+        };
+        Err(self.obstacle(id, reason))
+    }
+
+    #[cold]
+    pub(crate) fn obstacle(&self, id: &StateId, reason: &str) -> Failure {
+        self.context.failure(FailureKind::Io, None, format!("cannot preload {}: {reason}", StateName(id.clone())))
+    }
+}
