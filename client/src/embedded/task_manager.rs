@@ -231,6 +231,7 @@ impl EmbeddedAgent {
             TaskManagerCommand::HeartbeatAnswer { .. }
             | TaskManagerCommand::ReportJob { .. }
             | TaskManagerCommand::Prepare(_)
+            | TaskManagerCommand::Preload(_)
             | TaskManagerCommand::Dismiss { .. } => {}
         }
         None

@@ -1,7 +1,7 @@
 //! Messages by which the leader prepares a job's successor.
 
 use crate::execution::{Failure, Schedule};
-use crate::id::{AttemptNumber, JobId};
+use crate::id::{AttemptNumber, CheckpointId, JobId};
 use crate::job::{JobSettings, JobSpec};
 use crate::job_graph::JobGraph;
 
@@ -17,6 +17,15 @@ pub struct Preparation {
     /// The schedule of the expected deployment. `None` asks for a [`JobPlan`] instead: `spec` then has the new program
     /// with the running graph and settings, and its `savepoint` names the state to try, if any.
     pub schedule: Option<Schedule>,
+}
+
+/// Has a job's standby load the keyed state of a completed checkpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Preload {
+    pub job: JobId,
+    pub checkpoint: CheckpointId,
+    /// The further memory that the standby will presumably take.
+    pub memory_bytes: u64,
 }
 
 /// The job that a changed program builds.
@@ -41,6 +50,10 @@ pub enum PreparationOutcome {
     Planned(Box<JobPlan>),
     /// The executor has built the graph, and awaits its deployment.
     Ready,
+    /// Answers a [`Preload`].
+    Loaded,
+    /// Answers a [`Preload`] with the reason why the executor holds no state.
+    Cold(String),
     /// The executor is gone. This may follow `Ready`.
     Failed(Failure),
 }

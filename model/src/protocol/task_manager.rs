@@ -1,7 +1,7 @@
 //! Messages between the leader and a task manager.
 
 use super::Progress;
-use super::preparation::{Preparation, PreparationReport};
+use super::preparation::{Preload, Preparation, PreparationReport};
 use crate::checkpoint::{CheckpointCommand, CheckpointReport};
 use crate::execution::{AttemptReport, Failure, Finalization, JobDeployment, TaskManagerLocation};
 use crate::id::{AttemptNumber, ExecutionAttemptId, JobId, LeaderEpoch, TaskManagerId};
@@ -132,6 +132,7 @@ pub enum TaskManagerCommand {
         job: JobId,
     },
     Prepare(Box<Preparation>),
+    Preload(Preload),
     /// End the job's standby executor, if any.
     Dismiss {
         job: JobId,

@@ -25,6 +25,7 @@ impl fmt::Display for TaskManagerCommand {
             Self::Finalize { finalization: Finalization::Abort { .. }, .. } => ("abort", &[]),
             Self::Prepare(preparation) if preparation.schedule.is_none() => ("plan", &[]),
             Self::Prepare(_) => ("prepare", &[]),
+            Self::Preload(preload) => return write!(f, "preload checkpoint {}", preload.checkpoint),
             Self::Dismiss { .. } => ("dismiss", &[]),
             Self::Release { .. } => ("release", &[]),
             Self::ReportJob { .. } => ("report job", &[]),
@@ -106,6 +107,8 @@ impl fmt::Display for TaskManagerMessage {
             Self::Prepared(report) => match &report.outcome {
                 PreparationOutcome::Planned(_) => f.write_str("planned"),
                 PreparationOutcome::Ready => f.write_str("standby ready"),
+                PreparationOutcome::Loaded => f.write_str("standby loaded"),
+                PreparationOutcome::Cold(reason) => write!(f, "standby stays cold ({reason})"),
                 PreparationOutcome::Failed(failure) => write!(f, "standby failed ({failure})"),
             },
             Self::Finalized(outcome) => write!(f, "{outcome}"),

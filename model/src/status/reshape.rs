@@ -24,6 +24,8 @@ pub struct Reshape {
     pub ended: Option<Timestamp>,
     /// Time from the last barrier's trigger until all new subtasks ran; `None` without a completed hand-over.
     pub pause: Option<Duration>,
+    /// Why the successor loaded its state during the pause; `None` if it did so before, or has not taken over.
+    pub cold_reason: Option<String>,
     /// The reason for a wait, an abandonment or a rollback; `None` otherwise.
     pub reason: Option<String>,
 }
@@ -57,7 +59,7 @@ pub enum ReshapePhase {
     /// A task manager builds the new graph, and tries the new program on the job's state.
     Checking,
     WaitingForSlots,
-    /// The successor's executors start while the job runs.
+    /// The successor's executors start and load state while the job runs.
     Preparing,
     /// The job's tasks wait behind a barrier.
     Switching,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tidemill_model::id::AttemptNumber;
-use tidemill_model::protocol::{JobPlan, Preparation, PreparationOutcome, PreparationReport};
+use tidemill_model::id::{AttemptNumber, CheckpointId};
+use tidemill_model::protocol::{JobPlan, Preload, Preparation, PreparationOutcome, PreparationReport};
 use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget};
 use tidemill_model::savepoint::UnclaimedStatePolicy;
 use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
@@ -92,6 +92,7 @@ impl From<Reshape> for pb::Reshape {
             began_ms: reshape.began.0,
             ended_ms: reshape.ended.map(|ended| ended.0),
             pause_ms: reshape.pause.map(millis),
+            cold_reason: reshape.cold_reason,
             reason: reshape.reason,
         }
     }
@@ -128,6 +129,7 @@ impl TryFrom<pb::Reshape> for Reshape {
             began: Timestamp(reshape.began_ms),
             ended: reshape.ended_ms.map(Timestamp),
             pause: reshape.pause_ms.map(Duration::from_millis),
+            cold_reason: reshape.cold_reason,
             reason: reshape.reason,
         })
     }
@@ -149,6 +151,20 @@ impl TryFrom<pb::Preparation> for Preparation {
             attempt: AttemptNumber(preparation.attempt),
             schedule: preparation.schedule.map(TryInto::try_into).transpose()?,
         })
+    }
+}
+
+impl From<Preload> for pb::Preload {
+    fn from(Preload { job, checkpoint, memory_bytes }: Preload) -> Self {
+        Self { job: uuid_bytes(job.0), checkpoint: checkpoint.0, memory_bytes }
+    }
+}
+
+impl TryFrom<pb::Preload> for Preload {
+    type Error = Error;
+
+    fn try_from(pb::Preload { job, checkpoint, memory_bytes }: pb::Preload) -> Result<Self, Error> {
+        Ok(Self { job: job_id(&job, "Preload.job")?, checkpoint: CheckpointId(checkpoint), memory_bytes })
     }
 }
 
@@ -175,6 +191,8 @@ impl From<PreparationReport> for pb::PreparationReport {
         let outcome = match report.outcome {
             PreparationOutcome::Planned(plan) => Outcome::Planned((*plan).into()),
             PreparationOutcome::Ready => Outcome::Ready(pb::Empty {}),
+            PreparationOutcome::Loaded => Outcome::Loaded(pb::Empty {}),
+            PreparationOutcome::Cold(reason) => Outcome::Cold(reason),
             PreparationOutcome::Failed(failure) => Outcome::Failed(failure.into()),
         };
         Self { job: uuid_bytes(report.job.0), serial: report.serial, outcome: Some(outcome) }
@@ -188,6 +206,8 @@ impl TryFrom<pb::PreparationReport> for PreparationReport {
         let outcome = match required(report.outcome, "PreparationReport.outcome")? {
             Outcome::Planned(plan) => PreparationOutcome::Planned(Box::new(plan.try_into()?)),
             Outcome::Ready(_) => PreparationOutcome::Ready,
+            Outcome::Loaded(_) => PreparationOutcome::Loaded,
+            Outcome::Cold(reason) => PreparationOutcome::Cold(reason),
             Outcome::Failed(failure) => PreparationOutcome::Failed(failure.try_into()?),
         };
         Ok(Self { job: job_id(&report.job, "PreparationReport.job")?, serial: report.serial, outcome })

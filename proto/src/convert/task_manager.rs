@@ -96,6 +96,7 @@ pub fn command_to_pb(command: FencedCommand, welcome: &pb::Welcome) -> pb::Coord
         }
         TaskManagerCommand::Release { job } => ToTaskManager::Release(pb::ReleaseJob { job: uuid_bytes(job.0) }),
         TaskManagerCommand::Prepare(preparation) => ToTaskManager::Prepare((*preparation).into()),
+        TaskManagerCommand::Preload(preload) => ToTaskManager::Preload(preload.into()),
         TaskManagerCommand::Dismiss { job } => ToTaskManager::Dismiss(uuid_bytes(job.0)),
         TaskManagerCommand::Checkpoint(command) => ToTaskManager::Checkpoint(command.into()),
         TaskManagerCommand::ReportJob { job } => ToTaskManager::ReportJob(pb::ReportJob { job: uuid_bytes(job.0) }),
@@ -137,6 +138,7 @@ impl TryFrom<pb::CoordinatorMessage> for FencedCommand {
                 TaskManagerCommand::Release { job: job_id(&release.job, "ReleaseJob.job")? }
             }
             ToTaskManager::Prepare(preparation) => TaskManagerCommand::Prepare(Box::new(preparation.try_into()?)),
+            ToTaskManager::Preload(preload) => TaskManagerCommand::Preload(preload.try_into()?),
             ToTaskManager::Dismiss(job) => {
                 TaskManagerCommand::Dismiss { job: job_id(&job, "CoordinatorMessage.dismiss")? }
             }

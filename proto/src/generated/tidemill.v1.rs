@@ -1126,6 +1126,8 @@ pub struct Reshape {
     pub pause_ms: ::core::option::Option<u64>,
     #[prost(string, optional, tag = "9")]
     pub reason: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "10")]
+    pub cold_reason: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `Reshape`.
 pub mod reshape {
@@ -1245,6 +1247,15 @@ pub struct Preparation {
     #[prost(message, optional, tag = "4")]
     pub schedule: ::core::option::Option<Schedule>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Preload {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub checkpoint: u64,
+    #[prost(uint64, tag = "3")]
+    pub memory_bytes: u64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobPlan {
     #[prost(message, optional, tag = "1")]
@@ -1260,7 +1271,7 @@ pub struct PreparationReport {
     pub job: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub serial: u64,
-    #[prost(oneof = "preparation_report::Outcome", tags = "3, 4, 5")]
+    #[prost(oneof = "preparation_report::Outcome", tags = "3, 4, 5, 6, 7")]
     pub outcome: ::core::option::Option<preparation_report::Outcome>,
 }
 /// Nested message and enum types in `PreparationReport`.
@@ -1273,6 +1284,10 @@ pub mod preparation_report {
         Ready(super::Empty),
         #[prost(message, tag = "5")]
         Failed(super::Failure),
+        #[prost(message, tag = "6")]
+        Loaded(super::Empty),
+        #[prost(string, tag = "7")]
+        Cold(::prost::alloc::string::String),
     }
 }
 /// First message of a session. The task manager raises its fence on Welcome, and only then sends its Report.
@@ -1512,7 +1527,7 @@ pub struct CoordinatorMessage {
     pub task_manager_id: ::prost::bytes::Bytes,
     #[prost(
         oneof = "coordinator_message::Message",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
     )]
     pub message: ::core::option::Option<coordinator_message::Message>,
 }
@@ -1543,6 +1558,8 @@ pub mod coordinator_message {
         /// Ends the standby executor of the job with this id.
         #[prost(bytes, tag = "13")]
         Dismiss(::prost::bytes::Bytes),
+        #[prost(message, tag = "14")]
+        Preload(super::Preload),
     }
 }
 /// The task manager first sends its id, then one answer per question, in order.

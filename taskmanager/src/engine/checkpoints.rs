@@ -56,9 +56,16 @@ fn decline(command: &CheckpointCommand, reason: &str, outbox: &mut Outbox) {
 impl ExecutorGeneration {
     /// Returns the command as the executor understands it. An earlier release can at best pause its sources.
     fn note_hold(&mut self, command: CheckpointCommand) -> CheckpointCommand {
-        let CheckpointAction::Hold(kind) = command.action else { return command };
+        let Some(kind) = command.action.snapshot().filter(|kind| command.action != CheckpointAction::Trigger(*kind))
+        else {
+            return command;
+        };
         if !self.hands_over {
-            return CheckpointCommand { action: CheckpointAction::Trigger(kind), suspends: true, ..command };
+            return CheckpointCommand {
+                action: CheckpointAction::Trigger(kind),
+                suspends: command.action == CheckpointAction::Hold(kind),
+                ..command
+            };
         }
         self.held.clone_from(&command.attempts);
         command
@@ -101,6 +108,7 @@ impl ExecutorGeneration {
             CheckpointAction::Trigger(_)
             | CheckpointAction::Drain
             | CheckpointAction::Hold(_)
+            | CheckpointAction::Round { .. }
             | CheckpointAction::Resume => {}
             CheckpointAction::NotifyComplete | CheckpointAction::Abort => {
                 let named = |vertex| attempts.iter().any(|id| id.vertex == vertex);

@@ -27,6 +27,7 @@ impl Agent {
             TaskManagerCommand::Release { job } => self.release(job, outbox),
             TaskManagerCommand::Checkpoint(command) => self.checkpoint(&command, outbox),
             TaskManagerCommand::Prepare(preparation) => self.prepare(*preparation, outbox),
+            TaskManagerCommand::Preload(preload) => self.preload(preload, outbox),
             TaskManagerCommand::Dismiss { job } => self.dismiss(job, outbox),
             TaskManagerCommand::ReportJob { job } => {
                 self.dismiss(job, outbox);

@@ -7,7 +7,9 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::job::StateBackend;
 use tidemill_model::job_graph::Fingerprint;
-use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage, ExecutorProcess, TaskManagerMessage};
+use tidemill_model::protocol::{
+    ExecutorEvent, ExecutorMessage, ExecutorProcess, PreparationOutcome, TaskManagerMessage,
+};
 use tidemill_model::time::Instant;
 
 use super::action::{Action, ExecutorStart};
@@ -33,6 +35,8 @@ impl Agent {
             (ExecutorMessage::Planned(plan), _) => self.planned(executor, plan, outbox),
             (ExecutorMessage::Refused(failure), _) => self.give_up(executor, &failure, outbox),
             (_, None) => {}
+            (ExecutorMessage::Loaded { obstacle, .. }, Some(generation)) => generation
+                .report_preparation(obstacle.map_or(PreparationOutcome::Loaded, PreparationOutcome::Cold), outbox),
             (ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected }), Some(generation)) => {
                 generation.attempt_changed(report, collected, outbox)
             }

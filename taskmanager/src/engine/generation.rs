@@ -31,6 +31,8 @@ pub(crate) struct Standby {
     pub(crate) serial: u64,
     /// `None` if the executor only plans.
     pub(crate) schedule: Option<Schedule>,
+    /// The memory that its state is expected to take.
+    pub(crate) memory_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -43,7 +45,7 @@ pub(crate) struct ExecutorGeneration {
     pub(crate) standby: Option<Standby>,
     /// Whether the executor's program takes part in hand-overs.
     pub(crate) hands_over: bool,
-    /// The attempts that may wait behind a barrier for their successor.
+    /// The attempts that may be slowed or held for their successor.
     pub(crate) held: Vec<ExecutionAttemptId>,
     /// `None`: unlimited.
     pub(crate) memory_limit: Option<MemoryLimit>,

@@ -1,11 +1,13 @@
 //! Standby executors, which start before their job is handed over to them.
 
+use tidemill_model::config::TASKMANAGER_MEMORY_PROCESS_SIZE;
 use tidemill_model::execution::{Failure, FailureKind, Schedule};
 use tidemill_model::id::{AttemptNumber, JobId};
 use tidemill_model::job::JobSpec;
 use tidemill_model::mutant::{self, Mutant};
-use tidemill_model::protocol::{JobPlan, Preparation, PreparationOutcome};
+use tidemill_model::protocol::{ExecutorCommand, JobPlan, Preload, Preparation, PreparationOutcome};
 
+use super::action::Action;
 use super::agent::Agent;
 use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId};
 use super::generation::Standby;
@@ -24,10 +26,41 @@ impl Agent {
         if let Some(schedule) = schedule.as_ref().filter(|_| mutant::active(Mutant::AbandonedSuccessorKnown)) {
             hosted.know(&schedule.attempt_ids(name.job).map(|(id, _)| id).collect::<Vec<_>>());
         }
-        hosted.generation(spec, attempt).standby = Some(Standby { serial, schedule });
+        hosted.generation(spec, attempt).standby = Some(Standby { serial, schedule, memory_bytes: 0 });
         self.released.remove(&name.job);
         self.retired.remove(&name);
         self.ensure_executor(name, outbox);
+    }
+
+    pub(super) fn preload(&mut self, Preload { job, checkpoint, memory_bytes }: Preload, outbox: &mut Outbox) {
+        let Some(generation) = self.generations().find(|it| it.job() == job && it.standby.is_some()) else { return };
+        let schedule = generation.standby.as_ref().and_then(|standby| standby.schedule.clone());
+        // A standby without an executor has reported its failure.
+        let (Some(executor), Some(schedule)) = (generation.phase.ready(), schedule) else { return };
+        let obstacle = if !generation.hands_over {
+            "the program was built with a release without hand-overs".to_owned()
+        } else if memory_bytes > self.free_memory_bytes() {
+            format!(
+                "a second copy of the state, about {} mb, exceeds {}",
+                memory_bytes >> 20,
+                TASKMANAGER_MEMORY_PROCESS_SIZE.key()
+            )
+        } else {
+            if let Some(standby) = self.generation(generation.name()).and_then(|it| it.standby.as_mut()) {
+                standby.memory_bytes += memory_bytes;
+            }
+            return outbox
+                .push(Action::SendToExecutor { executor, command: ExecutorCommand::Load { schedule, checkpoint } });
+        };
+        generation.report_preparation(PreparationOutcome::Cold(obstacle), outbox);
+    }
+
+    fn free_memory_bytes(&self) -> u64 {
+        let running = || self.generations().filter(|generation| generation.phase.executor().is_some());
+        let measured = running().flat_map(|it| &it.progress.figures).map(|figures| figures.process.memory_bytes);
+        let expected = running().flat_map(|it| &it.standby).map(|standby| standby.memory_bytes);
+        let all = self.settings.slot_process_bytes.unwrap_or(u64::MAX).saturating_mul(self.settings.offer.count.into());
+        measured.chain(expected).fold(all, u64::saturating_sub)
     }
 
     /// Turns the job's standby into an ordinary generation if it was prepared for this deployment. Ends a standby that

@@ -67,7 +67,10 @@ impl EventObserver {
                 ExecutorMessage::Task(ExecutorEvent::Attempt { .. })
                 | ExecutorMessage::Refused(_)
                 | ExecutorMessage::Finalized { .. } => Some(EventLogFields::Other),
-                ExecutorMessage::Ready { .. } | ExecutorMessage::Planned(_) | ExecutorMessage::Progress(_) => None,
+                ExecutorMessage::Ready { .. }
+                | ExecutorMessage::Planned(_)
+                | ExecutorMessage::Loaded { .. }
+                | ExecutorMessage::Progress(_) => None,
             },
             Event::CollectedStored { .. }
             | Event::CollectedRefused { .. }
@@ -129,6 +132,7 @@ impl EventObserver {
             | TaskManagerCommand::Checkpoint(_)
             | TaskManagerCommand::ReportJob { .. }
             | TaskManagerCommand::Prepare(_)
+            | TaskManagerCommand::Preload(_)
             | TaskManagerCommand::Dismiss { .. }
             | TaskManagerCommand::Welcome
             | TaskManagerCommand::HeartbeatAnswer { .. } => {}
@@ -271,13 +275,16 @@ fn describe(command: &TaskManagerCommand) -> (&'static str, Option<JobId>, Optio
         TaskManagerCommand::HeartbeatAnswer { .. } => ("heartbeat answer", None, None),
         TaskManagerCommand::Release { job } => ("release", Some(*job), None),
         TaskManagerCommand::Prepare(preparation) => ("prepare", Some(preparation.spec.id), None),
+        TaskManagerCommand::Preload(preload) => ("preload", Some(preload.job), None),
         TaskManagerCommand::Dismiss { job } => ("dismiss", Some(*job), None),
         TaskManagerCommand::ReportJob { job } => ("report job", Some(*job), None),
         TaskManagerCommand::Checkpoint(command) => {
             let (job, number) = common(&command.attempts);
             let kind = match command.action {
                 CheckpointAction::Resume => "resume",
-                CheckpointAction::Trigger(_) | CheckpointAction::Hold(_) => "trigger checkpoint",
+                CheckpointAction::Trigger(_) | CheckpointAction::Hold(_) | CheckpointAction::Round { .. } => {
+                    "trigger checkpoint"
+                }
                 CheckpointAction::NotifyComplete => "notify checkpoint",
                 CheckpointAction::Abort => "abort checkpoint",
                 CheckpointAction::Drain => "drain",

@@ -65,6 +65,7 @@ pub(super) fn edit_texts(message: &mut ExecutorMessage, edit: impl Fn(&mut Strin
                 edit(reason);
             }
         }
+        ExecutorMessage::Loaded { obstacle, .. } => obstacle.iter_mut().for_each(edit),
         ExecutorMessage::Progress(progress) => {
             let executors = progress.figures.iter_mut().map(Arc::make_mut);
             for (_, figures) in executors.flat_map(|executor| &mut executor.subtasks) {

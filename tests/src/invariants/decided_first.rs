@@ -50,6 +50,7 @@ impl PersistBeforeActInvariant {
             | TaskManagerCommand::HeartbeatAnswer { .. }
             | TaskManagerCommand::ReportJob { .. }
             | TaskManagerCommand::Prepare(_)
+            | TaskManagerCommand::Preload(_)
             | TaskManagerCommand::Dismiss { .. } => Ok(()),
             TaskManagerCommand::Checkpoint(command) => notified(command, state),
             TaskManagerCommand::Deploy { deployment, .. } => {

@@ -18,9 +18,12 @@ pub struct Violation {
 pub(super) fn observe(truth: &NewestReplicaState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
     let ObservedEvent::Sent { task_manager, command, .. } = *fact else { return Ok(()) };
     let is_new = match command {
-        TaskManagerCommand::Prepare(_) | TaskManagerCommand::Dismiss { .. } => true,
+        TaskManagerCommand::Prepare(_) | TaskManagerCommand::Preload(_) | TaskManagerCommand::Dismiss { .. } => true,
         TaskManagerCommand::Checkpoint(command) => {
-            matches!(command.action, CheckpointAction::Hold(_) | CheckpointAction::Resume)
+            matches!(
+                command.action,
+                CheckpointAction::Hold(_) | CheckpointAction::Round { .. } | CheckpointAction::Resume
+            )
         }
         TaskManagerCommand::Deploy { deployment, .. } => deployment.inheritance.checkpoint.is_some(),
         _ => false,

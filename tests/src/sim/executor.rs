@@ -184,6 +184,11 @@ impl World {
         }
         match command {
             ExecutorCommand::Deploy(deployment) => self.deploy(place, executor, &deployment),
+            ExecutorCommand::Load { checkpoint, .. } => {
+                let obstacle = self.random.chance(100).then(|| "the state is unreadable".to_owned());
+                let message = ExecutorMessage::Loaded { checkpoint, obstacle };
+                self.say(place, executor, AgentEvent::ExecutorSent { executor, message });
+            }
             ExecutorCommand::Cancel(attempts) => self.cancel(place, executor, &attempts),
             ExecutorCommand::Checkpoint(command) => self.checkpoint_command(place, executor, &command),
             ExecutorCommand::Finalize(finalization) => self.finalize(place, executor, finalization),

@@ -16,7 +16,10 @@ impl World {
     /// Begins or ends a task's hold.
     pub(super) fn follow_hold(&mut self, task: &mut Task, command: &CheckpointCommand) {
         let is_outdated = task.version.flaw == Flaw::Outdated;
-        let is_new = matches!(command.action, CheckpointAction::Hold(_) | CheckpointAction::Resume);
+        let is_new = matches!(
+            command.action,
+            CheckpointAction::Round { .. } | CheckpointAction::Hold(_) | CheckpointAction::Resume
+        );
         assert!(!is_outdated || !is_new, "a program of an earlier release received: {command}");
         let checkpoint = command.checkpoint;
         match command.action {
@@ -26,6 +29,7 @@ impl World {
                 task.hold.unpassed = Some(checkpoint);
                 task.hold.vain_since = None;
             }
+            CheckpointAction::Round { .. } => task.hold.at = None,
             CheckpointAction::Abort => task.hold.at = task.hold.at.filter(|held| *held != checkpoint),
             CheckpointAction::Resume => {
                 if task.hold.at.take().is_some() {

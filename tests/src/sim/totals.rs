@@ -120,6 +120,7 @@ fn command_name(command: &TaskManagerCommand) -> &'static str {
         TaskManagerCommand::Checkpoint(_) => "Checkpoint",
         TaskManagerCommand::ReportJob { .. } => "ReportJob",
         TaskManagerCommand::Prepare(_) => "Prepare",
+        TaskManagerCommand::Preload(_) => "Preload",
         TaskManagerCommand::Dismiss { .. } => "Dismiss",
     }
 }

@@ -97,7 +97,7 @@ async fn rescales_and_drains_repeat_no_record() -> Result<()> {
         let job = RunningJob::start(TestCluster::start(1, 2, 2, &[]).await?, "first", &[backend]).await?;
         for parallelism in [4, 1, 2] {
             let ended = job.client.rescale(job.id, parallelism).await?;
-            assert!(ended.pause.is_some(), "{ended:?}");
+            assert!(ended.pause.is_some() && ended.cold_reason.is_none(), "{ended:?}");
             assert_eq!(slots(&job.client.get_job(job.id).await?), parallelism as usize);
             job.until_committed().await?;
         }
@@ -125,7 +125,8 @@ async fn upgrades_change_program_state_type_and_backend() -> Result<()> {
     assert_eq!(job.until_committed().await?, "first");
     let ReshapeTarget::Program(wider) = job.version("wider") else { unreachable!() };
     let options = vec!["state.backend.type=rocksdb".to_owned(), "parallelism.default=1".to_owned()];
-    job.client.upgrade(job.id, Path::new(JOB), ProgramChange { options, ..wider }).await?;
+    let ended = job.client.upgrade(job.id, Path::new(JOB), ProgramChange { options, ..wider }).await?;
+    assert!(ended.cold_reason.is_some_and(|reason| reason.contains("types")));
     assert_eq!(job.until_committed().await?, "wider");
     let end = job.finish().await?;
     assert_eq!((end.restarts, slots(&end)), (0, 1));

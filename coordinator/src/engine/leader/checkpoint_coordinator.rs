@@ -13,6 +13,7 @@ mod hold;
 mod participants;
 mod pending;
 mod request;
+mod rounds;
 mod savepoint;
 mod sweep;
 
@@ -38,6 +39,7 @@ pub(super) use self::hold::Hold;
 pub(super) use self::participants::CheckpointParticipants;
 use self::pending::PendingCheckpoint;
 pub(super) use self::request::CheckpointRequest;
+use self::rounds::Rounds;
 use self::savepoint::SavepointRequestState;
 use crate::engine::replicated::{CommandBody, JobCheckpointState, Response};
 
@@ -75,6 +77,8 @@ pub(super) struct CheckpointCoordinator {
     savepoint: SavepointRequestState,
     /// `None` unless a hand-over is imminent.
     pub(super) hold: Option<Hold>,
+    /// `None` unless a successor loads state. Savepoints and deletions wait meanwhile.
+    pub(super) rounds: Option<Rounds>,
     cleaning: CleanupState,
     pub(super) copies: SavepointCopyLeases,
     history: CheckpointHistory,
@@ -102,6 +106,7 @@ impl CheckpointCoordinator {
             notification: None,
             savepoint: SavepointRequestState::None,
             hold: None,
+            rounds: None,
             cleaning: CleanupState::default(),
             copies,
             history: CheckpointHistory::default(),
@@ -232,6 +237,7 @@ impl CheckpointCoordinator {
         }
         self.cleaning.sweep.begin(replicated);
         self.inherited = None;
+        self.rounds = None;
         self.notification = None;
     }
 
@@ -239,6 +245,9 @@ impl CheckpointCoordinator {
     fn completed(&mut self, now: Instant, id: CheckpointId, wishes: &mut Vec<CheckpointRequest>) {
         let pending = self.pending.remove(&id);
         pending.iter().for_each(|pending| self.history.completed(id, pending));
+        if let (Some(rounds), Some(pending)) = (&mut self.rounds, &pending) {
+            rounds.completed(id, pending.triggered);
+        }
         let taken_part = pending.map(|pending| pending.attempts()).unwrap_or_default();
         let older: Vec<CheckpointId> = self.pending.range(..id).map(|(&older, _)| older).collect();
         for older in older {
@@ -385,11 +394,12 @@ impl CheckpointCoordinator {
         }
         let settings = &self.settings;
         // After a failure even a savepoint waits, because the cause may persist.
-        let due = (self.savepoint == SavepointRequestState::Next && self.failures == 0)
+        let due = (self.savepoint == SavepointRequestState::Next && self.failures == 0 && self.rounds.is_none())
             || self.last_trigger.is_none_or(|last| now.since(last) >= settings.interval)
                 && self.last_end.is_none_or(|last| now.since(last) >= settings.pause_min);
         let room = self.pending.len() < usize::try_from(settings.concurrent_max).unwrap_or(usize::MAX);
-        due && room
+        // A round builds on the completed round before it.
+        due && room && (self.rounds.is_none() || self.pending.is_empty())
     }
 
     fn trigger(
@@ -407,6 +417,9 @@ impl CheckpointCoordinator {
         let (kind, action) = if let Some(Hold::Wanted(kind)) = self.hold {
             self.hold = Some(Hold::Triggered { id, at: now });
             (kind, CheckpointAction::Hold(kind))
+        } else if let Some(rounds) = &mut self.rounds {
+            rounds.first.get_or_insert(id);
+            (CheckpointKind::Periodic, CheckpointAction::Round { slowdown: rounds.slowdown })
         } else {
             let kind = self.savepoint.fulfil();
             (kind, CheckpointAction::Trigger(kind))

@@ -60,6 +60,8 @@ pub struct Successor {
     pub spec: JobSpec,
     /// Whether predecessor and successor read each other's checkpoints.
     pub has_same_state: bool,
+    /// Why the successor cannot load its state before the hand-over; `None` if it can.
+    pub cold_reason: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -142,6 +144,7 @@ impl Reshaping {
             began: now,
             ended: None,
             pause: None,
+            cold_reason: None,
             reason: None,
         });
         if self.history.len() > HISTORY_KEPT {

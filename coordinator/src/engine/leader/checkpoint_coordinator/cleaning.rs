@@ -132,7 +132,7 @@ impl CheckpointCoordinator {
         wishes: &mut Vec<CheckpointRequest>,
     ) {
         self.cleaning.look_at_retained(replicated);
-        if self.inherited.is_some() || !self.cleaning.is_free(now) {
+        if self.inherited.is_some() || self.rounds.is_some() || !self.cleaning.is_free(now) {
             return;
         }
         let pending = self.pending.values().map(|pending| pending.base).min();

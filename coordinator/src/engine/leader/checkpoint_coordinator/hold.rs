@@ -28,10 +28,10 @@ impl CheckpointCoordinator {
         self.notification.as_ref().is_some_and(|it| it.id == checkpoint && it.waiting.is_empty())
     }
 
-    /// Returns whether there was a hold. The next checkpoint is then due at once: only its trigger releases a program of an
+    /// Returns whether there were rounds or a hold. The next checkpoint is then due at once: only its trigger releases a program of an
     /// earlier release.
     pub(in crate::engine::leader) fn end_hold(&mut self) -> bool {
-        let had_hold = self.hold.take().is_some();
+        let had_hold = self.hold.take().is_some() | self.rounds.take().is_some();
         if had_hold {
             self.make_due();
         }
@@ -41,11 +41,11 @@ impl CheckpointCoordinator {
     /// Takes over the settings of the job's new spec, whose first checkpoint is due at once.
     pub(in crate::engine::leader) fn reconfigure(&mut self, settings: CheckpointSettings) {
         self.settings = settings;
-        self.hold = None;
+        self.end_hold();
         self.make_due();
     }
 
-    fn make_due(&mut self) {
+    pub(in crate::engine::leader) fn make_due(&mut self) {
         self.last_trigger = None;
         self.last_end = None;
     }

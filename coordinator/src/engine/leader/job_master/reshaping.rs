@@ -5,6 +5,7 @@
 mod planning;
 mod standby;
 mod switching;
+mod warming;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,6 +22,9 @@ use crate::engine::replicated::{CANCELLED, CommandBody, ReshapeCommand, Successo
 
 /// Time limit of a move. A drain then restarts the job instead.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The slowest loading that a move's time limit allows for in addition.
+const MOVE_BYTES_PER_SECOND: u64 = 10_000_000;
 
 /// Number of failed preparations that ends a reshape.
 const TRIES_MAX: u32 = 3;
@@ -40,7 +44,10 @@ struct Standby {
     /// `None` while an executor plans.
     schedule: Option<Schedule>,
     hosts: BTreeSet<TaskManagerId>,
+    /// The hosts that have answered the last command.
     ready: BTreeSet<TaskManagerId>,
+    /// The trigger time of the round that the executors load; `None` between loads.
+    loading: Option<Instant>,
     /// The preparation must begin again.
     is_outdated: bool,
 }
@@ -114,7 +121,7 @@ impl JobMaster {
             return self.watch_successor(now, actions);
         } else if self.job.status == JobStatus::Restarting {
             return self.replace_stuck_job(now, actions);
-        } else if self.plan(None, actions) && self.prepare(now, actions) {
+        } else if self.plan(None, actions) && self.prepare(now, actions) && self.warm_up(now, actions) {
             self.switch(now, actions);
         }
         self.deciding
@@ -129,7 +136,9 @@ impl JobMaster {
         if pending.switch.as_ref().is_some_and(|switch| switch.is_cancelled) {
             return Some(CANCELLED.to_owned());
         }
-        let timeout = pending.request.as_ref().map_or(MOVE_TIMEOUT, |request| request.timeout);
+        let size_bytes = self.job.checkpoints.completed.values().next_back().map_or(0, |newest| newest.size_bytes());
+        let move_timeout = MOVE_TIMEOUT + Duration::from_secs(size_bytes / MOVE_BYTES_PER_SECOND);
+        let timeout = pending.request.as_ref().map_or(move_timeout, |request| request.timeout);
         if now.since(*self.reshape.current.seen.get_or_insert(now)) < timeout {
             return self.reshape.current.obstacle.clone().filter(|_| pending.switch.is_none());
         }

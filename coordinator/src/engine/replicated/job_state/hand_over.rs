@@ -138,7 +138,10 @@ impl JobState {
             pending.switch = Some(Switch { predecessor, has_same_state, restarts: self.restarts, is_cancelled: false });
             self.reshaping.unclaimed = pending.request.as_ref().map(|request| request.unclaimed).unwrap_or_default();
         }
-        self.reshaping.history.back_mut().into_iter().for_each(|reshape| reshape.phase = ReshapePhase::Starting);
+        if let Some(reshape) = self.reshaping.history.back_mut() {
+            reshape.phase = ReshapePhase::Starting;
+            reshape.cold_reason.clone_from(&successor.cold_reason);
+        }
         Response::Done
     }
 

@@ -8,6 +8,7 @@ use tidemill_model::protocol::JobPlan;
 use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
 use tidemill_model::savepoint::SavepointRestore;
 
+use super::switching::has_same_chains;
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
 use crate::engine::replicated::{JobState, Successor};
 
@@ -21,7 +22,8 @@ impl JobMaster {
             return false;
         };
         let Some(request) = &pending.request else {
-            self.reshape.current.successor = Some(Successor { spec: self.job.spec.clone(), has_same_state: true });
+            self.reshape.current.successor =
+                Some(Successor { spec: self.job.spec.clone(), has_same_state: true, cold_reason: None });
             return true;
         };
         if sample.is_none() && !matches!(request.target, ReshapeTarget::Parallelism(_)) {
@@ -106,5 +108,10 @@ fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<
         std::mem::discriminant(&settings.state_backend) == std::mem::discriminant(&job.spec.settings.state_backend);
     let settings = JobSettings { savepoint: job.spec.settings.savepoint.clone(), ..settings };
     let spec = JobSpec { graph, settings, program: target_program(job, request), ..job.spec.clone() };
-    Ok(Successor { spec, has_same_state })
+    let cold_reason = if has_same_state {
+        (!has_same_chains(&spec.graph, &job.spec.graph)).then_some("the operators are chained differently")
+    } else {
+        Some("the states, their types, the sinks or the state backend differ")
+    };
+    Ok(Successor { spec, has_same_state, cold_reason: cold_reason.map(str::to_owned) })
 }

@@ -114,14 +114,23 @@ impl JobMaster {
             };
             self.send(host, TaskManagerCommand::Prepare(Box::new(preparation)), actions);
         }
-        self.reshape.standby = Some(Standby { schedule, hosts, ready: BTreeSet::new(), is_outdated: false });
+        self.reshape.standby =
+            Some(Standby { schedule, hosts, ready: BTreeSet::new(), loading: None, is_outdated: false });
     }
 
     pub(in crate::engine::leader::job_master) fn prepared(&mut self, host: TaskManagerId, report: PreparationReport) {
         let is_current = report.serial == self.reshape.last_serial;
         let Some(standby) = self.reshape.standby.as_mut().filter(|_| is_current) else { return };
         match report.outcome {
-            PreparationOutcome::Ready => {
+            PreparationOutcome::Cold(reason) => {
+                // Beginning again ends the rounds, and frees what the other standbys have loaded.
+                standby.is_outdated = true;
+                let name = self.name_of(host).map(ToString::to_string).unwrap_or_default();
+                if let Some(successor) = &mut self.reshape.current.successor {
+                    successor.cold_reason = Some(format!("on task manager {name}: {reason}"));
+                }
+            }
+            PreparationOutcome::Ready | PreparationOutcome::Loaded => {
                 standby.ready.insert(host);
             }
             PreparationOutcome::Planned(plan) => {

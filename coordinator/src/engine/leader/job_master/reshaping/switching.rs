@@ -48,7 +48,10 @@ impl JobMaster {
     }
 
     fn hand_over(&mut self, checkpoint: CheckpointId, schedule: Option<Schedule>, actions: &mut Vec<JobMasterAction>) {
-        let Some(successor) = self.reshape.current.successor.clone().map(Box::new) else { return };
+        let Some(mut successor) = self.reshape.current.successor.clone().map(Box::new) else { return };
+        if schedule.is_none() {
+            successor.cold_reason = Some("the job was not running".to_owned());
+        }
         if let Some(name) = self.dropped_finished_operator(&successor.spec.graph) {
             self.reshape.current.obstacle = Some(format!(
                 "the new program lacks the operator {name:?}, of which a subtask has finished and may hold unpublished \
@@ -155,6 +158,6 @@ impl JobMaster {
 }
 
 /// Tells whether the same operators share vertices. A checkpoint holds one RocksDB store for a whole vertex.
-fn has_same_chains(one: &JobGraph, other: &JobGraph) -> bool {
+pub(super) fn has_same_chains(one: &JobGraph, other: &JobGraph) -> bool {
     one.vertices.iter().map(|vertex| &vertex.operators).eq(other.vertices.iter().map(|vertex| &vertex.operators))
 }

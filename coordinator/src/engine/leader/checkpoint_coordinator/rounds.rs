@@ -1,0 +1,62 @@
+//! The checkpoints by which a successor catches up with its running predecessor.
+
+use std::time::Duration;
+
+use tidemill_model::id::CheckpointId;
+use tidemill_model::time::Instant;
+
+/// The successor's lag at which the job is held. Writing and applying the last changes then takes about as long.
+const LAG_GOAL: Duration = Duration::from_millis(100);
+
+/// Sources read for at least a sixteenth of the time.
+const SLOWDOWN_MAX: u8 = 4;
+
+const LOADS_MAX: u32 = 20;
+
+#[derive(Debug, Default)]
+pub(in crate::engine::leader) struct Rounds {
+    pub(super) slowdown: u8,
+    /// `None` until the base is triggered.
+    pub(super) first: Option<CheckpointId>,
+    /// The newest completed round with the time of its trigger; `None` once the successor is told to load it.
+    pub(in crate::engine::leader) unloaded: Option<(CheckpointId, Instant)>,
+    pub(in crate::engine::leader) loads: u32,
+    /// The lag after the previous load; `None` before the first.
+    lag: Option<Duration>,
+}
+
+impl Rounds {
+    pub(super) fn completed(&mut self, id: CheckpointId, triggered: Instant) {
+        if self.first.is_some_and(|first| id >= first) {
+            self.unloaded = Some((id, triggered));
+        }
+    }
+
+    /// Notes that the successor has loaded a round that began `lag` ago. Returns whether to hold the job now.
+    pub(in crate::engine::leader) fn loaded(&mut self, lag: Duration) -> bool {
+        self.loads += 1;
+        let has_shrunk = self.lag.replace(lag).is_none_or(|before| lag < before * 3 / 4);
+        let is_hopeless = !has_shrunk && self.slowdown == SLOWDOWN_MAX;
+        self.slowdown = SLOWDOWN_MAX.min(self.slowdown + u8::from(!has_shrunk));
+        lag <= LAG_GOAL || is_hopeless || self.loads >= LOADS_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the number of loads until the hold, and the last slowdown.
+    fn run(lags_ms: impl IntoIterator<Item = u64>) -> (u32, u8) {
+        let mut rounds = Rounds::default();
+        assert!(lags_ms.into_iter().any(|lag| rounds.loaded(Duration::from_millis(lag))));
+        (rounds.loads, rounds.slowdown)
+    }
+
+    #[test]
+    fn sources_are_slowed_only_while_the_lag_stays() {
+        assert_eq!(run([9000, 2000, 400, 90, 10]), (4, 0));
+        assert_eq!(run([9000, 8000, 400, 90]), (4, 1));
+        assert_eq!(run([500; 30]), (6, 4));
+    }
+}

@@ -1,0 +1,49 @@
+//! Has the standby executors load the job's state round by round, while the job runs.
+
+use tidemill_model::id::TaskManagerId;
+use tidemill_model::protocol::{Preload, TaskManagerCommand};
+use tidemill_model::time::Instant;
+
+use crate::engine::leader::job_master::slots::scheduled_slots;
+use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
+
+impl JobMaster {
+    /// Takes the next step after all standbys have answered. Returns whether to hold the job.
+    pub(super) fn warm_up(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
+        let is_cold = self.reshape.current.successor.as_ref().is_some_and(|it| it.cold_reason.is_some());
+        let (Some(checkpoints), Some(standby)) = (&mut self.checkpoints, &mut self.reshape.standby) else {
+            return false;
+        };
+        if is_cold || checkpoints.hold.is_some() {
+            return true;
+        }
+        if checkpoints.rounds.is_none() {
+            checkpoints.make_due();
+        }
+        let rounds = checkpoints.rounds.get_or_insert_default();
+        if let Some(triggered) = standby.loading.take() {
+            if rounds.loaded(now.since(triggered)) {
+                return true;
+            }
+            // A round that completed during the load would only add its age to the next lag.
+            rounds.unloaded = None;
+            checkpoints.make_due();
+        } else if let Some((checkpoint, triggered)) = rounds.unloaded.take() {
+            standby.loading = Some(triggered);
+            let is_base = rounds.loads == 0;
+            for host in std::mem::take(&mut standby.ready) {
+                let memory_bytes = if is_base { self.expected_memory_bytes(now, host) } else { 0 };
+                let preload = Preload { job: self.job.spec.id, checkpoint, memory_bytes };
+                self.send(host, TaskManagerCommand::Preload(preload), actions);
+            }
+        }
+        false
+    }
+
+    /// Divides the memory of the running executors among the successor's slots.
+    fn expected_memory_bytes(&self, now: Instant, host: TaskManagerId) -> u64 {
+        let used: u64 = self.figures(now).iter().map(|(.., figures)| figures.process.memory_bytes).sum();
+        let slots = scheduled_slots(self.reshape.standby.as_ref().and_then(|standby| standby.schedule.as_ref()));
+        used / slots.len().max(1) as u64 * slots.iter().filter(|slot| slot.task_manager == host).count() as u64
+    }
+}
