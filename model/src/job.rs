@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use crate::checkpoint::CheckpointSettings;
 use crate::execution::{Accumulators, CollectedPart, Failure};
@@ -108,6 +109,22 @@ impl JobSpec {
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         self.graph.fingerprint()
+    }
+
+    /// Returns a digest of what an upgrade can change about the program, or `None` if the job runs in process.
+    #[must_use]
+    pub fn program_digest(&self) -> Option<[u8; 32]> {
+        let Program::Artifact(program) = &self.program else { return None };
+        let variables = program.environment.iter().flat_map(|(name, value)| [name, value]);
+        let texts = program.args.iter().chain(variables).chain([&program.working_directory]);
+        Some(
+            texts
+                .fold(Sha256::new_with_prefix(program.artifact.0), |hasher, text| {
+                    hasher.chain_update(text).chain_update([0])
+                })
+                .finalize()
+                .into(),
+        )
     }
 
     /// Returns the artifact, or `None` if the job runs in process.

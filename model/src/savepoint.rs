@@ -59,6 +59,10 @@ pub struct Savepoint {
     pub completed: Timestamp,
     /// The state, chain by chain.
     pub vertices: Vec<SavepointVertex>,
+    /// Identifies the program that wrote the checkpoint; `None` unless the job was ever reshaped. It is stored after the
+    /// other fields, where earlier releases ignore it.
+    #[serde(skip)]
+    pub program: Option<[u8; 32]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,7 +89,7 @@ impl Savepoint {
             subtasks: subtasks(vertex).map(|subtask| states.get(&subtask).cloned().unwrap_or_default()).collect(),
         };
         let vertices = graph.vertices.iter().map(vertex).collect();
-        Self { job, name: name.to_owned(), checkpoint, completed, vertices }
+        Self { job, name: name.to_owned(), checkpoint, completed, vertices, program: None }
     }
 
     /// Returns each subtask's state, or `None` if `graph` differs from the original graph.

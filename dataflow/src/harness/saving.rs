@@ -104,6 +104,13 @@ impl Harness {
             Ok(SavepointVertex { operators, max_parallelism, subtasks })
         };
         let vertices = self.flow.graph().vertices.iter().map(vertex).collect::<Result<_, Error>>()?;
-        Ok(Savepoint { job: self.job(), name: "test".to_owned(), checkpoint, completed: Timestamp(0), vertices })
+        Ok(Savepoint {
+            job: self.job(),
+            name: "test".to_owned(),
+            checkpoint,
+            completed: Timestamp(0),
+            vertices,
+            program: None,
+        })
     }
 }

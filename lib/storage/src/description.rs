@@ -105,7 +105,14 @@ mod tests {
         let state = SubtaskState([file(id)].into_iter().chain((id > 1).then(|| file(id - 1))).collect());
         let vertices = vec![SavepointVertex { operators: Vec::new(), max_parallelism: 128, subtasks: vec![state] }];
         let (job, name): (JobId, _) = (JOB.parse().unwrap(), "job".to_owned());
-        let checkpoint = Savepoint { job, name, checkpoint: CheckpointId(id), completed: Timestamp(id), vertices };
+        let checkpoint = Savepoint {
+            job,
+            name,
+            checkpoint: CheckpointId(id),
+            completed: Timestamp(id),
+            vertices,
+            program: Some([7; 32]),
+        };
         storage.describe_checkpoint(&checkpoint).await.unwrap();
         checkpoint
     }

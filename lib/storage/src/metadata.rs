@@ -17,8 +17,9 @@ pub(super) enum RelativePathBase {
 }
 
 pub(super) fn encode(file: &str, savepoint: &Savepoint, base: RelativePathBase) -> Result<Vec<u8>, Error> {
-    let body = postcard::to_allocvec(savepoint)
+    let mut body = postcard::to_allocvec(savepoint)
         .map_err(|error| Error::Metadata { file: file.to_owned(), reason: error.to_string() })?;
+    body.extend(savepoint.program.iter().flatten());
     let checksum = crc32fast::hash(&body).to_le_bytes();
     Ok([MAGIC.as_slice(), &[base as u8], &checksum, &body].concat())
 }
@@ -38,5 +39,6 @@ pub(super) fn decode(file: &str, bytes: &[u8]) -> Result<(Savepoint, RelativePat
     if crc32fast::hash(body) != u32::from_le_bytes(*checksum) {
         return Err(damaged("its checksum is wrong"));
     }
-    Ok((postcard::from_bytes(body).map_err(|error| damaged(&error.to_string()))?, base))
+    let (savepoint, rest) = postcard::take_from_bytes(body).map_err(|error| damaged(&error.to_string()))?;
+    Ok((Savepoint { program: rest.first_chunk().copied(), ..savepoint }, base))
 }

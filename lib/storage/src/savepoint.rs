@@ -198,7 +198,8 @@ mod tests {
         let subtasks = vec![SubtaskState(vec![file])];
         let vertices = vec![SavepointVertex { operators: Vec::new(), max_parallelism: 128, subtasks }];
         let (job, checkpoint) = (JobId(Uuid::nil()), CheckpointId(7));
-        let savepoint = Savepoint { job, name: String::new(), checkpoint, completed: Timestamp(1), vertices };
+        let savepoint =
+            Savepoint { job, name: String::new(), checkpoint, completed: Timestamp(1), vertices, program: None };
         let stopped = async |name: &str| {
             let storage = CheckpointStorage::open(folder.path().join(name).to_str().unwrap()).unwrap().job(job);
             storage.create("7/p").await.unwrap().finish().await.unwrap();
@@ -222,8 +223,14 @@ mod tests {
     async fn savepoint_disposal_keeps_unrelated_files() {
         let folder = tempfile::tempdir().unwrap();
         let (job, checkpoint) = (JobId(Uuid::nil()), CheckpointId(7));
-        let savepoint =
-            Savepoint { job, name: String::new(), checkpoint, completed: Timestamp(1), vertices: Vec::new() };
+        let savepoint = Savepoint {
+            job,
+            name: String::new(),
+            checkpoint,
+            completed: Timestamp(1),
+            vertices: Vec::new(),
+            program: None,
+        };
         for (name, left) in [("mine".to_owned(), 1), (format!("savepoint-000000-{job}"), 0)] {
             let storage = CheckpointStorage::open(folder.path().join(name).to_str().unwrap()).unwrap().folder();
             storage.describe_savepoint(&savepoint).await.unwrap();
@@ -271,7 +278,7 @@ mod tests {
         let vertices = vec![SavepointVertex { operators, max_parallelism: 128, subtasks: vec![state] }];
         let name = "job".to_owned();
         let completed = Timestamp(1);
-        let savepoint = Savepoint { job, name, checkpoint: CheckpointId(7), completed, vertices };
+        let savepoint = Savepoint { job, name, checkpoint: CheckpointId(7), completed, vertices, program: None };
         target.write_savepoint(&savepoint, &checkpoints).await.unwrap();
         let error = target.write_savepoint(&savepoint, &checkpoints).await.unwrap_err();
         assert!(matches!(&error, Error::Occupied { folder } if folder.ends_with("/savepoint")), "{error}");

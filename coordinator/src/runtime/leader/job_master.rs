@@ -245,6 +245,8 @@ impl JobMasterActor {
                 let now = context.clock.wall();
                 let coordinator = context.log.name();
                 let described = Savepoint::describe((job, &spec.name, &spec.graph), (checkpoint, now), &states);
+                let program = if self.engine.job().reshaping.is_empty() { None } else { spec.program_digest() };
+                let described = Savepoint { program, ..described };
                 self.ask_storage(StorageRequest::Describe { checkpoint: Box::new(described), marks, coordinator }, me);
             }
             JobMasterAction::Note(note) => self.note(note),

@@ -139,7 +139,7 @@ pub(super) fn copy(
     let vertices = graph.vertices.iter().map(vertex).collect();
     let checkpoint = CheckpointId(1);
     let completed = Timestamp(1);
-    let savepoint = Savepoint { job: job(), name: String::new(), checkpoint, completed, vertices };
+    let savepoint = Savepoint { job: job(), name: String::new(), checkpoint, completed, vertices, program: None };
     let path = folder.join(kind).display().to_string();
     let checkpoints = CheckpointStorage::open(&settings(folder).directory).unwrap().job(job());
     let target = CheckpointStorage::open(&path).unwrap().folder();

@@ -102,13 +102,14 @@ impl JobState {
 
     /// Resumes from the newest checkpoint `found` in the job's folder, in a rebuilt cluster with no surviving tasks.
     /// `highest` is the highest id ever used in that folder. Returns false if no checkpoint is newer than the known
-    /// ones, or if they belong to another graph.
+    /// ones, or if they belong to another graph or program.
     pub fn go_on_from(&mut self, found: &[Savepoint], highest: CheckpointId) -> bool {
         let completed = |savepoint: &Savepoint| {
             let id = savepoint.checkpoint;
             let completed = savepoint.completed;
             let kind = CheckpointKind::Periodic;
-            let states = savepoint.states(&self.spec.graph)?;
+            let is_own = savepoint.program.is_none() || savepoint.program == self.spec.program_digest();
+            let states = savepoint.states(&self.spec.graph).filter(|_| is_own)?;
             Some(CompletedCheckpoint { id, kind, triggered: completed, completed, states })
         };
         let Some(found) = found.iter().map(completed).collect::<Option<Vec<_>>>() else { return false };
