@@ -63,6 +63,30 @@ pub struct ProgramChange {
     pub variables: BTreeMap<String, String>,
 }
 
+/// The bounds and delays within which the leader rescales a job by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScalingPolicy {
+    pub parallelism_min: u32,
+    pub parallelism_max: u32,
+    /// Time for which the job must be overloaded before it grows. It is left alone for as long after each change.
+    pub grow_after: Duration,
+    /// Time for which the job must be underused before it shrinks.
+    pub shrink_after: Duration,
+}
+
+impl ScalingPolicy {
+    /// Creates a policy that grows after 30 s and shrinks after 10 min.
+    #[must_use]
+    pub fn new(parallelism_min: u32, parallelism_max: u32) -> Self {
+        Self {
+            parallelism_min,
+            parallelism_max,
+            grow_after: Duration::from_secs(30),
+            shrink_after: Duration::from_secs(600),
+        }
+    }
+}
+
 impl ArtifactProgram {
     /// Returns the options that reshapes have set, as `key=value`.
     pub fn reshape_options(&self) -> impl Iterator<Item = &str> {

@@ -56,6 +56,7 @@ pub const TABLE: &[(&str, AccessLevel)] = &[
     ("/tidemill.v1.Client/StopJob", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/ReshapeJob", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/CancelReshape", AccessLevel::JobOwner),
+    ("/tidemill.v1.Client/SetScaling", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/TriggerSavepoint", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/KeepSavepoint", AccessLevel::JobOwner),
     ("/tidemill.v1.Client/GetSavepoint", AccessLevel::JobOwner),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::reshape::Reshape;
+use super::reshape::{AutoscalerStatus, Reshape};
 use super::{CheckpointOverview, ProcessFigures, SubtaskFigures};
 use crate::execution::AttemptReport;
 use crate::id::{AttemptNumber, CheckpointId, JobId, JobVertexId, TaskManagerName};
@@ -57,6 +57,8 @@ pub struct JobDetails {
     pub executors: Vec<ExecutorDetails>,
     /// The newest reshapes, oldest first. Only the last may be under way.
     pub reshapes: Vec<Reshape>,
+    /// `None` unless the leader rescales the job by itself.
+    pub autoscaler: Option<AutoscalerStatus>,
 }
 
 /// Status and placement of a subtask's attempt.

@@ -18,5 +18,5 @@ pub use figures::{
     SplitFigures, SubtaskFigures, UserMetric, Work,
 };
 pub use job::{AttemptDetails, ExecutorDetails, JobDetails, JobSummary};
-pub use reshape::{Reshape, ReshapeKind, ReshapePhase};
+pub use reshape::{AutoscalerStatus, Reshape, ReshapeKind, ReshapePhase};
 pub use vertex::{Spread, VertexFigures};

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::reshape::ScalingPolicy;
 use crate::time::Timestamp;
 
 /// One change to a running job. The replicated state stores this type.
@@ -91,4 +92,11 @@ impl ReshapePhase {
             Self::RolledBack => "ROLLED_BACK",
         }
     }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AutoscalerStatus {
+    pub policy: ScalingPolicy,
+    /// Why the parallelism stays, or is about to change; `None` on a follower, and for a job that has ended.
+    pub reason: Option<String>,
 }

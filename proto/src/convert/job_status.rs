@@ -38,6 +38,7 @@ impl From<JobDetails> for pb::JobDetails {
             owner: job.owner,
             executors: all(job.executors),
             reshapes: all(job.reshapes),
+            autoscaler: job.autoscaler.map(Into::into),
             read: None,
         }
     }
@@ -116,6 +117,7 @@ impl TryFrom<pb::JobDetails> for JobDetails {
             checkpoints: details.checkpoints.map(CheckpointOverview::try_from).transpose()?,
             executors: all(details.executors),
             reshapes: list(details.reshapes)?,
+            autoscaler: details.autoscaler.map(TryInto::try_into).transpose()?,
         })
     }
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tidemill_model::id::{AttemptNumber, CheckpointId};
 use tidemill_model::protocol::{JobPlan, Preload, Preparation, PreparationOutcome, PreparationReport};
-use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget};
+use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget, ScalingPolicy};
 use tidemill_model::savepoint::UnclaimedStatePolicy;
-use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
+use tidemill_model::status::{AutoscalerStatus, Reshape, ReshapeKind, ReshapePhase};
 use tidemill_model::time::Timestamp;
 
 use super::{Error, blob_bytes, blob_id, job_id, millis, required, uuid, uuid_bytes};
@@ -211,5 +211,41 @@ impl TryFrom<pb::PreparationReport> for PreparationReport {
             Outcome::Failed(failure) => PreparationOutcome::Failed(failure.try_into()?),
         };
         Ok(Self { job: job_id(&report.job, "PreparationReport.job")?, serial: report.serial, outcome })
+    }
+}
+
+impl From<ScalingPolicy> for pb::ScalingPolicy {
+    fn from(ScalingPolicy { parallelism_min, parallelism_max, grow_after, shrink_after }: ScalingPolicy) -> Self {
+        Self {
+            parallelism_min,
+            parallelism_max,
+            grow_after_ms: millis(grow_after),
+            shrink_after_ms: millis(shrink_after),
+        }
+    }
+}
+
+impl From<pb::ScalingPolicy> for ScalingPolicy {
+    fn from(policy: pb::ScalingPolicy) -> Self {
+        Self {
+            parallelism_min: policy.parallelism_min,
+            parallelism_max: policy.parallelism_max,
+            grow_after: Duration::from_millis(policy.grow_after_ms),
+            shrink_after: Duration::from_millis(policy.shrink_after_ms),
+        }
+    }
+}
+
+impl From<AutoscalerStatus> for pb::AutoscalerStatus {
+    fn from(AutoscalerStatus { policy, reason }: AutoscalerStatus) -> Self {
+        Self { policy: Some(policy.into()), reason }
+    }
+}
+
+impl TryFrom<pb::AutoscalerStatus> for AutoscalerStatus {
+    type Error = Error;
+
+    fn try_from(status: pb::AutoscalerStatus) -> Result<Self, Error> {
+        Ok(Self { policy: required(status.policy, "AutoscalerStatus.policy")?.into(), reason: status.reason })
     }
 }

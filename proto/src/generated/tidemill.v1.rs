@@ -1290,6 +1290,32 @@ pub mod preparation_report {
         Cold(::prost::alloc::string::String),
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScalingPolicy {
+    #[prost(uint32, tag = "1")]
+    pub parallelism_min: u32,
+    #[prost(uint32, tag = "2")]
+    pub parallelism_max: u32,
+    #[prost(uint64, tag = "3")]
+    pub grow_after_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub shrink_after_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetScalingRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job_id: ::prost::bytes::Bytes,
+    /// Absent to turn the autoscaler off.
+    #[prost(message, optional, tag = "2")]
+    pub policy: ::core::option::Option<ScalingPolicy>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AutoscalerStatus {
+    #[prost(message, optional, tag = "1")]
+    pub policy: ::core::option::Option<ScalingPolicy>,
+    #[prost(string, optional, tag = "2")]
+    pub reason: ::core::option::Option<::prost::alloc::string::String>,
+}
 /// First message of a session. The task manager raises its fence on Welcome, and only then sends its Report.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
@@ -2239,6 +2265,9 @@ pub struct JobDetails {
     pub executors: ::prost::alloc::vec::Vec<ExecutorDetails>,
     #[prost(message, repeated, tag = "19")]
     pub reshapes: ::prost::alloc::vec::Vec<Reshape>,
+    /// Absent unless the leader rescales the job by itself.
+    #[prost(message, optional, tag = "20")]
+    pub autoscaler: ::core::option::Option<AutoscalerStatus>,
     #[prost(message, optional, tag = "30")]
     pub read: ::core::option::Option<ReadInfo>,
 }
@@ -3243,6 +3272,27 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "CancelReshape"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn set_scaling(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetScalingRequest>,
+        ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/SetScaling",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "SetScaling"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns once the cancellation is committed. The job ends later.
         pub async fn cancel_job(
             &mut self,
@@ -3673,6 +3723,10 @@ pub mod client_server {
         async fn cancel_reshape(
             &self,
             request: tonic::Request<super::CancelReshapeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status>;
+        async fn set_scaling(
+            &self,
+            request: tonic::Request<super::SetScalingRequest>,
         ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status>;
         /// Returns once the cancellation is committed. The job ends later.
         async fn cancel_job(
@@ -4324,6 +4378,49 @@ pub mod client_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CancelReshapeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.Client/SetScaling" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetScalingSvc<T: Client>(pub Arc<T>);
+                    impl<T: Client> tonic::server::UnaryService<super::SetScalingRequest>
+                    for SetScalingSvc<T> {
+                        type Response = super::Empty;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetScalingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::set_scaling(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetScalingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -168,6 +168,9 @@ impl Client for FakeCoordinatorServices {
     async fn cancel_reshape(&self, _: Request<pb::CancelReshapeRequest>) -> Answer<pb::Empty> {
         unused()
     }
+    async fn set_scaling(&self, _: Request<pb::SetScalingRequest>) -> Answer<pb::Empty> {
+        unused()
+    }
     async fn stop_job(&self, _: Request<pb::StopJobRequest>) -> Answer<pb::StopJobResponse> {
         unused()
     }

@@ -4,6 +4,7 @@
 //! the next step. A command has no effect until it is applied.
 
 mod attempts;
+mod autoscaling;
 mod checkpoints;
 mod committing;
 mod drain;
@@ -15,6 +16,7 @@ mod hosts;
 mod reconciliation;
 mod relocation;
 mod reshaping;
+mod scaling_progress;
 mod scheduling;
 mod shortage;
 mod shrinking;
@@ -49,6 +51,7 @@ use self::reconciliation::ReconciliationProgress;
 use self::relocation::MoveProgress;
 pub use self::reshaping::ReshapeObservation;
 use self::reshaping::ReshapeProgress;
+use self::scaling_progress::ScalingProgress;
 use self::shortage::ShrinkProgress;
 use self::slots::JobSlots;
 use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopyLeases};
@@ -72,6 +75,7 @@ pub struct JobMaster {
     folders: SharedFolderCheck,
     reshape: ReshapeProgress,
     moving: MoveProgress,
+    scaling: ScalingProgress,
     shrinking: ShrinkProgress,
     committing: CommitProgress,
     teardown: TeardownProgress,
@@ -103,6 +107,7 @@ impl JobMaster {
             folders: SharedFolderCheck::default(),
             reshape: ReshapeProgress::default(),
             moving: MoveProgress::default(),
+            scaling: ScalingProgress::default(),
             shrinking: ShrinkProgress::default(),
             committing: CommitProgress::default(),
             teardown: TeardownProgress::default(),
@@ -239,7 +244,9 @@ impl JobMaster {
         } else {
             self.drive_checkpoints(now, actions);
             self.drive_drain(actions);
-            self.drive_relocation(now, actions);
+            if !self.drive_autoscaler(now, actions) {
+                self.drive_relocation(now, actions);
+            }
         }
     }
 

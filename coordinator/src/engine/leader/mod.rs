@@ -1,6 +1,7 @@
 //! The engines that only the leader runs. Each takeover rebuilds them from the replicated state and task manager
 //! reports.
 
+mod autoscaler;
 mod checkpoint_coordinator;
 mod job_master;
 mod leader_clock;

@@ -2,6 +2,7 @@
 
 mod checkpointing;
 mod hand_over;
+mod scaling;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tidemill_model::execution::Schedule;
 use tidemill_model::id::{BlobId, CheckpointId};
 use tidemill_model::job::JobSpec;
-use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
+use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget, ScalingPolicy};
 use tidemill_model::savepoint::UnclaimedStatePolicy;
 use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
 use tidemill_model::time::Timestamp;
@@ -35,12 +35,16 @@ pub enum ReshapeCommand {
     RecordPause { number: u32, pause: Duration },
     /// Ends a reshape without success. After the hand-over, this rolls back.
     Abandon { number: u32, reason: String },
+    /// A client turns the autoscaler on, or with `None` off.
+    SetScaling(Option<ScalingPolicy>),
+    /// The autoscaler begins a rescale.
+    Autoscale { parallelism: u32, reason: String },
 }
 
 impl ReshapeCommand {
     /// Tells whether the job master proposes the command, and decides nothing else until it is applied.
     pub(super) fn is_decision(&self) -> bool {
-        matches!(self, Self::Move { .. } | Self::HandOver { .. } | Self::Abandon { .. })
+        matches!(self, Self::Move { .. } | Self::HandOver { .. } | Self::Abandon { .. } | Self::Autoscale { .. })
     }
 
     pub(super) fn name(&self) -> &'static str {
@@ -51,6 +55,8 @@ impl ReshapeCommand {
             Self::HandOver { .. } => "HandOver",
             Self::RecordPause { .. } => "RecordPause",
             Self::Abandon { .. } => "AbandonReshape",
+            Self::SetScaling(_) => "SetScaling",
+            Self::Autoscale { .. } => "Autoscale",
         }
     }
 }
@@ -72,6 +78,8 @@ pub struct Reshaping {
     pub pending: Option<PendingReshape>,
     /// `None` before the first upgrade, and after its rollback.
     pub last_upgrade: Option<CompletedUpgrade>,
+    /// `None` if the autoscaler is off.
+    pub scaling: Option<ScalingPolicy>,
     /// Earlier specs, each under the last checkpoint that it wrote. Later checkpoints belong to the job's spec.
     pub(super) writers: BTreeMap<CheckpointId, JobSpec>,
     /// Applies until the next checkpoint, as does `parallelism_max`.
@@ -82,7 +90,7 @@ pub struct Reshaping {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingReshape {
     pub number: u32,
-    /// `None` if the leader moves the job.
+    /// `None` if the leader moves the job. The autoscaler's requests have the nil id.
     pub request: Option<ReshapeRequest>,
     /// The newest checkpoint at the beginning, or 0. An upgrade is tried on a later savepoint.
     pub after: CheckpointId,
@@ -110,7 +118,7 @@ pub struct CompletedUpgrade {
 
 impl Reshaping {
     pub fn is_empty(&self) -> bool {
-        self.history.is_empty()
+        self.history.is_empty() && self.scaling.is_none()
     }
 
     /// Returns the hand-over whose successor has no checkpoint yet, if any.
@@ -137,7 +145,7 @@ impl Reshaping {
         let number = self.history.back().map_or(0, |last| last.number) + 1;
         self.history.push_back(Reshape {
             number,
-            request: request.as_ref().map(|request| request.id),
+            request: request.as_ref().map(|request| request.id).filter(|id| !id.is_nil()),
             kind,
             description,
             phase: ReshapePhase::Checking,

@@ -9,7 +9,7 @@ use tidemill_failpoint::FailPoint;
 use tidemill_model::id::{BlobId, CheckpointId, JobId, LeaderEpoch, NodeId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::{JobSpec, JobStatus, StopMode};
 use tidemill_model::protocol::{FencedCommand, TaskManagerHello, TaskManagerMessage};
-use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
+use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget, ScalingPolicy};
 use tidemill_model::status::{ExecutorFigures, Reshape};
 use tokio::sync::mpsc;
 
@@ -59,6 +59,8 @@ pub struct JobObservation {
     pub waiting_reason: Option<String>,
     /// `None` unless a reshape awaits its hand-over.
     pub reshape: Option<ReshapeObservation>,
+    /// `None` unless the autoscaler runs.
+    pub scaling_reason: Option<String>,
     /// Records emitted by the sources.
     pub records_in: u64,
     /// Records consumed by the sinks.
@@ -233,6 +235,15 @@ impl LeaderHandle {
         let find =
             |state: &ClusterState| state.jobs.get(&job)?.reshaping.history.iter().find(|it| it.request == id).cloned();
         self.context.log.state().read(find).ok_or(Error::UnknownJob(job))
+    }
+
+    /// Turns a job's autoscaler on, or with `None` off.
+    pub async fn set_scaling(&self, job: JobId, policy: Option<ScalingPolicy>) -> Result<(), Error> {
+        let refused = |reason| Error::Refused { message: format!("cannot autoscale job {job}: {reason}") };
+        self.context.check_reshapes().await.map_err(refused)?;
+        self.order(job, "autoscale", CommandBody::Reshape { job, command: ReshapeCommand::SetScaling(policy) })
+            .await
+            .map(drop)
     }
 
     /// Withdraws a reshape, unless it has ended.

@@ -187,6 +187,7 @@ impl Message<GetJobObservation> for JobMasterActor {
         let reshape = self.engine.observe_reshape();
         Ok(JobObservation {
             attempts,
+            scaling_reason: self.engine.scaling_reason(),
             reshape,
             waiting_reason,
             records_in,

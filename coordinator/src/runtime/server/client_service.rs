@@ -236,6 +236,16 @@ impl pb::client_server::Client for ClientService {
         Ok(Response::new(pb::Empty {}))
     }
 
+    async fn set_scaling(&self, request: Request<pb::SetScalingRequest>) -> Result<Response<pb::Empty>, Status> {
+        let (_, handle) = self.node.leading_for(&request)?;
+        let job = self.node.own_job(&request, &request.get_ref().job_id)?;
+        handle
+            .set_scaling(job, request.get_ref().policy.map(Into::into))
+            .await
+            .map_err(|error| self.node.refused_by_leader(&error))?;
+        Ok(Response::new(pb::Empty {}))
+    }
+
     async fn cancel_job(&self, request: Request<pb::JobId>) -> Result<Response<pb::CancelJobResponse>, Status> {
         let (_, handle) = self.node.leading_for(&request)?;
         let job = self.node.own_job(&request, &request.get_ref().id)?;

@@ -8,8 +8,8 @@ use tidemill_model::execution::{AttemptReport, ExecutionState, TerminalState};
 use tidemill_model::id::{JobId, NodeId};
 use tidemill_model::job::JobStatus;
 use tidemill_model::status::{
-    AttemptDetails, CheckpointActivity, CheckpointOverview, ClusterStatus, ExecutorDetails, JobDetails, JobSummary,
-    NodeStatus, Reshape, ReshapePhase, RetainedCheckpoint, Takeover, TaskManagerStatus,
+    AttemptDetails, AutoscalerStatus, CheckpointActivity, CheckpointOverview, ClusterStatus, ExecutorDetails,
+    JobDetails, JobSummary, NodeStatus, Reshape, ReshapePhase, RetainedCheckpoint, Takeover, TaskManagerStatus,
 };
 
 use super::node::{Node, Replica};
@@ -104,6 +104,10 @@ impl Replica {
             checkpoints: self.checkpoints(job, observation.checkpoints),
             executors: executors.collect(),
             reshapes: reshapes(job, observation.reshape),
+            autoscaler: job
+                .reshaping
+                .scaling
+                .map(|policy| AutoscalerStatus { policy, reason: observation.scaling_reason }),
         }
     }
 

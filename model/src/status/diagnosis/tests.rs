@@ -61,6 +61,7 @@ fn job() -> JobDetails {
         checkpoints: None,
         executors: Vec::new(),
         reshapes: Vec::new(),
+        autoscaler: None,
     }
 }
 

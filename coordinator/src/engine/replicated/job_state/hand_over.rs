@@ -44,6 +44,8 @@ impl JobState {
             ReshapeCommand::Request(request) => return self.request_reshape(request, now),
             ReshapeCommand::Cancel { number } if is_pending(number) => self.cancel_reshape(now),
             ReshapeCommand::Cancel { .. } => {}
+            ReshapeCommand::SetScaling(policy) => return self.set_scaling(*policy),
+            ReshapeCommand::Autoscale { parallelism, reason } => return self.autoscale(*parallelism, reason, now),
             ReshapeCommand::Move { kind, description } if self.reshaping.pending.is_none() && self.stop.is_none() => {
                 self.reshaping.begin(*kind, description.clone(), None, CheckpointId::default(), now);
             }
@@ -70,6 +72,13 @@ impl JobState {
         if let Some(reason) = self.reshape_obstacle(&request.target) {
             return Response::Rejected(reason);
         }
+        if let Some(other) = self.reshaping.history.back().filter(|last| !last.phase.has_ended()) {
+            return Response::Rejected(format!(
+                "the {} {} is under way; wait for it, or cancel it",
+                other.kind.name(),
+                other.description
+            ));
+        }
         let (kind, description) = match &request.target {
             ReshapeTarget::Parallelism(parallelism) => (ReshapeKind::Rescale, format!("to parallelism {parallelism}")),
             ReshapeTarget::Program(change) => match &change.executable {
@@ -84,7 +93,7 @@ impl JobState {
     }
 
     /// Explains why a request cannot work, as far as that shows without running the program.
-    fn reshape_obstacle(&self, target: &ReshapeTarget) -> Option<String> {
+    pub(super) fn reshape_obstacle(&self, target: &ReshapeTarget) -> Option<String> {
         let key_groups = self.spec.graph.vertices.iter().map(|vertex| vertex.max_parallelism).max().unwrap_or(1);
         Some(if self.status == JobStatus::Created {
             "the job has not started yet; cancel it, and submit it as you want it".to_owned()
@@ -95,8 +104,6 @@ impl JobState {
         } else if self.spec.settings.checkpointing.is_none() {
             "the job takes no checkpoints; run it in streaming mode, with execution.checkpointing.interval and .dir"
                 .to_owned()
-        } else if let Some(other) = self.reshaping.history.back().filter(|last| !last.phase.has_ended()) {
-            format!("the {} {} is under way; wait for it, or cancel it", other.kind.name(), other.description)
         } else if matches!(target, ReshapeTarget::Parallelism(count) if !(1..=key_groups).contains(count)) {
             format!(
                 "the job has {key_groups} key groups, and that number is fixed; choose a parallelism from 1 to {key_groups}"
@@ -126,6 +133,10 @@ impl JobState {
         });
         if !fits || self.checkpoints.latest() != Some(checkpoint) || self.reshaping.switch().is_some() {
             return Response::Superseded;
+        }
+        // The autoscaler would undo a user's rescale.
+        if self.reshaping.history.back().is_some_and(|it| it.kind == ReshapeKind::Rescale && it.request.is_some()) {
+            self.reshaping.scaling = None;
         }
         let predecessor = self.replace_spec(successor.spec.clone());
         if let Some(schedule) = schedule {

@@ -1,0 +1,140 @@
+//! Runs the autoscaler against a model of a source and a keyed operator.
+
+use tidemill_model::id::JobVertexId;
+use tidemill_model::status::Work;
+
+use super::load::SubtaskSample;
+use super::*;
+use crate::engine::fixture::spec;
+
+/// Records per busy second of the keyed operator.
+const CAPACITY: u64 = 1000;
+
+#[derive(Default)]
+struct ModelJob {
+    autoscaler: Autoscaler,
+    seconds: u64,
+    parallelism: u32,
+    backlog: u64,
+    hides_backlog: bool,
+    has_one_key: bool,
+    /// The rate of a shared system, for which all subtasks wait.
+    limit: Option<u64>,
+    sample: Sample,
+    reason: String,
+}
+
+impl ModelJob {
+    fn new(parallelism: u32) -> Self {
+        Self { parallelism, ..Self::default() }
+    }
+
+    /// Returns each new parallelism. The arrivals vary by a tenth.
+    fn run(&mut self, minutes: u64, arrivals: u64) -> Vec<u32> {
+        let mut changes = Vec::new();
+        for _ in 0..minutes * 60 {
+            self.seconds += 1;
+            self.work(arrivals * (90 + self.seconds / 7 * 8 % 21) / 100);
+            let mut graph = spec(5).graph;
+            for vertex in &mut graph.vertices {
+                vertex.parallelism = self.parallelism;
+                vertex.max_parallelism = 128;
+            }
+            let now = Instant::from_origin(Duration::from_secs(self.seconds));
+            let advice =
+                self.autoscaler.advise(now, &ScalingPolicy::new(1, 16), &graph, self.parallelism, self.sample.clone());
+            self.reason = advice.reason;
+            if let Some(parallelism) = advice.parallelism {
+                changes.push(parallelism);
+                self.parallelism = parallelism;
+                self.sample.clear();
+                self.autoscaler.restart();
+            }
+        }
+        changes
+    }
+
+    fn work(&mut self, arrivals: u64) {
+        let workers = if self.has_one_key { 1 } else { u64::from(self.parallelism) };
+        let capacity = self.limit.unwrap_or(workers * CAPACITY);
+        let done = capacity.min(self.backlog + arrivals);
+        self.backlog = self.backlog + arrivals - done;
+        for (vertex, busy_ms) in [(0, 10), (1, 1000 * done / capacity)] {
+            let subtasks = self.sample.entry(JobVertexId(vertex)).or_default();
+            subtasks.resize(self.parallelism as usize, SubtaskSample::default());
+            for (index, subtask) in (0..).zip(subtasks) {
+                let (records, busy_ms) = if index < workers { (done / workers, busy_ms) } else { (0, 0) };
+                subtask.total = subtask.total
+                    + Work {
+                        records_in: records,
+                        records_out: records,
+                        busy_ms,
+                        idle_ms: 1000 - busy_ms,
+                        ..Work::default()
+                    };
+                subtask.backlog_records = (vertex == 0 && index == 0 && !self.hides_backlog).then_some(self.backlog);
+            }
+        }
+    }
+}
+
+#[test]
+fn four_times_the_load_takes_at_most_three_changes() {
+    for hides_backlog in [false, true] {
+        for (parallelism, arrivals) in [(1, 400), (1, 700), (2, 1000), (2, 1500)] {
+            let mut job = ModelJob { hides_backlog, ..ModelJob::new(parallelism) };
+            assert_eq!(job.run(60, arrivals), [0; 0]);
+            let changes = job.run(30, 4 * arrivals);
+            assert!((1..=3).contains(&changes.len()) && job.backlog == 0, "{hides_backlog} {arrivals}: {changes:?}");
+            assert_eq!(job.run(60, 4 * arrivals), [0; 0], "{hides_backlog} {arrivals}: after {changes:?}");
+        }
+    }
+}
+
+#[test]
+fn an_idle_job_shrinks_late_and_by_halves() {
+    let mut job = ModelJob::new(8);
+    assert_eq!(job.run(10, 0), [0; 0]);
+    assert_eq!(job.run(60, 0), [4, 2, 1]);
+}
+
+#[test]
+fn a_short_burst_changes_nothing() {
+    let mut job = ModelJob::new(2);
+    job.run(1, 1000);
+    job.backlog = 20_000;
+    assert_eq!(job.run(5, 1000), [0; 0]);
+}
+
+#[test]
+fn a_hot_key_causes_no_change() {
+    let mut job = ModelJob { has_one_key: true, ..ModelJob::new(4) };
+    assert_eq!(job.run(30, 2000), [0; 0]);
+    assert!(job.reason.contains("one subtask has most of the work"), "{}", job.reason);
+}
+
+#[test]
+fn useless_growth_is_undone_for_an_hour() {
+    let mut job = ModelJob { limit: Some(1000), hides_backlog: true, ..ModelJob::new(2) };
+    assert_eq!(job.run(60, 2000), [4, 2]);
+    assert!(job.reason.contains("did not help"), "{}", job.reason);
+    assert_eq!(job.run(5, 2000), [4, 2]);
+}
+
+#[test]
+fn the_parallelism_stays_within_the_bounds() {
+    let mut job = ModelJob::new(20);
+    assert_eq!(job.run(10, 50_000), [16]);
+    assert!(job.reason.contains("may have only 16"), "{}", job.reason);
+}
+
+#[test]
+fn a_source_grows_no_further_than_its_splits() {
+    let vertex = &spec(5).graph.vertices[0];
+    let mut load = VertexLoad::default();
+    (load.busy, load.busy_max, load.rate_in) = (2.0, 1.0, 100.0);
+    for (splits, expected) in [(2, None), (3, Some(3)), (9, Some(4))] {
+        load.splits = Some(splits);
+        assert_eq!(relief(vertex, &load, 2).ok(), expected);
+    }
+}

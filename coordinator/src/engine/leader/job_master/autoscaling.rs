@@ -1,0 +1,124 @@
+//! Gives the autoscaler the job's figures, obtains slots for its advice, and begins the rescale.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidemill_model::arguments::Arguments;
+use tidemill_model::job::{JobSpec, JobStatus, Program};
+use tidemill_model::job_graph::JobGraph;
+use tidemill_model::status::{FIGURES_INTERVAL, ReshapeKind, ReshapePhase};
+use tidemill_model::time::Instant;
+
+use super::scaling_progress::ScalingProgress;
+use super::{JobMaster, JobMasterAction};
+use crate::engine::leader::autoscaler::{Advice, Sample};
+use crate::engine::leader::placement::slot_keys;
+use crate::engine::replicated::ReshapeCommand;
+
+/// Time without decisions after one of them has failed.
+const FAILURE_PAUSE: Duration = Duration::from_secs(600);
+
+impl JobMaster {
+    /// Returns whether the autoscaler wants a change. Drains and spreads come first.
+    pub(super) fn drive_autoscaler(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
+        if self.scaling.policy != self.job.reshaping.scaling {
+            self.scaling = ScalingProgress { policy: self.job.reshaping.scaling, ..ScalingProgress::default() };
+        }
+        let Some(policy) = self.scaling.policy else { return false };
+        let earlier = self.scaling.affordable.take();
+        let is_other_run = std::mem::replace(&mut self.scaling.attempt, self.job.last_attempt) != self.job.last_attempt;
+        if let Some(reason) = self.scaling_obstacle(now).or(is_other_run.then_some("measuring the load")) {
+            self.scaling.autoscaler.restart();
+            self.scaling.advice = Some((Advice::stay(reason), now));
+        } else if self.scaling.advice.as_ref().is_none_or(|(_, at)| now.since(*at) >= FIGURES_INTERVAL) {
+            let sample = self.sample(now).unwrap_or_default();
+            let spec = &self.job.spec;
+            self.scaling.advice = Some((
+                self.scaling.autoscaler.advise(now, &policy, &spec.graph, default_parallelism(spec), sample),
+                now,
+            ));
+        }
+        let Some((Advice { parallelism: Some(wanted), mut reason }, _)) = self.scaling.advice.clone() else {
+            return false;
+        };
+        let current = default_parallelism(&self.job.spec);
+        let mut parallelism = wanted;
+        if wanted > current {
+            self.successor_slots(slot_keys(&rescaled(&self.job.spec.graph, current, wanted)), 0, actions);
+            let fits = |count: &u32| {
+                rescaled(&self.job.spec.graph, current, *count).slots_needed() as usize <= self.slots.held.len()
+            };
+            parallelism = (current + 1..=wanted).take_while(fits).last().unwrap_or(current);
+        }
+        if parallelism != wanted {
+            let since = earlier.filter(|(before, _)| *before == parallelism).map_or(now, |(_, since)| since);
+            if parallelism == current || now.since(since) < self.settings.spread_wait {
+                self.scaling.affordable = Some((parallelism, since));
+                return true;
+            }
+            reason += &format!("; slots for {wanted} are missing");
+        }
+        self.scaling.decided = Some(now);
+        self.decide_reshape(ReshapeCommand::Autoscale { parallelism, reason }, actions);
+        true
+    }
+
+    /// Explains why the job's figures say nothing about its size, or why it cannot change now.
+    fn scaling_obstacle(&self, now: Instant) -> Option<&'static str> {
+        let own = self.job.reshaping.history.iter().rfind(|it| it.kind == ReshapeKind::Rescale && it.request.is_none());
+        let has_failed = own.is_some_and(|own| own.phase != ReshapePhase::Completed);
+        if self.job.reshaping.pending.is_some() || self.job.stop.is_some() || self.reconciliation.is_some() {
+            Some("a change is under way")
+        } else if self.shrinking.shortage > 0 || self.hosts.any_draining() && !self.leaving().is_empty() {
+            Some("the job must move to other slots first")
+        } else if self.waiting_reason().is_some() {
+            Some("the job waits for another system")
+        } else if has_failed && self.scaling.decided.is_some_and(|at| now.since(at) < FAILURE_PAUSE) {
+            Some("the last rescale did not complete, so the next waits ten minutes")
+        } else {
+            None
+        }
+    }
+
+    /// Returns `None` unless every running subtask has sent figures.
+    fn sample(&self, now: Instant) -> Option<Sample> {
+        let executors = self.figures(now);
+        let measured = executors.iter().flat_map(|(.., executor)| {
+            executor.subtasks.iter().map(|(vertex, figures)| ((*vertex, executor.attempt), figures))
+        });
+        let measured: BTreeMap<_, _> = measured.collect();
+        let mut sample = Sample::new();
+        for (vertex, at) in self.job.schedule.as_ref()?.attempts.iter().filter(|(id, _)| self.attempts.is_live(**id)) {
+            sample.entry(vertex.vertex).or_default().push((*measured.get(&(*vertex, at.attempt))?).into());
+        }
+        Some(sample)
+    }
+
+    /// Explains the autoscaler's newest advice; `None` if it has none.
+    pub fn scaling_reason(&self) -> Option<String> {
+        let (advice, _) = self.scaling.advice.as_ref().filter(|_| self.job.status == JobStatus::Running)?;
+        Some(match advice.parallelism.filter(|_| self.scaling.affordable.is_some()) {
+            Some(wanted) => format!("{}; parallelism {wanted} needs more slots; add task managers", advice.reason),
+            None => advice.reason.clone(),
+        })
+    }
+}
+
+/// Returns the parallelism that a rescale changes. If no argument names it, the highest presumably is the default.
+fn default_parallelism(spec: &JobSpec) -> u32 {
+    let used = || spec.graph.vertices.iter().map(|vertex| vertex.parallelism);
+    let given = match &spec.program {
+        Program::Artifact(program) => {
+            program.reshaped_parallelism().or_else(|| Arguments::parse(program.args.clone()).ok()?.parallelism)
+        }
+        Program::InProcess => None,
+    };
+    used().find(|count| Some(*count) == given).or_else(|| used().max()).unwrap_or(1)
+}
+
+/// Predicts the graph that the program will build, to count its slots.
+fn rescaled(graph: &JobGraph, from: u32, to: u32) -> JobGraph {
+    let mut graph = graph.clone();
+    graph.vertices.iter_mut().filter(|vertex| vertex.parallelism == from).for_each(|vertex| vertex.parallelism = to);
+    graph
+}
