@@ -162,7 +162,7 @@ def check_pages(cluster: Cluster) -> None:
     """Lints the page of each kind of server, and looks up the Flink-named metrics in the manual."""
     manual = (ROOT / "docs/metrics.md").read_text()
     for role, lines in {
-        "leader": ["_job_lastCheckpointSize{"],
+        "leader": ["_job_lastCheckpointSize{", f"_task_slots_wanted {len(JOBS)}\n"],
         "follower": ["_raft_is_leader 0\n"],
         "task manager": ["_digit_bucket{", "_pendingRecords{", "_currentInputWatermark{"],
     }.items():

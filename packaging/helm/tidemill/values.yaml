@@ -46,6 +46,8 @@ coordinator:
 
 taskmanager:
   replicas: 2
+  # Ignores replicas, and leaves the number of pods to an autoscaler.
+  autoscaled: false
   slots: 2
   # The longest time for which a stopping task manager waits until its jobs have moved.
   drainSeconds: 600

@@ -116,6 +116,11 @@ impl ResourceManager {
         }
     }
 
+    /// Counts the slots that jobs hold or wait for.
+    pub fn slot_demand(&self) -> u64 {
+        self.pool.demand()
+    }
+
     /// Returns all task managers, for `status` and metrics.
     pub fn observe(&self, now: Instant) -> Vec<TaskManagerObservation> {
         let observe = |(&id, task_manager): (&TaskManagerId, &TaskManager)| TaskManagerObservation {

@@ -303,6 +303,14 @@ impl SlotPool {
         u32::try_from(free).unwrap_or(u32::MAX)
     }
 
+    /// Counts the slots that jobs hold or wait for. Slots of draining task managers count through the requests that
+    /// replace them.
+    pub fn demand(&self) -> u64 {
+        let held = self.allocated.keys().filter(|slot| !self.draining.contains(&slot.task_manager)).count();
+        let requested: u64 = self.waiting.iter().map(|waiting| u64::from(waiting.requirements.total())).sum();
+        held as u64 + requested
+    }
+
     /// Returns each waiting job with a message about the slots that it lacks.
     pub fn missing(&self) -> Vec<(JobId, String)> {
         let free = self.grantable().count();

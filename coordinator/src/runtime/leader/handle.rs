@@ -361,6 +361,11 @@ impl LeaderHandle {
         Some(observation)
     }
 
+    /// Counts the slots that jobs hold or wait for; `None` if the leadership has ended.
+    pub async fn slot_demand(&self) -> Option<u64> {
+        self.resource_manager.ask(resource_manager::GetSlotDemand).await.ok()
+    }
+
     /// Returns the registered task managers.
     pub async fn task_managers(&self) -> Vec<TaskManagerObservation> {
         self.resource_manager.ask(resource_manager::ListTaskManagers).await.unwrap_or_default()

@@ -71,6 +71,9 @@ pub(super) struct GetJobWaitReason(pub(super) JobId);
 /// Asks for all task managers.
 pub(super) struct ListTaskManagers;
 
+/// Asks for the number of slots that jobs hold or wait for.
+pub(super) struct GetSlotDemand;
+
 impl Actor for ResourceManagerActor {
     type Args = Arc<LeaderContext>;
     type Error = Infallible;
@@ -262,6 +265,14 @@ impl Message<ListTaskManagers> for ResourceManagerActor {
 
     async fn handle(&mut self, _: ListTaskManagers, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
         self.engine.observe(self.context.clock.now())
+    }
+}
+
+impl Message<GetSlotDemand> for ResourceManagerActor {
+    type Reply = u64;
+
+    async fn handle(&mut self, _: GetSlotDemand, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+        self.engine.slot_demand()
     }
 }
 

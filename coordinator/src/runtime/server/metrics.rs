@@ -140,6 +140,9 @@ async fn register_task_managers(page: &mut MetricsPage, flink: &mut MetricsPage,
     page.gauge("task_managers", "Task managers with a session here", count);
     page.gauge("task_slots", "Task slots of the connected task managers", total);
     page.gauge("task_slots_free", "Free task slots", free);
+    if let Some(demand) = leader.slot_demand().await {
+        page.gauge("task_slots_wanted", "Task slots that jobs wait for, or hold outside of drains", demand);
+    }
     flink.gauge("numRegisteredTaskManagers", "Task managers with a session", count);
     flink.gauge("taskSlotsTotal", "Task slots of the connected task managers", total);
     flink.gauge("taskSlotsAvailable", "Free task slots", free);

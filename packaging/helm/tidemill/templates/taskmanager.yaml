@@ -4,7 +4,9 @@ apiVersion: apps/v1
 kind: Deployment
 {{ include "tidemill.metadata" (list . "taskmanager" "-taskmanager") }}
 spec:
+  {{- if not $own.autoscaled }}
   replicas: {{ int $own.replicas }}
+  {{- end }}
   # A new pod registers before an old pod stops, so jobs always have slots to move to.
   strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
   minReadySeconds: 5

@@ -280,3 +280,14 @@ fn job_avoids_both_ends_of_a_network_partition() {
     assert_eq!(hosts(&mut pool, 2), [tm(2), tm(3)]);
     assert_eq!(hosts(&mut pool, 3).len(), 3, "without a choice, the job tries again");
 }
+
+#[test]
+fn demand_counts_requests_but_no_draining_slots() {
+    let mut pool = SlotPool::default();
+    pool.adopt(slot(1, 0), job(1));
+    pool.adopt(slot(2, 0), job(1));
+    pool.request(job(2), FIRST, groups(1, 2), vec![]);
+    assert_eq!(pool.demand(), 5);
+    pool.set_draining(tm(1), true);
+    assert_eq!(pool.demand(), 4);
+}
