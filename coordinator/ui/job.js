@@ -8,7 +8,7 @@ import { graph } from "./graph.js";
 import { historyTab } from "./history.js";
 import { checkpointAge } from "./jobs.js";
 import { logsTab } from "./logs.js";
-import { reshapeButtons, reshapeNotice } from "./reshapes.js";
+import { autoscalerNotice, reshapeButtons, reshapeNotice } from "./reshapes.js";
 import { subtasksTab } from "./subtasks.js";
 
 /** @typedef {import("./api.js").Schemas} Schemas */
@@ -144,6 +144,7 @@ export async function jobPage(id, tab, parameters, current) {
     ),
     verdict(job),
     job.reshape && !hasEnded(job) && reshapeNotice(job.reshape),
+    job.autoscaler && !hasEnded(job) && autoscalerNotice(job.autoscaler),
     tiles([
       [hasEnded(job) ? "Ended" : "In this status for", `${duration(job.status_age_ms)}${hasEnded(job) ? " ago" : ""}`],
       ["Records read per second", count(job.records_per_second)],

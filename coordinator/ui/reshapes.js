@@ -25,7 +25,7 @@ function subject({ kind, description }) {
  * Sends a dialog's request. The dialog then closes, and the page shows the progress.
  * @param {Schemas["Job"]} job
  * @param {string} path
- * @param {Schemas["RescaleRequest"] | Schemas["UpgradeRequest"]} [body]
+ * @param {Schemas["RescaleRequest"] | Schemas["UpgradeRequest"] | Schemas["AutoscaleRequest"]} [body]
  */
 async function send(job, path, body) {
   await call(`tidemill/jobs/${job.id}/${path}`, "POST", body);
@@ -50,12 +50,40 @@ function discardChoice() {
 function askToRescale(job) {
   const value = Math.max(...job.vertices.map((vertex) => vertex.parallelism));
   const fields = [
-    h("p", {}, "The job pauses while its state moves. Operators that set their own parallelism retain it."),
+    h("p", {}, "The job pauses for the hand-over. Operators that set their own parallelism retain it."),
+    ...(job.autoscaler ? [h("p", {}, "The hand-over turns the autoscaler off.")] : []),
     ...field("Parallelism", "input", "parallelism", { type: "number", min: 1, value, required: true }),
   ];
   ask(`Rescale ${job.name}`, fields, h("button.button.primary", {}, "Rescale"), (form) =>
     send(job, "rescale", { parallelism: Number(form.get("parallelism")) }),
   );
+}
+
+/** @param {Schemas["Job"]} job */
+function askToAutoscale(job) {
+  const current = Math.max(...job.vertices.map((vertex) => vertex.parallelism));
+  const defaults = { parallelism_min: 1, parallelism_max: current, grow_after_ms: 30_000, shrink_after_ms: 600_000 };
+  const policy = job.autoscaler ?? defaults;
+  const count = { type: "number", min: 1, required: true };
+  const seconds = { ...count, min: 0, step: "any" };
+  const off = h("label", {}, h("input", { type: "checkbox", name: "fixed" }), " Turn the autoscaler off");
+  const fields = [
+    h("p", {}, "The leader rescales the job by its load, within these bounds."),
+    ...field("Lowest parallelism", "input", "min", { ...count, value: policy.parallelism_min }),
+    ...field("Highest parallelism", "input", "max", { ...count, value: policy.parallelism_max }),
+    ...field("Grow after, in seconds", "input", "grow", { ...seconds, value: policy.grow_after_ms / 1000 }),
+    ...field("Shrink after, in seconds", "input", "shrink", { ...seconds, value: policy.shrink_after_ms / 1000 }),
+    ...(job.autoscaler ? [off] : []),
+  ];
+  ask(`Autoscale ${job.name}`, fields, h("button.button.primary", {}, "Save"), (form) => {
+    if (form.has("fixed")) return send(job, "autoscale", { fixed: true });
+    return send(job, "autoscale", {
+      parallelism_min: Number(form.get("min")),
+      parallelism_max: Number(form.get("max")),
+      grow_after_ms: Math.round(1000 * Number(form.get("grow"))),
+      shrink_after_ms: Math.round(1000 * Number(form.get("shrink"))),
+    });
+  });
 }
 
 /** @param {Schemas["Job"]} job */
@@ -112,6 +140,7 @@ export function reshapeButtons(job) {
   if (!job.takes_checkpoints || !["RUNNING", "RESTARTING"].includes(job.status)) return [];
   return [
     button("Rescale", () => askToRescale(job)),
+    button("Autoscale", () => askToAutoscale(job)),
     button("Upgrade", () => askToUpgrade(job)),
     job.has_previous_program && button("Go back", () => askToGoBack(job)),
   ];
@@ -132,7 +161,19 @@ export function reshapeNotice(reshape) {
   }
   const title = `The ${subject(reshape)} was ${phase.toLowerCase().replace("_", " ")} at ${moment(ended_ms)} UTC.`;
   if (phase !== "COMPLETED") return notice("warn", title, h("pre", {}, reason));
-  return notice("quiet", title, pause_ms != null && ` The job paused for ${duration(pause_ms)}.`);
+  return notice("quiet", title, pause_ms != null && ` The job paused for ${duration(pause_ms)}.`, coldNote(reshape));
+}
+
+/** @param {Schemas["Reshape"]} reshape */
+function coldNote({ cold_reason }) {
+  return cold_reason && h("p.reason", {}, `The hand-over was cold: ${cold_reason}.`);
+}
+
+/** @param {Schemas["Autoscaler"]} autoscaler */
+export function autoscalerNotice({ parallelism_min, parallelism_max, grow_after_ms, shrink_after_ms, reason }) {
+  const title = `The autoscaler chooses a parallelism from ${parallelism_min} to ${parallelism_max}.`;
+  const delays = ` The job grows after ${duration(grow_after_ms)}, and shrinks after ${duration(shrink_after_ms)}.`;
+  return notice("quiet", title, delays, reason && h("p", {}, sentence(reason)));
 }
 
 /** @param {Schemas["Job"]} job */
@@ -142,7 +183,7 @@ export async function reshapeHistory(job) {
   const { items } = await call(`tidemill/jobs/${job.id}/reshapes`);
   const rows = items.map((it) => [
     h("time", {}, moment(it.began_ms)),
-    [h("b.name", {}, subject(it)), it.reason && h("p.reason", {}, it.reason)],
+    [h("b.name", {}, subject(it)), it.reason && h("p.reason", {}, it.reason), coldNote(it)],
     statusBadge(it.phase),
     duration(it.ended_ms && it.ended_ms - it.began_ms),
     duration(it.pause_ms),

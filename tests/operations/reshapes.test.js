@@ -87,6 +87,9 @@ test("exit codes tell a wrong command from a failed change", async () => {
     [["upgrade", job, "--cancel"], 1, /no rescale or upgrade is under way/],
     [["upgrade", job, "--", "on-call", "skewed", "orders"], 1, /was abandoned/],
     [["rescale", job, "-p", "999"], 1, /key groups/],
+    [["rescale", job, "--min", "2"], 2, /--max/],
+    [["rescale", job, "--fixed", "-p", "2"], 2, /cannot be used with/],
+    [["rescale", job, "--min", "3", "--max", "2"], 1, /exceeds the highest/],
     [["rescale", job, "-p", "9", "--timeout", "200ms"], 1, /timed out/],
   ];
   for (const [words, code, stderr] of cases) await assert.rejects(cluster.tidemill(...words), { code, stderr });
@@ -109,11 +112,24 @@ test("Flink's calls rescale the whole job", async () => {
   assert.deepEqual(await outcome(), ["COMPLETED", 2]);
 });
 
+test("--fixed and a user's rescale turn the autoscaler off", async () => {
+  for (const flag of ["--fixed", "--parallelism=3"]) {
+    await cluster.tidemill("rescale", job, "--min", "1", "--max", "4", "--grow-after", "1h");
+    assert.match(await cluster.tidemill("status", job), /Autoscaler +parallelism 1 to 4, grows after 1 h/);
+    assert.equal((await cluster.job(job)).autoscaler?.grow_after_ms, 3_600_000);
+    await cluster.tidemill("rescale", job, flag);
+    assert.equal(JSON.parse(await cluster.tidemill("status", job, "--json")).autoscaler, null);
+  }
+  await cluster.tidemill("rescale", job, "-p", "2");
+});
+
 test("bad requests and other users are refused", async () => {
   const sha256 = "0".repeat(64);
   /** @type {[string, object, number, RegExp][]} */
   const cases = [
     ["rescale", { parallelism: 0 }, 400, /from 1 to 128/],
+    ["autoscale", {}, 400, /or only fixed/],
+    ["autoscale", { parallelism_min: 0, parallelism_max: 2 }, 400, /from 1 to 128/],
     ["upgrade", {}, 400, /changes nothing/],
     ["upgrade", { back: true, parallelism: 2 }, 400, /back excludes/],
     ["upgrade", { options: ["paralelism.default=2"] }, 400, /did you mean/],
@@ -187,6 +203,12 @@ test("the dashboard rescales, upgrades, goes back and cancels", async (t) => {
   await act("Go back", () => page.getByLabel("Discard").check());
   await page.getByText("back to the previous program was completed").waitFor();
   await page.locator(".card", { hasText: "Measure" }).waitFor();
+
+  await page.getByRole("button", { name: "Autoscale" }).click();
+  await page.getByLabel("Highest").fill("4");
+  await page.getByLabel("Grow after").fill("3600");
+  await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
+  await page.getByText("The autoscaler chooses a parallelism from 1 to 4").waitFor();
 
   await page.getByRole("link", { name: "History" }).click();
   await page.getByRole("table", { name: "Changes" }).getByText(name).waitFor();

@@ -11,8 +11,8 @@ use super::answers::{Answers, leading, several_clusters};
 use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
 use crate::job_client::{
-    AttemptDetails, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, JoinTokens, KeptLog, LogText,
-    MemberStatus, MembershipChanged, NodeStatus, Read, Reshape, TakenSavepoint, TaskManagerStatus,
+    AttemptDetails, AutoscalerStatus, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, JoinTokens,
+    KeptLog, LogText, MemberStatus, MembershipChanged, NodeStatus, Read, Reshape, TakenSavepoint, TaskManagerStatus,
 };
 
 pub(super) fn jobs(jobs: &Read<Vec<JobSummary>>) -> String {
@@ -72,6 +72,7 @@ pub(super) fn job(read: &Read<JobDetails>) -> String {
         "figures": super::figures::value(job),
         "history": history.collect::<Vec<_>>(),
         "reshapes": job.reshapes.iter().map(reshape).collect::<Vec<_>>(),
+        "autoscaler": job.autoscaler.as_ref().map(autoscaler),
         "attempts": job.attempts.iter().map(attempt).collect::<Vec<_>>(),
         "vertices": vertices.collect::<Vec<_>>(),
         "edges": edges.collect::<Vec<_>>(),
@@ -93,7 +94,22 @@ fn reshape(reshape: &Reshape) -> Value {
         "began_ms": reshape.began.0,
         "ended_ms": reshape.ended.map(|ended| ended.0),
         "pause_ms": reshape.pause.map(millis),
+        "cold_reason": reshape.cold_reason,
         "reason": reshape.reason,
+    })
+}
+
+pub(super) fn autoscaled(job: JobId, status: Option<&AutoscalerStatus>) -> String {
+    line(&json!({ "id": job.to_string(), "autoscaler": status.map(autoscaler) }))
+}
+
+fn autoscaler(AutoscalerStatus { policy, reason }: &AutoscalerStatus) -> Value {
+    json!({
+        "parallelism_min": policy.parallelism_min,
+        "parallelism_max": policy.parallelism_max,
+        "grow_after_ms": millis(policy.grow_after),
+        "shrink_after_ms": millis(policy.shrink_after),
+        "reason": reason,
     })
 }
 

@@ -10,6 +10,9 @@ use tidemill_model::config::parse_duration;
 use super::job_name::JobNameOrId;
 use super::shared_arguments::{ClusterArguments, positive};
 
+/// The arguments that do not apply to the autoscaler.
+const SINGLE_CHANGE: [&str; 4] = ["parallelism", "cancel", "timeout", "detached"];
+
 /// Arguments that `rescale` and `upgrade` share.
 #[derive(Debug, Args)]
 pub(super) struct ReshapeArguments {
@@ -40,14 +43,33 @@ refused, abandoned or rolled back. Ctrl-C ends this command, but not the change.
 
 Examples:
   tidemill rescale orders -p 8
+  tidemill rescale orders --min 2 --max 16
+  tidemill rescale orders --fixed
   tidemill rescale orders --cancel")]
 pub(super) struct RescaleCommand {
     #[command(flatten)]
     pub(super) shared: ReshapeArguments,
-    /// The parallelism of operators that do not set their own.
+    /// The parallelism of operators that do not set their own; turns the autoscaler off.
     #[arg(short, long, value_name = "N", value_parser = positive)]
-    #[arg(required_unless_present = "cancel", conflicts_with = "cancel")]
+    #[arg(required_unless_present_any = ["cancel", "min", "max", "fixed"], conflicts_with = "cancel")]
     pub(super) parallelism: Option<NonZeroU32>,
+    /// Turn the autoscaler on, with this lowest parallelism.
+    #[arg(long, value_name = "N", value_parser = positive, requires = "max", conflicts_with_all = SINGLE_CHANGE)]
+    pub(super) min: Option<NonZeroU32>,
+    /// The autoscaler's highest parallelism.
+    #[arg(long, value_name = "N", value_parser = positive, requires = "min", conflicts_with_all = SINGLE_CHANGE)]
+    pub(super) max: Option<NonZeroU32>,
+    /// Time for which the job must be overloaded before it grows [default: 30s].
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(requires = "min", conflicts_with_all = SINGLE_CHANGE)]
+    pub(super) grow_after: Option<Duration>,
+    /// Time for which the job must be underused before it shrinks [default: 10min].
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(requires = "min", conflicts_with_all = SINGLE_CHANGE)]
+    pub(super) shrink_after: Option<Duration>,
+    /// Turn the autoscaler off, and retain the parallelism.
+    #[arg(long, conflicts_with_all = SINGLE_CHANGE, conflicts_with_all = ["min", "max", "grow_after", "shrink_after"])]
+    pub(super) fixed: bool,
 }
 
 /// Arguments of `upgrade`.

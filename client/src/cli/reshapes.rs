@@ -10,8 +10,8 @@ use super::output::print;
 use super::reshape_arguments::{RescaleCommand, ReshapeArguments, UpgradeCommand};
 use super::{json, text};
 use crate::job_client::{
-    self, JobClient, JobId, ProgramChange, Reshape, ReshapePhase, ReshapeRequest, ReshapeTarget, UnclaimedStatePolicy,
-    reshape_failure, reshape_request,
+    self, AutoscalerStatus, JobClient, JobId, ProgramChange, Reshape, ReshapePhase, ReshapeRequest, ReshapeTarget,
+    ScalingPolicy, UnclaimedStatePolicy, reshape_failure, reshape_request,
 };
 use crate::submission::{
     EXIT_INTERRUPTED, JOB_VARIABLE_PREFIX, interrupted, recorded_environment, warn_of_credentials, working_directory,
@@ -19,10 +19,21 @@ use crate::submission::{
 
 pub(super) async fn rescale(given: Option<Vec<String>>, command: RescaleCommand) -> Result<ExitCode, Error> {
     let change = JobChange::find(given, command.shared).await?;
-    match command.parallelism {
-        Some(parallelism) => change.request(reshape_request(ReshapeTarget::Parallelism(parallelism.get()))).await,
-        None => change.cancel().await,
+    if change.flags.cancel {
+        return change.cancel().await;
     }
+    if let Some(parallelism) = command.parallelism {
+        if change.client.get_job(change.job).await?.autoscaler.is_some() {
+            eprintln!("the hand-over will turn the job's autoscaler off; --min and --max turn it on again");
+        }
+        return change.request(reshape_request(ReshapeTarget::Parallelism(parallelism.get()))).await;
+    }
+    let mut policy = command.min.zip(command.max).map(|(min, max)| ScalingPolicy::new(min.get(), max.get()));
+    if let Some(policy) = &mut policy {
+        policy.grow_after = command.grow_after.unwrap_or(policy.grow_after);
+        policy.shrink_after = command.shrink_after.unwrap_or(policy.shrink_after);
+    }
+    change.autoscale(policy).await
 }
 
 pub(super) async fn upgrade(given: Option<Vec<String>>, command: UpgradeCommand) -> Result<ExitCode, Error> {
@@ -100,6 +111,15 @@ impl JobChange {
         Err(job_client::Error::Refused(failure).into())
     }
 
+    async fn autoscale(&self, policy: Option<ScalingPolicy>) -> Result<ExitCode, Error> {
+        self.client.autoscale(self.job, policy).await?;
+        let status = policy.map(|policy| AutoscalerStatus { policy, reason: None });
+        if self.flags.json {
+            return print(&json::autoscaled(self.job, status.as_ref()));
+        }
+        print(&format!("autoscaler: {}\n", status.as_ref().map_or_else(|| "off".to_owned(), text::autoscaler)))
+    }
+
     async fn cancel(&self) -> Result<ExitCode, Error> {
         let job = self.job;
         let newest = self.client.get_job(job).await?.reshapes.pop();
@@ -124,7 +144,7 @@ impl JobChange {
         let tell = |now: &Reshape| {
             let step = (now.phase, now.reason.clone());
             if !now.phase.has_ended() && told.replace(step.clone()) != Some(step) {
-                eprintln!("{}", text::reshape(&Reshape { pause: None, ..now.clone() }));
+                eprintln!("{}", text::reshape(&Reshape { pause: None, cold_reason: None, ..now.clone() }));
             }
         };
         tokio::select! {

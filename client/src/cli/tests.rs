@@ -74,6 +74,7 @@ pub(super) fn details(status: JobStatus) -> JobDetails {
         checkpoints: None,
         executors: Vec::new(),
         reshapes: Vec::new(),
+        autoscaler: None,
     }
 }
 

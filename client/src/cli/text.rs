@@ -13,8 +13,8 @@ use super::json::{role, status_failure};
 use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
 use crate::job_client::{
-    ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog, LogText, MemberStatus, Reshape,
-    TaskManagerStatus,
+    AutoscalerStatus, ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog, LogText,
+    MemberStatus, Reshape, TaskManagerStatus,
 };
 use crate::recovery_hints;
 
@@ -107,6 +107,7 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
         field("Waits", reason.clone());
     }
     pending_reshape(job).into_iter().for_each(|progress| field("Change", progress));
+    job.autoscaler.iter().for_each(|status| field("Autoscaler", autoscaler(status)));
     super::figures::causes(job).into_iter().for_each(|cause| field("Cause", cause));
     if let JobStatus::Finished(result) = &job.status {
         field("Net runtime", duration(result.net_runtime));
@@ -164,8 +165,27 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
 pub(super) fn reshape(reshape: &Reshape) -> String {
     let mut text = format!("{} {}: {}", reshape.kind.name(), reshape.description, reshape.phase.name());
     text.extend(reshape.pause.map(|pause| format!(", after a pause of {}", duration(pause))));
-    text.extend(reshape.reason.as_ref().map(|reason| format!(": {reason}")));
+    text.extend(reshape_reason(reshape).map(|reason| format!(": {reason}")));
     visible(&text)
+}
+
+/// Explains a wait or a failure, or else a cold hand-over.
+fn reshape_reason(reshape: &Reshape) -> Option<String> {
+    let cold = reshape.cold_reason.as_ref().map(|reason| format!("the hand-over was cold ({reason})"));
+    reshape.reason.clone().or(cold)
+}
+
+/// Describes the policy, and on a second line the current reason.
+pub(super) fn autoscaler(AutoscalerStatus { policy, reason }: &AutoscalerStatus) -> String {
+    let mut text = format!(
+        "parallelism {} to {}, grows after {}, shrinks after {}",
+        policy.parallelism_min,
+        policy.parallelism_max,
+        duration(policy.grow_after),
+        duration(policy.shrink_after)
+    );
+    text.extend(reason.as_ref().map(|reason| format!("\n{}", visible(reason))));
+    text
 }
 
 /// Returns `None` unless a reshape is under way.
@@ -183,7 +203,7 @@ fn reshapes(reshapes: &[Reshape]) -> String {
             format!("{} {}", reshape.kind.name(), reshape.description),
             reshape.phase.name().to_owned(),
             reshape.pause.map_or_else(dash, duration),
-            reshape.reason.clone().unwrap_or_default(),
+            reshape_reason(reshape).unwrap_or_default(),
         ]
     };
     table(&["BEGAN (UTC)", "CHANGE", "PHASE", "PAUSE", "REASON"], reshapes.iter().map(row)) + "\n"

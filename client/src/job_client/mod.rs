@@ -31,13 +31,14 @@ use std::time::Duration;
 
 pub use tidemill_model::id::{BlobId, CheckpointId, ClusterId, JobId};
 use tidemill_model::job::JobSpec;
-pub use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget};
+pub use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget, ScalingPolicy};
 pub use tidemill_model::savepoint::UnclaimedStatePolicy;
 pub use tidemill_model::status::{
-    AttemptDetails, Cause, CauseKind, CheckpointActivity, CheckpointFailure, CheckpointOverview, ClusterStatus,
-    ExecutorDetails, HotKey, InputFigures, JobDetails, JobSummary, MetricValue, NodeStatus, Number, OperatorTime,
-    PendingCheckpoint, ProcessFigures, Reshape, ReshapeKind, ReshapePhase, RetainedCheckpoint, SplitFigures, Spread,
-    SubtaskFigures, SubtaskSnapshot, Takeover, TaskManagerStatus, UserMetric, VertexFigures, Work, diagnose,
+    AttemptDetails, AutoscalerStatus, Cause, CauseKind, CheckpointActivity, CheckpointFailure, CheckpointOverview,
+    ClusterStatus, ExecutorDetails, HotKey, InputFigures, JobDetails, JobSummary, MetricValue, NodeStatus, Number,
+    OperatorTime, PendingCheckpoint, ProcessFigures, Reshape, ReshapeKind, ReshapePhase, RetainedCheckpoint,
+    SplitFigures, Spread, SubtaskFigures, SubtaskSnapshot, Takeover, TaskManagerStatus, UserMetric, VertexFigures,
+    Work, diagnose,
 };
 use tidemill_proto::{convert, pb};
 #[cfg(feature = "tls")]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use tidemill_model::id::{BlobId, JobId};
-use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget};
+use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget, ScalingPolicy};
 use tidemill_model::status::{JobDetails, Reshape, ReshapePhase};
 use tidemill_proto::{convert, pb};
 use uuid::Uuid;
@@ -22,6 +22,7 @@ pub fn reshape_request(target: ReshapeTarget) -> ReshapeRequest {
 
 impl JobClient {
     /// Changes a running job's default parallelism, and waits until the new subtasks have completed a checkpoint.
+    /// The hand-over turns the job's [autoscaler](Self::autoscale) off.
     ///
     /// ```no_run
     /// # async fn example(client: tidemill::job_client::JobClient, job: tidemill::JobId)
@@ -37,6 +38,29 @@ impl JobClient {
     /// [`Error::Refused`] when the change is refused, abandoned or rolled back.
     pub async fn rescale(&self, job: JobId, parallelism: u32) -> Result<Reshape, Error> {
         self.complete(job, ReshapeTarget::Parallelism(parallelism)).await
+    }
+
+    /// Lets the leader rescale a job by its load, or with `None` turns that off. A rescale that is under way goes on.
+    ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient, job: tidemill::JobId)
+    /// # -> Result<(), tidemill::job_client::Error> {
+    /// use tidemill::job_client::ScalingPolicy;
+    ///
+    /// client.autoscale(job, Some(ScalingPolicy::new(2, 16))).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] when the job cannot be rescaled, or the bounds do not fit its key groups.
+    pub async fn autoscale(&self, job: JobId, policy: Option<ScalingPolicy>) -> Result<(), Error> {
+        let call = |mut stub: CoordinatorStub| async move {
+            let request = pb::SetScalingRequest { job_id: convert::uuid_bytes(job.0), policy: policy.map(Into::into) };
+            stub.set_scaling(request).await.map_err(explain_earlier_release)
+        };
+        self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
 
     /// Uploads `program`, hands a running job over to it, and waits for its first checkpoint.
@@ -93,7 +117,7 @@ impl JobClient {
         self.reshape_after_moves(job, request, |_| {}).await
     }
 
-    /// Works as [`reshape`](Self::reshape), and calls `on_wait` with each drain or spread that delays the request.
+    /// Works as [`reshape`](Self::reshape), and calls `on_wait` with each change that delays the request.
     pub(crate) async fn reshape_after_moves(
         &self,
         job: JobId,

@@ -151,6 +151,10 @@ fn describe(body: &CommandBody) -> (String, String) {
                 format!("{job} {name:?} {:?}", mask_arguments(&arguments))
             }
         },
+        CommandBody::Reshape { job, command: ReshapeCommand::SetScaling(policy) } => match policy {
+            Some(policy) => format!("{job} parallelism {} to {}", policy.parallelism_min, policy.parallelism_max),
+            None => format!("{job} off"),
+        },
         CommandBody::SetDraining { task_manager, draining } => format!("{task_manager} {draining}"),
         body => body.job().map(|job| job.to_string()).unwrap_or_default(),
     };

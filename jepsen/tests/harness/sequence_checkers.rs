@@ -322,6 +322,7 @@ fn upgraded() -> Run {
         began: Timestamp::default(),
         ended: None,
         pause: None,
+        cold_reason: None,
         reason: None,
     });
     run.sequences[0].checkpoint_looks = vec![look(9 * SECOND, &[1, 65, 66]), look(38 * SECOND, &[1, 65, 66])];

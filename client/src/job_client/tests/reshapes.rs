@@ -16,6 +16,7 @@ fn set_reshape(standins: &FakeCluster, request: Option<Uuid>, phase: ReshapePhas
         began: Timestamp(1),
         ended: phase.has_ended().then_some(Timestamp(2)),
         pause: None,
+        cold_reason: None,
         reason: None,
     };
     standins

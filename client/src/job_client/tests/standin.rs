@@ -230,6 +230,10 @@ impl Client for FakeCoordinator {
         Ok(Response::new(pb::Reshape { number: last.number + 1, request: request.request.map(|it| it.id), ..last }))
     }
 
+    async fn set_scaling(&self, _: Request<pb::SetScalingRequest>) -> Answer<pb::Empty> {
+        unreachable!("the cluster tests make this call")
+    }
+
     async fn cancel_reshape(&self, _: Request<pb::CancelReshapeRequest>) -> Answer<pb::Empty> {
         unreachable!("the cluster tests make this call")
     }

@@ -3,6 +3,7 @@
 //! The leader answers every call, after a linearizable read. A follower passes the call on with its caller's identity.
 
 mod actions;
+mod autoscaler;
 mod context;
 mod flink;
 mod logs;

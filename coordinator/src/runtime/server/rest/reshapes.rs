@@ -38,6 +38,8 @@ pub(super) struct Reshape {
     ended_ms: Option<u64>,
     /// Time from the last barrier until all new subtasks ran; `None` if it was not measured.
     pause_ms: Option<u64>,
+    /// Why the state was loaded during the pause; `None` for a warm hand-over, and before the hand-over.
+    cold_reason: Option<String>,
     /// The reason for a wait, an abandonment or a rollback.
     reason: Option<String>,
 }
@@ -53,6 +55,7 @@ impl From<&status::Reshape> for Reshape {
             began_ms: reshape.began.0,
             ended_ms: reshape.ended.map(|ended| ended.0),
             pause_ms: reshape.pause.map(millis),
+            cold_reason: reshape.cold_reason.clone(),
             reason: reshape.reason.clone(),
         }
     }

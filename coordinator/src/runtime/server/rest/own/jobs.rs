@@ -7,6 +7,7 @@ use serde::Serialize;
 use tidemill_model::job::JobStatus;
 use tidemill_model::status::{Cause, JobDetails, ProcessFigures, VertexFigures, diagnose};
 
+use crate::runtime::server::rest::autoscaler::Autoscaler;
 use crate::runtime::server::rest::context::{Context, millis};
 use crate::runtime::server::rest::reshapes::Reshape;
 
@@ -48,6 +49,8 @@ pub(super) struct Job {
     may_control: bool,
     /// Whether an upgrade can go back.
     has_previous_program: bool,
+    /// `None` if the autoscaler is off.
+    autoscaler: Option<Autoscaler>,
     vertices: Vec<Vertex>,
     edges: Vec<Edge>,
     executors: Vec<Executor>,
@@ -151,6 +154,7 @@ pub(super) fn job(context: &Context<'_>, job: &JobDetails) -> Job {
         row: row(context, job),
         may_control: context.node.may_control(context.call, job.id),
         has_previous_program: context.read(job.id, |state| state.reshaping.last_upgrade.is_some()).unwrap_or(false),
+        autoscaler: job.autoscaler.clone().map(Autoscaler::from),
         vertices: vertices.collect(),
         edges: edges.collect(),
         executors: executors.collect(),

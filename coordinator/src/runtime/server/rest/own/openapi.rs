@@ -5,7 +5,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use super::{Page, cluster, history, jobs, subtasks};
-use crate::runtime::server::rest::{logs, programs, reshapes};
+use crate::runtime::server::rest::{autoscaler, logs, programs, reshapes};
 
 fn query(name: &str, schema: &Value, description: &str) -> Value {
     json!({ "name": name, "in": "query", "schema": schema, "description": description })
@@ -86,9 +86,12 @@ pub(super) fn document() -> Value {
     let executable = json!({ "application/octet-stream": {} });
     let rescale = json!({ "application/json": { "schema": bodies.subschema_for::<reshapes::RescaleRequest>() } });
     let upgrade = json!({ "application/json": { "schema": bodies.subschema_for::<reshapes::UpgradeRequest>() } });
+    let policy = json!({ "application/json": { "schema": bodies.subschema_for::<autoscaler::AutoscaleRequest>() } });
+    let autoscaled = types.subschema_for::<autoscaler::AutoscaleResponse>();
     let actions = [
         ("/programs", "Stores an executable for an upgrade.", Some(executable), ("200", &program)),
         ("/jobs/{job}/rescale", "Begins a rescale.", Some(rescale), ("202", &reshape)),
+        ("/jobs/{job}/autoscale", "Turns the autoscaler on or off.", Some(policy), ("200", &autoscaled)),
         ("/jobs/{job}/upgrade", "Begins an upgrade, or the way back.", Some(upgrade), ("202", &reshape)),
         ("/jobs/{job}/reshapes/{number}/cancel", "Withdraws a change, unless it has ended.", None, ("202", &reshape)),
     ];
