@@ -7,7 +7,7 @@ use std::str::FromStr;
 use clap::{Parser, ValueEnum};
 
 /// Changes a keyed job on three coordinators and three task managers, and prints the longest gap in its output.
-#[derive(Debug, Parser)]
+#[derive(Debug, Clone, Parser)]
 pub struct Arguments {
     /// The states, each with one job: `none`, `heap:SIZE` or `rocksdb:SIZE`, in mb or gb.
     #[arg(long, value_delimiter = ',', default_value = "none,heap:100mb,heap:2gb,rocksdb:5gb")]
@@ -62,6 +62,8 @@ pub(super) enum Part {
     Saturated,
     /// A task manager is killed while no slot is free, and returns.
     LostSlots,
+    /// The autoscaler under a load that quadruples. It runs once, on a small job that waits for each record.
+    Autoscale,
 }
 
 impl Part {

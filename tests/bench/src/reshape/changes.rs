@@ -76,7 +76,7 @@ impl BenchJob<'_> {
         (1..=3).map(ProcessName::TaskManager).find(is_named).context("find a task manager of the job")
     }
 
-    async fn next_reshape(&self) -> Result<u32> {
+    pub(super) async fn next_reshape(&self) -> Result<u32> {
         Ok(self.client.get_job(self.id).await?.reshapes.last().map_or(1, |last| last.number + 1))
     }
 

@@ -1,6 +1,7 @@
 //! The benchmark of changes to a running job: the gap in its output, and what became of each record.
 
 mod arguments;
+mod autoscale;
 mod changes;
 pub mod input;
 mod job;
@@ -12,7 +13,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 pub use self::arguments::Arguments;
-use self::arguments::State;
+use self::arguments::{Part, State};
 use self::input::machine_time;
 use self::job::BenchJob;
 use self::parts::PartRunner;
@@ -20,6 +21,18 @@ use crate::control::figures::SortedSamples;
 
 /// Prints a table for each state. Fails if a record is lost or a key's state is wrong.
 pub async fn run(arguments: &Arguments) -> Result<()> {
+    let mut others = arguments.clone();
+    others.parts.retain(|part| *part != Part::Autoscale);
+    if !others.parts.is_empty() {
+        run_states(&others).await?;
+    }
+    if arguments.parts.contains(&Part::Autoscale) {
+        run_states(&autoscale::arguments(arguments)).await?;
+    }
+    Ok(())
+}
+
+async fn run_states(arguments: &Arguments) -> Result<()> {
     for &state in &arguments.states {
         let folder = tempfile::Builder::new().prefix("bench-reshape-").tempdir_in(arguments.dir.canonicalize()?)?;
         let ran = run_state(arguments, state, folder.path()).await;
@@ -45,7 +58,9 @@ async fn run_state(arguments: &Arguments, state: State, folder: &Path) -> Result
     }
     runner.clear_backlog().await?;
     let checked = runner.job.sweep().await?;
-    print_table(state, &runner);
+    if !runner.samples.is_empty() {
+        print_table(state, &runner);
+    }
     let BenchJob { client, id, input, output, .. } = &runner.job;
     let stored: u64 = client.get_job(*id).await?.attempts.iter().filter_map(|attempt| attempt.state_bytes).sum();
     let lost = output.lost(0..input.base);
@@ -67,20 +82,28 @@ async fn run_state(arguments: &Arguments, state: State, folder: &Path) -> Result
 
 /// Prints `median (least-most)` of each change's times, and its sums of records.
 fn print_table(state: State, PartRunner { job, samples, .. }: &PartRunner<'_>) {
-    println!("\n| state | change | times | longest gap, ms | duration, s | repeated | lost |\n|{}", " --- |".repeat(7));
+    println!(
+        "\n| state | change | times | warm | longest gap, ms | duration, s | repeated | lost |\n|{}",
+        " --- |".repeat(8)
+    );
     for (index, first) in samples.iter().enumerate() {
         if samples[..index].iter().any(|earlier| earlier.name == first.name) {
             continue;
         }
         let (mut gaps, mut durations) = (SortedSamples::default(), SortedSamples::default());
-        let (mut repeated, mut lost) = (0, 0);
+        let (mut warm, mut repeated, mut lost) = (0, 0, 0);
         for sample in samples.iter().filter(|sample| sample.name == first.name) {
             gaps.add(sample.gap.as_secs_f64() * 1e3);
             durations.add(sample.duration.as_secs_f64());
+            warm += u32::from(sample.is_warm);
             repeated += sample.repeated;
             lost += job.output.lost(sample.ids.clone());
         }
-        println!("| {state} | {} | {} | {gaps} | {durations} | {repeated} | {lost} |", first.name, gaps.count());
+        println!(
+            "| {state} | {} | {} | {warm} | {gaps} | {durations} | {repeated} | {lost} |",
+            first.name,
+            gaps.count()
+        );
     }
     println!();
 }

@@ -7,12 +7,15 @@ use anyhow::Result;
 use tidemill::job_client::ProgramChange;
 
 use super::arguments::Part;
+use super::autoscale;
 use super::changes::PHASES;
 use super::input::machine_time;
 use super::job::BenchJob;
 
 pub(super) struct ChangeSample {
     pub(super) name: String,
+    /// Whether the change was a warm hand-over.
+    pub(super) is_warm: bool,
     pub(super) gap: Duration,
     pub(super) duration: Duration,
     pub(super) repeated: u64,
@@ -59,6 +62,7 @@ impl<'a> PartRunner<'a> {
                 self.job.drop_backlog(rate).await?;
             }
             Part::LostSlots => self.lost_slots().await?,
+            Part::Autoscale => autoscale::run(&mut self.job, self.capacity).await?,
         }
         Ok(())
     }
@@ -100,18 +104,24 @@ impl<'a> PartRunner<'a> {
     /// Observes a change, which returns its name, and the time in which the job catches up.
     async fn sample(&mut self, change: impl AsyncFnOnce(&mut BenchJob<'a>) -> Result<String>) -> Result<()> {
         self.clear_backlog().await?;
+        let number = self.job.next_reshape().await?;
         let from = machine_time();
         self.job.until_all_write().await?;
         let (began, repeated) = (machine_time(), self.job.output.repeated);
         let name = change(&mut self.job).await?;
         let duration = machine_time() - began;
         self.settle().await?;
-        self.job.until_all_write().await?;
+        let reshape = self.job.until_all_write().await?.reshapes.into_iter().find(|it| it.number == number);
+        let (is_warm, manner) = match reshape.map(|reshape| reshape.cold_reason) {
+            None => (false, "no hand-over".to_owned()),
+            Some(None) => (true, "warm".to_owned()),
+            Some(Some(reason)) => (false, format!("cold: {reason}")),
+        };
         let output = &self.job.output;
         let (gap, repeated) = (output.longest_gap(from), output.repeated - repeated);
-        println!("  {name}: gap {} ms, {repeated} repeated, took {duration:.2?}", gap.as_millis());
+        println!("  {name}: gap {} ms, {repeated} repeated, took {duration:.2?}, {manner}", gap.as_millis());
         let ids = self.samples.last().map_or(0, |last| last.ids.end)..output.end();
-        self.samples.push(ChangeSample { name, gap, duration, repeated, ids });
+        self.samples.push(ChangeSample { name, is_warm, gap, duration, repeated, ids });
         Ok(())
     }
 
