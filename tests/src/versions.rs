@@ -6,6 +6,7 @@
 //! | `wider` | as `second`, and its state has another field |
 //! | `textual` | its state is incompatible |
 //! | `renamed` | its operator with state has another uid |
+//! | `slow` | waits for each record until the file `relief` exists |
 //! | `crashing` | aborts at its start once the file `poison` exists |
 
 use std::collections::BTreeMap;
@@ -19,6 +20,9 @@ use serde::{Deserialize, Serialize};
 use tidemill::Environment;
 
 const KEYS: u64 = 100;
+
+/// At this wait for each record, the input occupies four subtasks.
+const SLOW_WAIT: Duration = Duration::from_millis(8);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Count {
@@ -58,9 +62,13 @@ pub fn run(env: &Environment, folder: &Path, version: &str) -> Result<()> {
             .boxed(),
     };
     let plain = folder.join("plain");
+    let relief = folder.join("relief");
     let version = version.to_owned();
     let write = move |(number, count): (u64, u64)| {
         assert!(!matches!(version.as_str(), "second" | "wider") || !poison.exists(), "poisoned");
+        if version == "slow" && !relief.exists() {
+            std::thread::sleep(SLOW_WAIT);
+        }
         let line = format!("{number} {count} {version}");
         let file = File::options().create(true).append(true).open(&plain);
         file.and_then(|mut file| file.write_all(format!("{line}\n").as_bytes())).expect("a writable folder");

@@ -124,7 +124,11 @@ impl MatrixCase<'_> {
     /// Rescales the job at its first pause, and upgrades it to the same program at its second.
     async fn hand_over_twice(&self, program: &Program, folder: &Path) -> Result<()> {
         let (job, splits) = first_pause(program, folder).await?;
-        self.client.rescale(job, PARALLELISM_BETWEEN).await.context("rescale")?;
+        let before = self.client.get_job(job).await?.graph.vertices;
+        let rescale = self.client.rescale(job, PARALLELISM_BETWEEN).await.context("rescale")?;
+        let after = self.client.get_job(job).await?.graph.vertices;
+        let has_same_chains = before.iter().map(|it| &it.operators).eq(after.iter().map(|it| &it.operators));
+        ensure!(!has_same_chains || rescale.cold_reason.is_none(), "the rescale was cold: {:?}", rescale.cold_reason);
         fs::write(folder.join(HANDED_OVER[0]), "")?;
         poll("all sources wait again", || async { (program.has_ended() || paused(folder, 1) >= splits).then_some(()) })
             .await?;

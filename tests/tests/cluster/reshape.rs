@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobClient, JobDetails, JobId, reshape_request};
 use tidemill_model::job::JobStatus;
-use tidemill_model::reshape::{ProgramChange, ReshapeTarget};
+use tidemill_model::reshape::{ProgramChange, ReshapeTarget, ScalingPolicy};
 use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
@@ -41,6 +42,12 @@ impl RunningJob {
     async fn until_phase(&self, kind: ReshapeKind, phase: ReshapePhase) -> Result<JobDetails> {
         self.until(phase.name(), |job| job.reshapes.last().is_some_and(|last| (last.kind, last.phase) == (kind, phase)))
             .await
+    }
+
+    async fn until_demand(&self, slots: u32) -> Result<()> {
+        let leader = self.cluster.leader().await?;
+        let line = format!("tidemill_coordinator_task_slots_wanted {slots}\n");
+        poll(&line, || async { self.cluster.metrics(leader).await.ok()?.contains(&line).then_some(()) }).await
     }
 
     fn version(&self, version: &str) -> ReshapeTarget {
@@ -218,5 +225,31 @@ async fn a_job_runs_on_in_fewer_slots_until_they_return() -> Result<()> {
     job.until_phase(ReshapeKind::Spread, ReshapePhase::Completed).await?;
     let end = job.finish().await?;
     assert_eq!((slots(&end), end.restarts), (2, shrunk.restarts));
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_overloaded_job_takes_the_free_slots_and_asks_for_more() -> Result<()> {
+    let cluster = TestCluster::start(1, 1, 3, &["coordinator.spread-wait=1s"]).await?;
+    let job = RunningJob::start(cluster, "slow", &[]).await?;
+    job.until_demand(2).await?;
+    let policy = ScalingPolicy { grow_after: Duration::from_secs(2), ..ScalingPolicy::new(2, 4) };
+    job.client.autoscale(job.id, Some(policy)).await?;
+    let begun = job.until("the autoscaler decides", |job| !job.reshapes.is_empty()).await?.reshapes.remove(0);
+    assert!(begun.description.starts_with("to parallelism 3") && begun.description.contains("% busy"), "{begun:?}");
+    // On a loaded machine, the growth might seem useless and be undone.
+    job.client.autoscale(job.id, Some(ScalingPolicy { parallelism_min: 3, ..policy })).await?;
+    job.until_phase(ReshapeKind::Rescale, ReshapePhase::Completed).await?;
+    let wants_more = |job: &JobDetails| {
+        let reason = job.autoscaler.as_ref().and_then(|status| status.reason.as_ref());
+        reason.is_some_and(|reason| reason.contains("parallelism 4 needs more slots"))
+    };
+    job.until("the job wants another slot", wants_more).await?;
+    job.until_demand(4).await?;
+    job.client.autoscale(job.id, None).await?;
+    job.until_demand(3).await?;
+    fs::write(job.cluster.path("relief"), "")?;
+    let end = job.finish().await?;
+    assert_eq!((slots(&end), end.restarts, end.reshapes.len(), end.autoscaler), (3, 0, 1, None));
     Ok(())
 }
