@@ -245,9 +245,8 @@ impl CheckpointCoordinator {
     fn completed(&mut self, now: Instant, id: CheckpointId, wishes: &mut Vec<CheckpointRequest>) {
         let pending = self.pending.remove(&id);
         pending.iter().for_each(|pending| self.history.completed(id, pending));
-        if let (Some(rounds), Some(pending)) = (&mut self.rounds, &pending) {
-            rounds.completed(id, pending.triggered);
-        }
+        let round = self.rounds.as_mut().zip(pending.as_ref());
+        let is_next_due = round.is_some_and(|(rounds, pending)| rounds.completed(id, pending.triggered));
         let taken_part = pending.map(|pending| pending.attempts()).unwrap_or_default();
         let older: Vec<CheckpointId> = self.pending.range(..id).map(|(&older, _)| older).collect();
         for older in older {
@@ -256,6 +255,9 @@ impl CheckpointCoordinator {
         self.failures = 0;
         self.savepoint.completed();
         self.last_end = Some(now);
+        if is_next_due {
+            self.make_due();
+        }
         self.notify(id, taken_part, wishes);
     }
 

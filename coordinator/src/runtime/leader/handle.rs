@@ -355,7 +355,11 @@ impl LeaderHandle {
             return Some(JobObservation { waiting_reason, ..JobObservation::default() });
         };
         let mut observation = master.ask(job_master::GetJobObservation).await.ok()?;
-        if let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::GetJobWaitReason(job)).await {
+        // A reshape and the autoscaler explain their own waits, during which the job runs.
+        if observation.scaling_reason.is_none()
+            && observation.reshape.is_none()
+            && let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::GetJobWaitReason(job)).await
+        {
             observation.waiting_reason.get_or_insert(waits_for_slots);
         }
         Some(observation)

@@ -26,10 +26,13 @@ pub(in crate::engine::leader) struct Rounds {
 }
 
 impl Rounds {
-    pub(super) fn completed(&mut self, id: CheckpointId, triggered: Instant) {
-        if self.first.is_some_and(|first| id >= first) {
+    /// Returns whether the next round is due at once. The first is never loaded: a task whose barrier outran the command
+    /// notes no changes yet.
+    pub(super) fn completed(&mut self, id: CheckpointId, triggered: Instant) -> bool {
+        if self.first.is_some_and(|first| id > first) {
             self.unloaded = Some((id, triggered));
         }
+        self.first == Some(id)
     }
 
     /// Notes that the successor has loaded a round that began `lag` ago. Returns whether to hold the job now.
