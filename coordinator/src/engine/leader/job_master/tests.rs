@@ -11,6 +11,7 @@ mod regions;
 mod relocation;
 mod restarting;
 mod scheduling;
+mod shrinking;
 mod slot_sharing;
 mod stopping;
 mod takeover;
@@ -258,6 +259,7 @@ fn describe(action: &JobMasterAction) -> String {
             format!("return {}", slots.join(" "))
         }
         JobMasterAction::DeleteFiles(garbage) => format!("delete {garbage}"),
+        JobMasterAction::Ask(ResourceManagerEvent::FewerSlotsSuffice { count, .. }) => format!("accept {count}"),
         JobMasterAction::ListFiles => "list files".to_owned(),
         JobMasterAction::Describe { checkpoint, .. } => format!("describe checkpoint {checkpoint}"),
         JobMasterAction::Note(note) => format!("note {note:?}"),

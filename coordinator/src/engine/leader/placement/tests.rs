@@ -8,6 +8,7 @@ use tidemill_model::id::{AttemptNumber, JobVertexId, SubtaskIndex};
 use tidemill_model::job_graph::{CoLocationGroup, JobGraph, JobVertex, SlotSharingGroup};
 use tidemill_model::slot::SlotId;
 
+use super::{double_up, slot_keys};
 use crate::engine::fixture::{place_all, spec, task_manager};
 use crate::engine::leader::slot_pool::{SlotPool, SlotRequestId};
 
@@ -84,4 +85,16 @@ fn co_located_subtasks_are_in_the_same_slot() {
         of_vertex.map(|(_, scheduled)| scheduled.slot).collect::<Vec<_>>()
     };
     assert_eq!(slots(1), slots(2));
+}
+
+#[test]
+fn doubling_up_gives_each_group_a_slot_of_its_own() {
+    let keys = slot_keys(&graph(&[("a", 4), ("b", 2)]));
+    let indexes = |count: usize| {
+        let slots = (0..).map(|index| SlotId { task_manager: task_manager(1).id, index });
+        let held = double_up(keys[..count].iter().cloned().zip(slots).collect(), &keys[count..], &BTreeSet::new());
+        held.map(|held| held.values().map(|slot| slot.index).collect::<Vec<_>>())
+    };
+    assert_eq!(indexes(3), Ok(vec![0, 1, 0, 1, 2, 2]));
+    assert_eq!([indexes(1), indexes(0)], [Err(1), Err(2)]);
 }

@@ -237,3 +237,6 @@ impl JobState {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
