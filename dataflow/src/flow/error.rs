@@ -11,7 +11,7 @@ use crate::engine::window;
 pub enum Error {
     /// A change of a running job needs another number of key groups.
     #[error(
-        "operator {operator:?} has {groups} key groups, and that number is fixed; give the operator at most {groups} \
+        "cannot change the {groups} key groups of operator {operator:?}; give the operator at most {groups} \
          subtasks, and leave pipeline.max-parallelism as it was"
     )]
     FixedKeyGroups {

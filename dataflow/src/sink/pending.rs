@@ -68,7 +68,7 @@ pub(crate) fn loss_without(
         return Ok(None);
     }
     if name == COLLECTED || snapshot.is_stored_as::<StagedPosition>(id) {
-        return Ok(Some("it publishes its output only when the job ends"));
+        return Ok(Some("the sink publishes its output only when the job ends"));
     }
     // Digests and holds belong to the same release.
     if name == UNWRITTEN && state.digest.is_none() {

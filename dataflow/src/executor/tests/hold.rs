@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use tidemill_model::checkpoint::CheckpointKind::Periodic;
-use tidemill_test_servers::until;
+use tidemill_test_servers::{pace, until};
 
 use super::checkpoints::command;
 use super::generations::{Generation, new_flow, operator, sequence};
@@ -17,6 +17,10 @@ use crate::source::{Boundedness, Discovery, NoTimes, Reading, Source, SourceOutp
 
 /// The duration of a hold or of a slow write. Many records and timers are due within it.
 const PAUSE: Duration = Duration::from_millis(50);
+
+fn pause() {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(pace(PAUSE));
+}
 
 /// A source with one endless split, and an enumerator that never ends.
 #[derive(Clone, Default)]
@@ -137,7 +141,7 @@ impl MarkedSink<u64> for CountingSink {
     }
 
     fn write(&mut self, staged: &[u8], _mark: u64) -> Result<(), UserError> {
-        std::thread::sleep(PAUSE);
+        pause();
         self.written.fetch_add(staged.len() as u64, Ordering::SeqCst);
         Ok(())
     }
@@ -162,7 +166,7 @@ fn ticking(folder: &Path) -> (Generation, CountingSink) {
 
 fn assert_held(job: &Generation, sink: &CountingSink) {
     let read = job.executor.watch().get().records_in;
-    std::thread::sleep(PAUSE);
+    pause();
     assert_eq!(job.executor.watch().get().records_in, read);
     assert_eq!(sink.written.load(Ordering::SeqCst), sink.at_barrier.load(Ordering::SeqCst));
 }

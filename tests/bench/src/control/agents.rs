@@ -153,6 +153,7 @@ impl FakeTaskManager {
             | FromLeader::Finalize(_)
             | FromLeader::Checkpoint(_)
             | FromLeader::Prepare(_)
+            | FromLeader::Preload(_)
             | FromLeader::Dismiss(_)
             | FromLeader::ReportJob(_) => {}
         }

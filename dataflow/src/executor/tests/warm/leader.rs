@@ -122,6 +122,7 @@ impl Leader {
         };
         let vertices = running.executor.flow.graph().vertices.iter().map(vertex).collect();
         let metadata = Savepoint {
+            program: None,
             job: job(),
             name: String::new(),
             checkpoint: CheckpointId(self.checkpoint),
