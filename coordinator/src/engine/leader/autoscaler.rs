@@ -49,6 +49,8 @@ pub(super) struct Autoscaler {
     before_growth: Option<(u32, f64)>,
     /// `None` unless growth was undone.
     growth_ban_end: Option<Instant>,
+    /// Number of growths since the job last kept up.
+    growths: u32,
 }
 
 /// Measurements of the current attempts. Each time is `None` unless its condition holds.
@@ -111,6 +113,7 @@ impl Autoscaler {
         } else {
             self.run.overloaded_since = None;
             self.before_growth = None;
+            self.growths = 0;
             self.shrink(now, policy, &loads, current)
         };
         match verdict {
@@ -122,10 +125,12 @@ impl Autoscaler {
     fn undo_growth(&mut self, now: Instant, policy: &ScalingPolicy, loads: &Loads<'_>, current: u32) -> Option<Advice> {
         let (before, rate_before) =
             self.before_growth.take().filter(|(before, _)| (policy.parallelism_min..current).contains(before))?;
+        self.growths += 1;
         let gain = rate(loads) / rate_before - 1.0;
         if gain >= GAIN_MIN * (f64::from(current) / f64::from(before) - 1.0) {
             return None;
         }
+        self.growths = 0;
         self.growth_ban_end = Some(now + GROWTH_BAN);
         Some(Advice {
             parallelism: Some(before),
@@ -148,8 +153,11 @@ impl Autoscaler {
             return Err("more subtasks did not help, so the job waits an hour before it tries again".to_owned());
         }
         self.run.overloaded_since = Some(since);
-        if now.since(since) < policy.grow_after {
-            return Err(format!("the job grows if this lasts for {:?}", policy.grow_after));
+        // An unknown backlog keeps a job saturated for a while after it has become large enough.
+        let may_catch_up = self.growths >= 2 && loads.iter().all(|(_, load)| load.backlog.is_none());
+        let delay = policy.grow_after.saturating_mul(if may_catch_up { 8 } else { 1 });
+        if now.since(since) < delay {
+            return Err(format!("the job grows if this lasts for {delay:?}"));
         }
         self.before_growth = Some((current, rate(loads)));
         Ok(needed.min(policy.parallelism_max))
