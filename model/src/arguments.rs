@@ -81,10 +81,7 @@ mod tests {
 
     #[test]
     fn invalid_argument_error_names_the_option() {
-        assert_eq!(
-            parse("-p 0").unwrap_err().to_string(),
-            "invalid arguments: --parallelism \"0\" is not a whole number of at least 1"
-        );
-        assert_eq!(parse("-D").unwrap_err().to_string(), "invalid arguments: -D needs a value");
+        assert_eq!(parse("-p 0").unwrap_err().to_string(), "--parallelism \"0\" is not a whole number of at least 1");
+        assert_eq!(parse("-D").unwrap_err().to_string(), "-D needs a value");
     }
 }

@@ -105,5 +105,5 @@ fn the_digest_of_a_type_never_changes() {
     let [(_, digest)] = versions! {
         { enum T { A, B(Box<T>), C { a: Vec<T>, b: BTreeMap<String, U> } } struct U(Option<i64>, f64, bool, u8); }
     };
-    expect![""].assert_eq(&format!("{digest:?}"));
+    expect!["Some(StructureDigest([187, 198, 21, 4, 36, 130, 182, 207]))"].assert_eq(&format!("{digest:?}"));
 }

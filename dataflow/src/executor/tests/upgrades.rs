@@ -187,6 +187,6 @@ fn keyed_operators_keep_their_key_groups() {
     assert!(wider.graph().vertices.iter().map(|vertex| vertex.max_parallelism).eq([128, 8]));
     for (parallelism, wanted) in [(9, None), (2, Some(16))] {
         let error = flow(parallelism).keep_key_groups(running.graph(), wanted).unwrap_err().to_string();
-        assert!(error.contains("\"totals\" has 8 key groups"), "{error}");
+        assert!(error.contains("8 key groups of operator \"totals\""), "{error}");
     }
 }

@@ -55,5 +55,9 @@ fn the_encoding_of_reshapes_is_stable() {
     }
     let upgrade = CompletedUpgrade { number: 3, previous: spec(5), trial_end: Some(Timestamp(9)) };
     let bytes = postcard::to_allocvec(&(commands, job.reshaping, upgrade)).unwrap();
-    expect![""].assert_eq(&format!("{} bytes, {:02x?}", bytes.len(), &Sha256::digest(&bytes)[..8]));
+    expect!["872 bytes, [09, f0, 15, 8f, 96, 6d, 55, dc]"].assert_eq(&format!(
+        "{} bytes, {:02x?}",
+        bytes.len(),
+        &Sha256::digest(&bytes)[..8]
+    ));
 }
