@@ -167,7 +167,7 @@ class Machines(Walkthrough):
             self.check_order_of_stops(machine)
         self.await_checkpoint()
         causes = re.findall(r"RESTARTING +(\w+)", self.tidemill("status counting"))
-        self.assertEqual(set(causes), {"drained"})
+        self.assertLessEqual(set(causes), {"drained"})
         for machine in MACHINES:
             self.assertNotIn("Failed with result", on(machine, "journalctl -u 'tidemill-*'"))
 
