@@ -116,6 +116,7 @@ fn stored_type_names_are_unchanged() {
     expect![[r#"
         $latest-time-of-input: i64
         $latest-time: i64
+        $output-place: (alloc::string::String, usize)
         $sent-watermark: i64
         $watermark: i64
         buffers: value, u8, tidemill_dataflow::function::interval_join::Buffers<u64, u64>

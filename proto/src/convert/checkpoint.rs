@@ -183,8 +183,8 @@ mod tests {
             let command = CheckpointCommand { action, checkpoint: CheckpointId(7), attempts, suspends: true };
             assert_eq!(CheckpointCommand::try_from(pb::CheckpointCommand::from(command.clone())), Ok(command));
         }
-        let unknown = CheckpointCommand::try_from(pb::CheckpointCommand { action: 9, ..Default::default() });
-        assert_eq!(unknown, Err(Error::UnknownEnum { field: "CheckpointCommand.action", value: 9 }));
+        let unknown = CheckpointCommand::try_from(pb::CheckpointCommand { action: 99, ..Default::default() });
+        assert_eq!(unknown, Err(Error::UnknownEnum { field: "CheckpointCommand.action", value: 99 }));
     }
 
     #[test]
