@@ -58,7 +58,7 @@ fn source_that_does_not_checkpoint_its_position_is_caught() -> anyhow::Result<()
 
 #[test]
 fn closure_state_that_an_upgrade_loses_is_caught() -> anyhow::Result<()> {
-    let printed = chaos(&[], &format!("--faults upgrade,drain --without drain {FINITE} closure {{output}}"), 1)?;
+    let printed = chaos(&[], "--faults upgrade,drain --without drain --time 4s -- planted closure {output}", 1)?;
     assert_says(&printed, &["after fault 1 (upgrade to the same program)", "--without drain"]);
     assert!(!printed.contains("fault 2"), "{printed}");
     Ok(())
