@@ -108,14 +108,13 @@ impl CleanupState {
         self.step = CleanupPhase::PausedUntil(now + pause);
     }
 
-    /// Tells whether a listing is due. In an active job, all aborted checkpoints must be older than all retained ones.
+    /// Tells whether a listing is due. In an active job, all aborted checkpoints must be older than the newest completed.
     /// Only then can their files be distinguished from files that may still be needed.
     fn can_look(&self, now: Instant, replicated: &JobCheckpointState) -> bool {
         if self.sweep != FolderSweepState::JobActive {
             return self.sweep.is_due(now) && self.describing.is_empty();
         }
-        let oldest = replicated.completed.first_key_value().map(|(&id, _)| id);
-        self.aborted.is_some_and(|aborted| oldest.is_some_and(|oldest| oldest > aborted))
+        self.aborted.is_some() && replicated.latest() > self.aborted
     }
 }
 
@@ -175,17 +174,17 @@ impl CheckpointCoordinator {
             self.cleaning.sweep.listed(now, self.late_writes);
             return self.cleaning.done();
         }
-        let Some((&oldest, _)) = replicated.completed.first_key_value() else { return self.cleaning.done() };
+        let Some(latest) = replicated.latest() else { return self.cleaning.done() };
         let known = replicated.known();
         let useless = |path: &String| {
-            let older = checkpoint_of(path).is_some_and(|id| id < oldest);
+            let older = checkpoint_of(path).is_some_and(|id| id < latest && !replicated.completed.contains_key(&id));
             older && !known.contains(path.as_str()) && !self.copies.need(now, path)
         };
         let mut useless: Vec<String> = paths.into_iter().filter(useless).collect();
         if useless.len() > DELETED_AT_ONCE {
             useless.truncate(DELETED_AT_ONCE);
         } else {
-            self.cleaning.aborted = self.cleaning.aborted.filter(|aborted| *aborted >= oldest);
+            self.cleaning.aborted = self.cleaning.aborted.filter(|aborted| *aborted >= latest);
         }
         if useless.is_empty() {
             self.cleaning.done();

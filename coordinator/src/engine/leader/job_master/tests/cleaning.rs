@@ -7,6 +7,7 @@ use tidemill_model::savepoint::description;
 use tidemill_model::time::Timestamp;
 
 use super::checkpoints::{ALL, SECOND, checkpointed};
+use super::stopping::SAVEPOINT_WANTED;
 use super::{CommandBody, FinalizationKind, Harness, JobMasterEvent, Response};
 use crate::engine::leader::job_master::StorageResponse;
 use crate::engine::replicated::Garbage;
@@ -32,6 +33,22 @@ fn files_of_an_aborted_checkpoint_are_deleted() {
     assert_eq!(gone, "", "no list had them, and nothing else is to be done");
     let heard: String = ALL.iter().map(|&place| harness.notified(place, 3)).collect();
     assert_eq!(heard, "propose notified 3\ndelete 1/_metadata 1/0-0 1/0-1 1/1-0 1/1-1\n");
+}
+
+#[test]
+fn a_retained_savepoint_shields_no_aborted_checkpoint() {
+    let mut harness = Harness::run(checkpointed());
+    harness.complete(1);
+    harness.step(SAVEPOINT_WANTED);
+    harness.complete(2);
+    deleted(&mut harness, &["1/_metadata", "1/0-0", "1/0-1", "1/1-0", "1/1-1"]);
+    harness.tick_after(SECOND);
+    let expired = harness.tick_after(SECOND * 5);
+    assert!(expired.contains("abort checkpoint 3"), "{expired}");
+    let completed: String = ALL.iter().map(|&place| harness.acknowledge(place, 0, 4)).collect();
+    assert!(completed.ends_with("list files\n"), "{completed}");
+    let there = ["2/_metadata", "2/0-0", "3/_metadata", "3/0-0", "4/_metadata"];
+    assert_eq!(listed(&mut harness, &there), "delete 3/_metadata 3/0-0\n");
 }
 
 /// Cancels a job that retains checkpoint 2, and deletes its recorded garbage.

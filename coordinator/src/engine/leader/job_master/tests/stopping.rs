@@ -17,7 +17,7 @@ use crate::engine::leader::checkpoint_coordinator::SavepointLease;
 use crate::engine::leader::job_master::StorageResponse;
 use crate::engine::replicated::{Garbage, TerminalJobStatus};
 
-const SAVEPOINT_WANTED: JobMasterEvent = JobMasterEvent::SavepointWanted { newer_than: None };
+pub(super) const SAVEPOINT_WANTED: JobMasterEvent = JobMasterEvent::SavepointWanted { newer_than: None };
 
 impl Harness {
     fn want_stop(&mut self, how: StopMode) -> String {
