@@ -76,12 +76,17 @@ impl Cluster {
         })
     }
 
-    /// Waits for a host's executors. A killed executor may not have been replaced yet.
-    pub fn executors(&mut self, host: Host) -> anyhow::Result<Vec<PidAndStartTime>> {
-        let agent = self.process(host).with_context(|| format!("find the executors on {host}"))?.id;
-        self.until(&format!("an executor runs on {host}"), |cluster| match procfs::children(agent) {
-            executors if !executors.is_empty() => Ok(Some(executors)),
-            _ => cluster.unended_job().map(|_| None),
+    /// Waits for a host's executors, because a killed one may not have been replaced yet. If a reshape may have taken
+    /// the job off that host, another host's will do. Returns their host too.
+    pub fn executors(&mut self, wanted: Host) -> anyhow::Result<(Host, Vec<PidAndStartTime>)> {
+        self.until(&format!("an executor runs on {wanted}"), |cluster| {
+            let on =
+                |host: Host| Some((host, procfs::children(cluster.process(host)?.id))).filter(|it| !it.1.is_empty());
+            if let Some(found) = on(wanted) {
+                return Ok(Some(found));
+            }
+            let may_have_moved = cluster.unended_job()?.is_some_and(|job| !job.reshapes.is_empty());
+            Ok(cluster.hosts(Role::TaskManager).into_iter().filter(|_| may_have_moved).find_map(on))
         })
     }
 

@@ -12,8 +12,9 @@ impl Nemesis for KillExecutorNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         // All are found first, because the first kill ends some of the others.
         let mut executors = Vec::new();
-        for host in targets {
-            executors.extend(cluster.executors(*host)?.into_iter().map(|executor| (host, executor)));
+        for target in targets {
+            let (host, found) = cluster.executors(*target)?;
+            executors.extend(found.into_iter().map(|executor| (host, executor)));
         }
         executors.iter().for_each(|(_, executor)| executor.signal(Signal::KILL));
         let mut killed = Vec::new();

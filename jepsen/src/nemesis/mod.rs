@@ -26,7 +26,6 @@ use self::injector::Nemesis;
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::host::{Host, Role};
-use crate::process::procfs;
 use crate::record::{FaultEvidence, FaultRecord};
 use crate::schedule::{Fault, ScheduledFault, Target};
 use crate::seed::RandomStream;
@@ -96,20 +95,10 @@ pub fn fire(
         if entry.moment.is_none() {
             clock::pause(Duration::from_millis(chance.below(HEAD_START_MS)));
         }
-        let targets = follow_executors(cluster, entry.fault, targets);
         inner = Some(inject(cluster, phase, entry, targets)?);
         Ok(())
     })?;
     Ok([change].into_iter().chain(inner).collect())
-}
-
-/// Redirects a fault of executors if a reshape has just taken them off its targets.
-fn follow_executors(cluster: &Cluster, fault: Fault, targets: Vec<Host>) -> Vec<Host> {
-    let has_executor = |host: &Host| cluster.process(*host).is_some_and(|it| !procfs::children(it.id).is_empty());
-    if !matches!(fault, Fault::KillExecutor | Fault::PauseExecutor) || targets.iter().all(has_executor) {
-        return targets;
-    }
-    cluster.hosts(Role::TaskManager).into_iter().find(has_executor).map_or(targets, |host| vec![host])
 }
 
 /// Injects a fault, waits for its duration, undoes it, and returns its record.

@@ -31,7 +31,8 @@ impl Nemesis for PauseNemesis {
         let mut evidence = Vec::new();
         for &host in targets {
             if self.fault == Fault::PauseExecutor {
-                evidence.extend(cluster.executors(host)?.into_iter().flat_map(|executor| self.pause(host, executor)));
+                let (host, executors) = cluster.executors(host)?;
+                evidence.extend(executors.into_iter().flat_map(|executor| self.pause(host, executor)));
                 continue;
             }
             let server = cluster.process(host).and_then(|process| Stat::read(process.id));
