@@ -126,6 +126,11 @@ impl Reshaping {
         self.pending.as_ref()?.switch.as_ref()
     }
 
+    /// Tells whether the pending reshape is an upgrade.
+    pub fn is_upgrading(&self) -> bool {
+        self.pending.is_some() && self.history.back().is_some_and(|last| last.kind == ReshapeKind::Upgrade)
+    }
+
     /// Returns the programs that the job may still need beside its own.
     pub(super) fn artifacts(&self) -> impl Iterator<Item = BlobId> + '_ {
         let previous = self.last_upgrade.iter().map(|upgrade| &upgrade.previous);

@@ -2,6 +2,7 @@
 //!
 //! Only the request and the hand-over are replicated. A new leader repeats the steps between them.
 
+mod outage;
 mod planning;
 mod rescue;
 mod standby;

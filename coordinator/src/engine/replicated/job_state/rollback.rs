@@ -105,9 +105,8 @@ impl JobState {
 
     /// Tells whether the previous program may have to restore the next checkpoint.
     pub fn may_return_to_previous_program(&self) -> bool {
-        let is_upgrade = self.reshaping.history.back().is_some_and(|it| it.kind == ReshapeKind::Upgrade);
         let newest = self.checkpoints.completed.values().next_back();
-        is_upgrade && self.reshaping.switch().is_some_and(|switch| switch.has_same_state)
+        self.reshaping.is_upgrading() && self.reshaping.switch().is_some_and(|switch| switch.has_same_state)
             || newest.is_some_and(|newest| self.upgrade_on_trial(newest.completed).is_some())
     }
 }

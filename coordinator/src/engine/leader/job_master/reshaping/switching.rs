@@ -9,12 +9,10 @@ use tidemill_model::job::{JobSpec, JobStatus};
 use tidemill_model::job_graph::JobGraph;
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::savepoint::UnclaimedStatePolicy;
-use tidemill_model::status::ReshapeKind;
 use tidemill_model::time::Instant;
 
 use crate::engine::leader::checkpoint_coordinator::Hold;
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
-use crate::engine::leader::outage_watch::OutageWatch;
 use crate::engine::leader::placement::slot_keys;
 use crate::engine::replicated::{CommandBody, ReshapeCommand};
 
@@ -62,9 +60,7 @@ impl JobMaster {
             return;
         }
         let number = self.reshape.current.number;
-        let is_upgrade = self.job.reshaping.history.back().is_some_and(|it| it.kind == ReshapeKind::Upgrade);
-        self.reshape.outage_watch =
-            (is_upgrade && schedule.is_some() && self.outage().is_none()).then(|| OutageWatch::new(number));
+        self.watch_for_outage(schedule.is_some());
         self.decide_reshape(ReshapeCommand::HandOver { number, checkpoint, successor, schedule }, actions);
     }
 
@@ -119,21 +115,6 @@ impl JobMaster {
         {
             checkpoints.reconfigure(settings.clone());
         }
-    }
-
-    /// Returns whether it has asked to roll an upgrade back, which has no effect after the trial.
-    pub(super) fn roll_back_at_outage(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
-        let Some(mut watch) = self.reshape.outage_watch.take() else { return false };
-        let outage = self.outage();
-        let has_started = outage.is_some() || self.job.reshaping.switch().is_none();
-        match (has_started.then(|| watch.verdict(now, outage.is_some())).flatten(), outage) {
-            (Some(true), Some(reason)) => {
-                self.decide_reshape(ReshapeCommand::Abandon { number: watch.upgrade, reason }, actions)
-            }
-            (Some(_), _) => {}
-            (None, _) => self.reshape.outage_watch = Some(watch),
-        }
-        self.deciding
     }
 
     /// Records the pause once the successor runs. Returns whether its first checkpoint must wait.
