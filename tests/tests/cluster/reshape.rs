@@ -221,6 +221,8 @@ async fn an_upgrade_replaces_a_hung_job_and_discards_its_state() -> Result<()> {
     let job = RunningJob::start(TestCluster::start(1, 1, 2, &["task.cancellation.timeout=1s"]).await?, "hanging", &[])
         .await?;
     fs::write(job.cluster.path("poison"), "")?;
+    job.change(job.version("first"), ReshapePhase::Abandoned, "no operator takes the state").await?;
+    assert_eq!(job.client.get_job(job.id).await?.restarts, 0, "an impossible upgrade has stopped the job");
     let request = ReshapeRequest { unclaimed: UnclaimedStatePolicy::Leave, ..reshape_request(job.version("first")) };
     let begun = job.client.reshape(job.id, &request).await?;
     let ended = job.client.wait_for_reshape(job.id, begun.number, |_| {}).await?;

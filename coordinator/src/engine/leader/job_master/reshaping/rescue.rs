@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use tidemill_model::checkpoint::CheckpointKind;
+use tidemill_model::id::CheckpointId;
 use tidemill_model::savepoint::UnclaimedStatePolicy;
-use tidemill_model::status::{ReshapeKind, Work};
+use tidemill_model::status::Work;
 use tidemill_model::time::Instant;
 
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
@@ -20,44 +21,26 @@ const HUNG: Duration = Duration::from_secs(30);
 impl JobMaster {
     /// Returns whether the restart must wait.
     pub(super) fn replace_stuck_job(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
-        let Some(request) = self.job.reshaping.pending.as_ref().and_then(|pending| pending.request.as_ref()) else {
+        if self.is_moving() {
             return false;
-        };
+        }
         let newest = self.job.checkpoints.completed.values().next_back();
         let restarts = self.job.restart_causes(newest.map_or(self.job.submitted, |newest| newest.completed)).count();
         let lacks_slots = self.slots.waiting_since.is_some_and(|since| now.since(since) >= STUCK_WITHOUT_SLOTS);
-        let current = &mut self.reshape.current;
-        if restarts < STUCK_RESTARTS && !lacks_slots && !current.was_hung {
+        if restarts < STUCK_RESTARTS && !lacks_slots && !self.reshape.current.was_hung {
             return false;
         }
-        let Some(newest) = newest else {
-            current.obstacle =
-                Some("the job does not run, and has no checkpoint; cancel it, and submit it anew".to_owned());
-            return false;
-        };
-        // Only in a periodic checkpoint does the plan find a removed sink's uncommitted output.
-        if request.unclaimed == UnclaimedStatePolicy::Leave && newest.kind == CheckpointKind::Savepoint {
-            current.obstacle = Some(
-                "the job does not run, and its sinks may hold output; upgrade it without discarding state".to_owned(),
-            );
-            return false;
-        }
-        let checkpoint = newest.id;
-        // A program that read an earlier savepoint may not read a periodic checkpoint.
-        if current.sample.is_some_and(|sample| sample != checkpoint) {
-            current.successor = None;
-        }
-        if self.plan(Some(checkpoint), actions) {
+        if let Some(checkpoint) = self.plan_from_newest(actions) {
             self.hand_over(checkpoint, None, actions);
         }
-        true
+        self.reshape.current.obstacle.is_none()
     }
 
-    /// Returns whether it has asked to stop a job whose function does not return, so that its upgrade goes on.
+    /// Stops a job whose function does not return, once its upgrade has passed the checks. Returns whether the ordinary
+    /// steps must wait.
     pub(super) fn stop_hung_job(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
-        let is_upgrade = self.job.reshaping.history.back().is_some_and(|it| it.kind == ReshapeKind::Upgrade);
         let hangs = |work: Work| work.busy_ms > 0 && work == Work { busy_ms: work.busy_ms, ..Work::default() };
-        let is_hung = is_upgrade
+        let is_hung = self.job.reshaping.is_upgrading()
             && self
                 .figures(now)
                 .iter()
@@ -66,12 +49,41 @@ impl JobMaster {
         let since =
             current.hung_since.filter(|(_, checkpoint)| Some(*checkpoint) == latest).map_or(now, |(since, _)| since);
         current.hung_since = is_hung.then_some(since).zip(latest);
-        current.was_hung = current.hung_since.take_if(|_| now.since(since) >= HUNG).is_some();
-        if current.was_hung {
+        current.was_hung = false;
+        if current.hung_since.is_none() || now.since(since) < HUNG {
+            return false;
+        }
+        if self.plan_from_newest(actions).is_some() {
+            (self.reshape.current.hung_since, self.reshape.current.was_hung) = (None, true);
             let reason = format!("an upgrade replaces the job, of which a subtask has hung for {HUNG:?}");
             let leaving = self.job.spec.graph.execution_vertices().collect();
             self.decide(CommandBody::Relocate { job: self.job.spec.id, leaving, reason }, actions);
         }
-        self.deciding
+        true
+    }
+
+    /// Tries the successor on the newest checkpoint, and returns that checkpoint once the successor has passed.
+    fn plan_from_newest(&mut self, actions: &mut Vec<JobMasterAction>) -> Option<CheckpointId> {
+        let request = self.job.reshaping.pending.as_ref()?.request.as_ref()?;
+        let current = &mut self.reshape.current;
+        let Some(newest) = self.job.checkpoints.completed.values().next_back() else {
+            current.obstacle =
+                Some("the job does not run, and has no checkpoint; cancel it, and submit it anew".to_owned());
+            return None;
+        };
+        // Only in a periodic checkpoint does the plan find a removed sink's uncommitted output.
+        if request.unclaimed == UnclaimedStatePolicy::Leave && newest.kind == CheckpointKind::Savepoint {
+            current.obstacle = Some(
+                "the job does not run, and its sinks may hold output; upgrade it without discarding state".to_owned(),
+            );
+            return None;
+        }
+        let checkpoint = newest.id;
+        // A program that read an earlier savepoint may not read a periodic checkpoint.
+        if current.sample.take_if(|sample| *sample != checkpoint).is_some() {
+            current.successor = None;
+            self.end_preparation(actions);
+        }
+        self.plan(Some(checkpoint), actions).then_some(checkpoint)
     }
 }
