@@ -48,6 +48,8 @@ pub(crate) struct EdgePlan {
     pub(crate) carries_splits: bool,
     /// Whether records go from subtask i to subtask i, while control elements go to all consumers.
     pub(crate) shares_watermarks: bool,
+    /// Whether the edge rebalances only because its ends differ in parallelism.
+    pub(crate) is_implicit_rebalance: bool,
 }
 
 /// Which records reach the same subtask of a sink, in their order. Subtasks write in any order, so a sink must
@@ -114,6 +116,10 @@ impl Plan {
     pub(crate) fn output_edges(&self, vertex: JobVertexId, port: OutputPort) -> impl Iterator<Item = u32> {
         let edges = (0u32..).zip(self.graph.edges.iter().zip(&self.edges));
         edges.filter(move |(_, (edge, plan))| edge.source == vertex && plan.port == port).map(|(index, _)| index)
+    }
+
+    pub(crate) fn implicit_rebalances(&self) -> Vec<u32> {
+        (0u32..).zip(&self.edges).filter(|(_, edge)| edge.is_implicit_rebalance).map(|(index, _)| index).collect()
     }
 
     pub(crate) fn input_edges(&self, vertex: JobVertexId) -> impl Iterator<Item = u32> {

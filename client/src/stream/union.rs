@@ -1,16 +1,10 @@
 //! `union`: merges streams of the same type.
 
-use tidemill_dataflow::flow::{self, FlowBuilder, UnkeyedPartitioning, VertexIndex};
+use tidemill_dataflow::flow::{self, UnkeyedPartitioning};
 use tidemill_dataflow::pipe::{Input, Pipe};
 
 use super::DataStream;
 use crate::environment::Environment;
-
-/// Returns `Forward` for equal parallelism, otherwise `Rebalance`.
-pub(super) fn one_to_one(builder: &FlowBuilder, from: VertexIndex, to: VertexIndex) -> UnkeyedPartitioning {
-    let same = builder.parallelism(from) == builder.parallelism(to);
-    if same { UnkeyedPartitioning::Forward } else { UnkeyedPartitioning::Rebalance }
-}
 
 impl<P: Pipe> DataStream<P> {
     /// Merges two streams. The order between the streams is unspecified. The output watermark is the minimum of both
@@ -32,9 +26,8 @@ impl<P: Pipe> DataStream<P> {
         let Self { environment, pipe, vertex, operator } = self;
         let target = environment.build(|builder| {
             let target = builder.add_vertex(builder.parallelism(vertex));
-            let partitioning = one_to_one(builder, other.vertex, target);
             builder.exchange(vertex, pipe, target, UnkeyedPartitioning::Forward);
-            builder.exchange(other.vertex, other.pipe, target, partitioning);
+            builder.exchange(other.vertex, other.pipe, target, UnkeyedPartitioning::Forward);
             target
         });
         DataStream::arriving(environment, target, operator)
@@ -66,7 +59,7 @@ impl Environment {
             builder.add_vertex(parallelism)
         });
         for DataStream { pipe, vertex, .. } in streams {
-            self.build(|builder| builder.exchange(vertex, pipe, target, one_to_one(builder, vertex, target)));
+            self.build(|builder| builder.exchange(vertex, pipe, target, UnkeyedPartitioning::Forward));
         }
         DataStream::arriving(self.clone(), target, operator)
     }

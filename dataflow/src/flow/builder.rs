@@ -373,9 +373,7 @@ impl FlowBuilder {
         let last = self.vertex(vertex).operators.pop();
         self.vertex(target).operators.extend(last);
         self.vertex(vertex).factory = Some(rest);
-        let same = self.parallelism(vertex) == parallelism;
-        let partitioning = if same { Partitioning::Forward } else { Partitioning::Rebalance };
-        self.link(vertex, target, partitioning);
+        self.link(vertex, target, Partitioning::Forward);
         target
     }
 

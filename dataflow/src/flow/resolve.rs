@@ -208,6 +208,8 @@ impl FlowBuilder {
                         ignores_time: self.ignores_time(link),
                         carries_splits,
                         shares_watermarks,
+                        is_implicit_rebalance: link.partitioning == Partitioning::Forward
+                            && partitioning == Partitioning::Rebalance,
                     });
                 }
                 (None, Some(_)) => return Err(self.dangling(link)),

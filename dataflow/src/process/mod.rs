@@ -166,7 +166,8 @@ impl ExecutorRole {
             Ok(has_same_state) => has_same_state,
             Err(failure) => self.refuse(Failure { vertex: None, ..failure }),
         };
-        let plan = JobPlan { graph: flow.graph().clone(), settings, has_same_state };
+        let implicit_rebalances = flow.plan().implicit_rebalances();
+        let plan = JobPlan { graph: flow.graph().clone(), settings, has_same_state, implicit_rebalances };
         // An earlier exit could reach the task manager before the plan.
         exit(self.control.write(ExecutorMessage::Planned(Box::new(plan))).and_then(|()| self.control.read()).map(drop))
     }

@@ -36,6 +36,8 @@ pub struct JobPlan {
     /// Whether the program has exactly the states of the savepoint that it tried, with the same types. Both programs
     /// then read each other's checkpoints.
     pub has_same_state: bool,
+    /// The indices of the edges that rebalance only because their ends differ in parallelism.
+    pub implicit_rebalances: Vec<u32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

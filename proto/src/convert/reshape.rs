@@ -169,8 +169,8 @@ impl TryFrom<pb::Preload> for Preload {
 }
 
 impl From<JobPlan> for pb::JobPlan {
-    fn from(JobPlan { graph, settings, has_same_state }: JobPlan) -> Self {
-        Self { graph: Some(graph.into()), settings: Some(settings.into()), has_same_state }
+    fn from(JobPlan { graph, settings, has_same_state, implicit_rebalances }: JobPlan) -> Self {
+        Self { graph: Some(graph.into()), settings: Some(settings.into()), has_same_state, implicit_rebalances }
     }
 }
 
@@ -182,6 +182,7 @@ impl TryFrom<pb::JobPlan> for JobPlan {
             graph: required(plan.graph, "JobPlan.graph")?.try_into()?,
             settings: required(plan.settings, "JobPlan.settings")?.try_into()?,
             has_same_state: plan.has_same_state,
+            implicit_rebalances: plan.implicit_rebalances,
         })
     }
 }

@@ -1268,6 +1268,9 @@ pub struct JobPlan {
     pub settings: ::core::option::Option<JobSettings>,
     #[prost(bool, tag = "3")]
     pub has_same_state: bool,
+    /// The indices of the edges that rebalance only because their ends differ in parallelism.
+    #[prost(uint32, repeated, tag = "4")]
+    pub implicit_rebalances: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PreparationReport {

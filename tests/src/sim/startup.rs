@@ -33,6 +33,7 @@ impl World {
                     graph,
                     settings: spec.settings.clone(),
                     has_same_state,
+                    implicit_rebalances: Vec::new(),
                 })),
                 Err(reason) => refused(FailureKind::Restore, reason),
             },

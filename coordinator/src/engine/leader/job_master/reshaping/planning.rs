@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tidemill_model::id::CheckpointId;
 use tidemill_model::job::{JobSettings, JobSpec, Program};
-use tidemill_model::job_graph::{JobGraph, JobVertex, OperatorDescriptor, Partitioning};
+use tidemill_model::job_graph::{JobGraph, Partitioning};
 use tidemill_model::protocol::JobPlan;
 use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
 use tidemill_model::savepoint::SavepointRestore;
@@ -83,7 +83,7 @@ fn target_program(job: &JobState, request: &ReshapeRequest) -> Program {
 }
 
 fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<Successor, String> {
-    let JobPlan { graph, settings, mut has_same_state } = plan;
+    let JobPlan { graph, settings, mut has_same_state, implicit_rebalances } = plan;
     graph.validate().map_err(|error| error.to_string())?;
     let folder = |settings: &JobSettings| {
         Some(settings.checkpointing.as_ref()?.directory.trim_start_matches("file://").trim_end_matches('/').to_owned())
@@ -104,7 +104,7 @@ fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<
                     .to_owned(),
             );
         }
-        if let Some(name) = newly_dealt(&job.spec.graph, &graph) {
+        if let Some(name) = newly_dealt(&job.spec.graph, &graph, &implicit_rebalances) {
             return Err(format!(
                 "the records of {name:?} would be dealt to several subtasks and lose their order; if that does no \
                  harm, use `tidemill upgrade -p {wanted}`, or add `rebalance` or `key_by` to the program"
@@ -125,14 +125,19 @@ fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<
     Ok(Successor { spec, has_same_state, cold_reason: cold_reason.map(str::to_owned) })
 }
 
-/// Names an operator whose records went straight to the next, but are dealt round robin in the `rescaled` graph.
-fn newly_dealt<'a>(before: &JobGraph, rescaled: &'a JobGraph) -> Option<&'a str> {
-    fn dealt(graph: &JobGraph) -> impl Iterator<Item = (&OperatorDescriptor, &JobVertex)> {
-        let edges = graph.edges.iter().filter(|edge| edge.partitioning == Partitioning::Rebalance);
-        edges.filter_map(|edge| graph.vertex(edge.source)?.operators.last().zip(graph.vertex(edge.target)))
+/// Names an operator whose records stayed in order, but are dealt round robin over one of the `rescaled` graph's
+/// `implicit` edges. Operators without state have no stable uids, so edges are counted by their producer's name.
+fn newly_dealt<'a>(before: &JobGraph, rescaled: &'a JobGraph, implicit: &[u32]) -> Option<&'a str> {
+    /// Lists each rebalancing edge's index, its producer's name, and whether it has several consumers.
+    fn rebalances(graph: &JobGraph) -> impl Iterator<Item = (u32, &str, bool)> {
+        let edges = (0..).zip(&graph.edges).filter(|(_, edge)| edge.partitioning == Partitioning::Rebalance);
+        edges.filter_map(|(index, edge)| {
+            let producer = graph.vertex(edge.source)?.operators.last()?;
+            Some((index, producer.name.as_str(), graph.vertex(edge.target)?.parallelism > 1))
+        })
     }
-    let count = |graph, name: &str| dealt(graph).filter(|(producer, _)| producer.name == name).count();
-    let mut spread =
-        dealt(rescaled).filter(|(_, consumer)| consumer.parallelism > 1).map(|(producer, _)| producer.name.as_str());
-    spread.find(|name| count(rescaled, name) > count(before, name))
+    let dealt_before = |name| rebalances(before).filter(|(_, producer, deals)| *producer == name && *deals).count();
+    let dealt = || rebalances(rescaled).filter(|(index, _, deals)| *deals || !implicit.contains(index));
+    let mut suspects = dealt().filter(|(index, ..)| implicit.contains(index)).map(|(_, producer, _)| producer);
+    suspects.find(|name| dealt().filter(|(_, producer, _)| producer == name).count() > dealt_before(*name))
 }
