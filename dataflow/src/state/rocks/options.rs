@@ -1,6 +1,9 @@
 //! RocksDB options for keyed state.
 
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, LogLevel, Options, WriteOptions};
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, LogLevel, LruCacheOptions,
+    Options, WriteOptions,
+};
 
 /// Bloom filter bits per key, for a false positive rate of about 1%.
 const FILTER_BITS: f64 = 10.0;
@@ -15,7 +18,7 @@ const RESTART_KEYS: i32 = 4;
 const BUFFER_FILTER_PART: f64 = 0.03;
 
 /// Target file size. An upload holds a whole file in memory, and compacting a changed key rewrites at least one file.
-const FILE_BYTES: u64 = 16 * 1024 * 1024;
+pub(super) const FILE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Size at which the manifest rolls over. Kept small, because every checkpoint includes the manifest.
 const MANIFEST_BYTES: usize = 256 * 1024;
@@ -24,29 +27,53 @@ const OPEN_FILES: i32 = 256;
 
 const WRITE_BUFFERS: i32 = 2;
 
+/// Ratio of the sizes of adjacent levels. A compaction rewrites about as many old bytes for each new one.
+const LEVEL_RATIO: f64 = 5.0;
+
+/// Bytes after which a file's write-back begins. One large sync at its end would stall the reads of that disk.
+const SYNCED_BYTES: u64 = 1024 * 1024;
+
 /// Returns the memory for decoded entries. Write buffers and the block cache each get a quarter of `memory_bytes`.
 pub(super) fn cache_bytes(memory_bytes: usize) -> usize {
     memory_bytes / 2
 }
 
-pub(super) fn options(memory_bytes: usize) -> Options {
+fn blocks(cache_bytes: usize) -> BlockBasedOptions {
+    let mut cache = LruCacheOptions::default();
+    cache.set_capacity(cache_bytes);
+    // Only the task reads. Shards would be smaller than the filters of files from earlier releases.
+    cache.set_num_shard_bits(0);
     let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(&Cache::new_lru_cache(memory_bytes / 4));
+    blocks.set_block_cache(&Cache::new_lru_cache_opts(&cache));
     blocks.set_bloom_filter(FILTER_BITS, false);
     blocks.set_block_size(BLOCK_BYTES);
     blocks.set_block_restart_interval(RESTART_KEYS);
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
+    // Filters and indexes outrank data in the cache. If they outgrow it, a miss reads one block of each, not all.
     blocks.set_cache_index_and_filter_blocks(true);
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_pin_top_level_index_and_filter(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    blocks
+}
+
+pub(super) fn options(memory_bytes: usize) -> Options {
     let mut options = Options::default();
-    options.set_block_based_table_factory(&blocks);
+    options.set_block_based_table_factory(&blocks(memory_bytes / 4));
     options.create_if_missing(true);
     options.set_write_buffer_size(memory_bytes / 4 / WRITE_BUFFERS.unsigned_abs() as usize);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_memtable_whole_key_filtering(true);
     options.set_memtable_prefix_bloom_ratio(BUFFER_FILTER_PART);
     options.set_target_file_size_base(FILE_BYTES);
-    options.set_compression_type(DBCompressionType::Lz4);
+    // The first level is as large as the flushed buffers that a compaction merges into it.
+    options.set_max_bytes_for_level_base(memory_bytes as u64 / 2);
+    options.set_max_bytes_for_level_multiplier(LEVEL_RATIO);
+    // The last level has most of the data, and is rewritten least often.
+    options.set_compression_type(DBCompressionType::None);
+    options.set_bottommost_compression_type(DBCompressionType::Lz4);
+    options.set_bytes_per_sync(SYNCED_BYTES);
     options.set_max_background_jobs(2);
     options.set_max_open_files(OPEN_FILES);
     options.set_max_manifest_file_size(MANIFEST_BYTES);
