@@ -8,13 +8,13 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{DB, IteratorMode, ReadOptions, WriteBatch};
+use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, SstFileWriter, WriteBatch};
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
 use super::journal::{Journal, next_write};
-use super::key::{end_of, key};
-use super::options::{cache_bytes, options, unlogged};
+use super::key::{end_of, hash_of, key};
+use super::options::{FILE_BYTES, cache_bytes, options, unlogged};
 use super::table::RocksTable;
 use crate::engine::snapshot::StateId;
 use crate::record::{self, Data};
@@ -39,6 +39,8 @@ pub(crate) enum Error {
     JournalIncomplete,
     #[error("cannot apply changes to RocksDB: their file is damaged")]
     JournalDamaged,
+    #[error("cannot read state in RocksDB: a key belongs to no state")]
+    ForeignKey,
     #[error(transparent)]
     Record(#[from] record::Error),
 }
@@ -173,26 +175,33 @@ impl RocksStore {
         })
     }
 
-    /// Copies the entries in this store's key groups from the store in `folder`.
+    /// Copies the entries in this store's key groups from the store in `folder`. They are sorted and new, so their files
+    /// go straight into the last level.
     pub(crate) fn take_over(&self, folder: &Path, states: &BTreeMap<StateId, u32>) -> Result<(), Error> {
         let options = options(BATCH_BYTES);
         let earlier = DB::open_cf_for_read_only(&options, folder, [FAMILY], false).map_err(database("open earlier"))?;
+        let (mut files, mut moving) = (0, IngestExternalFileOptions::default());
+        moving.set_move_files(true);
         for (id, from) in states {
             let to = self.number(id);
             let Range { start, end } = self.hashes();
             let mut read = ReadOptions::default();
             read.set_iterate_upper_bound(end.map_or_else(|| end_of(*from), |end| key(*from, end).to_vec()));
-            let mut batch = WriteBatch::default();
-            let first = key(*from, start.unwrap_or(KeyHash(0)));
-            for entry in earlier.iterator_opt(IteratorMode::From(&first, rocksdb::Direction::Forward), read) {
-                let (old, value) = entry.map_err(database("read earlier"))?;
-                let Some(hash) = super::key::hash_of(&old) else { continue };
-                batch.put(key(to, hash), value);
-                if batch.size_in_bytes() >= BATCH_BYTES {
-                    self.write(&mut batch)?;
+            read.fill_cache(false);
+            let mut entries = earlier.raw_iterator_opt(read);
+            entries.seek(key(*from, start.unwrap_or(KeyHash(0))));
+            while entries.valid() {
+                files += 1;
+                let (path, mut file) = (folder.join(format!("taken-{files}")), SstFileWriter::create(&options));
+                file.open(&path).map_err(database("write"))?;
+                while let Some((old, value)) = entries.item().filter(|_| file.file_size() < FILE_BYTES) {
+                    file.put(key(to, hash_of(old).ok_or(Error::ForeignKey)?), value).map_err(database("write"))?;
+                    entries.next();
                 }
+                file.finish().map_err(database("write"))?;
+                self.opened.db.ingest_external_file_opts(&moving, vec![path]).map_err(database("write"))?;
             }
-            self.write(&mut batch)?;
+            entries.status().map_err(database("read earlier"))?;
         }
         Ok(())
     }

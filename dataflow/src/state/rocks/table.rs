@@ -214,7 +214,7 @@ fn for_each_entry<K: Key, V: Data>(
     options.set_iterate_upper_bound(end.map_or_else(|| end_of(number), |end| key(number, end).to_vec()));
     for entry in db.iterator_opt(IteratorMode::From(&key(number, from), Direction::Forward), options) {
         let (key, value) = entry.map_err(super::store::database("read"))?;
-        let hash = hash_of(&key).ok_or("RocksDB has a key that belongs to no state")?;
+        let hash = hash_of(&key).ok_or(super::store::Error::ForeignKey)?;
         if !each(hash, ValueEncoding::Wire.decode_entries(&value)?) {
             break;
         }
