@@ -27,7 +27,7 @@ const MANIFEST: [&str; 2] = ["CURRENT", "MANIFEST-"];
 
 pub(super) struct UploadedStoreFiles {
     next_state: u32,
-    files: Vec<(String, StateHandle)>,
+    pub(super) files: Vec<(String, StateHandle)>,
 }
 
 /// Writes the files that the base does not have.
@@ -90,17 +90,17 @@ impl UploadedStoreFiles {
             content,
         })
     }
+}
 
-    /// Returns the tables' locations, for reuse by a later snapshot.
-    pub(super) fn places(self) -> BTreeMap<String, CheckpointFileRange> {
-        let place = |(name, handle): (String, StateHandle)| match handle {
-            StateHandle::File { path, offset, length, checksum } if name.ends_with(TABLE) => {
-                Some((name, CheckpointFileRange { path, offset, length, checksum }))
-            }
-            StateHandle::File { .. } | StateHandle::Inline(_) => None,
-        };
-        self.files.into_iter().filter_map(place).collect()
-    }
+/// Returns the tables' locations, for reuse by a later snapshot.
+pub(super) fn places(files: impl IntoIterator<Item = (String, StateHandle)>) -> BTreeMap<String, CheckpointFileRange> {
+    let place = |(name, handle): (String, StateHandle)| match handle {
+        StateHandle::File { path, offset, length, checksum } if name.ends_with(TABLE) => {
+            Some((name, CheckpointFileRange { path, offset, length, checksum }))
+        }
+        StateHandle::File { .. } | StateHandle::Inline(_) => None,
+    };
+    files.into_iter().filter_map(place).collect()
 }
 
 #[cfg(test)]

@@ -142,6 +142,11 @@ async fn write_parts(
 }
 
 impl IncrementalSnapshotBase {
+    /// Builds the base of a subtask that continues with files of the job's own checkpoint.
+    pub(super) fn of_files(files: impl IntoIterator<Item = (String, StateHandle)>) -> Self {
+        Self { files: store::places(files), ..Self::default() }
+    }
+
     /// Counts the ranges of older files that a snapshot of this state would reuse.
     fn reusable(&self, part: &StateSnapshotEntry) -> usize {
         let places: Vec<&CheckpointFileRange> = match &part.content {
@@ -354,7 +359,7 @@ impl SnapshotInProgress<'_> {
             let files = store.files().map_err(Error::Store)?;
             let kept = store::keep(files, self.base.map(|base| &base.files), (self.file, self.vertex)).await?;
             self.states.push(kept.index(&mut handles)?);
-            base.files = kept.places();
+            base.files = store::places(kept.files);
         }
         if is_layered {
             self.states.push(layers.index(handles.len() + 1));

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
 use crossbeam_utils::sync::WaitGroup;
 use tidemill_failpoint::FailPoint;
-use tidemill_model::checkpoint::{CheckpointKind, CheckpointOutcome, CheckpointReport, SubtaskState};
+use tidemill_model::checkpoint::{CheckpointKind, CheckpointOutcome, CheckpointReport, StateHandle, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
 use tidemill_model::protocol::ExecutorEvent;
 use tidemill_storage::JobStorage;
@@ -33,6 +33,9 @@ const MESSAGES_PER_SUBTASK: usize = 4;
 const NICER: i32 = 5;
 
 pub(crate) enum WriterCommand {
+    /// An attempt continues with these files of the job's newest checkpoint, by their local names.
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only stores have such files"))]
+    Restored { attempt: ExecutionAttemptId, files: Vec<(String, StateHandle)> },
     /// A checkpoint was triggered for these local attempts.
     Trigger { checkpoint: CheckpointId, kind: CheckpointKind, attempts: Vec<ExecutionAttemptId> },
     /// An attempt's state at a checkpoint's barrier.
@@ -133,6 +136,8 @@ struct SnapshotWriterThread {
     /// The base for each attempt's next snapshot. Invariant: it comes from the attempt's latest notified checkpoint,
     /// because the files of older checkpoints are deleted.
     bases: BTreeMap<ExecutionAttemptId, IncrementalSnapshotBase>,
+    /// The base of each restored attempt that has none in `bases` yet.
+    restored: BTreeMap<ExecutionAttemptId, IncrementalSnapshotBase>,
     /// Candidate bases from checkpoints not yet known to be complete.
     written: BTreeMap<CheckpointId, BTreeMap<ExecutionAttemptId, IncrementalSnapshotBase>>,
 }
@@ -162,6 +167,7 @@ impl SnapshotWriterThread {
             at_end: BTreeMap::new(),
             ended: BTreeSet::new(),
             bases: BTreeMap::new(),
+            restored: BTreeMap::new(),
             written: BTreeMap::new(),
         }
     }
@@ -200,7 +206,8 @@ impl SnapshotWriterThread {
                 self.give_up(*checkpoint);
             }
             WriterCommand::Completed(checkpoint) => self.awaited.completed(*checkpoint),
-            WriterCommand::Snapshot { .. }
+            WriterCommand::Restored { .. }
+            | WriterCommand::Snapshot { .. }
             | WriterCommand::AtEnd { .. }
             | WriterCommand::Last { .. }
             | WriterCommand::Ended(_) => {}
@@ -216,6 +223,9 @@ impl SnapshotWriterThread {
 
     async fn obey(&mut self, message: WriterCommand) {
         match message {
+            WriterCommand::Restored { attempt, files } => {
+                self.restored.insert(attempt, IncrementalSnapshotBase::of_files(files));
+            }
             WriterCommand::Trigger { checkpoint, kind, attempts } => self.trigger(checkpoint, kind, attempts).await,
             WriterCommand::Snapshot { attempt, checkpoint, parts } => {
                 let Some(pending) = self.pending(checkpoint) else { return };
@@ -234,6 +244,7 @@ impl SnapshotWriterThread {
             WriterCommand::Ended(attempt) => self.leave(attempt).await,
             WriterCommand::Completed(checkpoint) => {
                 if let Some(written) = self.written.remove(&checkpoint) {
+                    self.restored.retain(|attempt, _| !written.contains_key(attempt));
                     self.bases.extend(written);
                 }
                 self.written.retain(|id, _| *id > checkpoint);
@@ -297,7 +308,7 @@ impl SnapshotWriterThread {
         occasion: SnapshotTrigger,
         parts: &mut [StateSnapshotEntry],
     ) {
-        let base = self.bases.get(&attempt).cloned();
+        let base = self.bases.get(&attempt).or(self.restored.get(&attempt)).cloned();
         let Some(pending) = self.pending(checkpoint) else { return };
         match subtask::write(attempt.vertex, parts, occasion, base.as_ref(), &mut pending.file).await {
             Ok((state, mut base)) => {
@@ -338,6 +349,7 @@ impl SnapshotWriterThread {
         self.ended.insert(attempt);
         self.at_end.remove(&attempt);
         self.bases.remove(&attempt);
+        self.restored.remove(&attempt);
         for checkpoint in self.pending.keys().copied().collect::<Vec<_>>() {
             self.finish_if_whole(checkpoint).await;
         }

@@ -121,6 +121,8 @@ impl TaskSetup {
     ) -> Result<Self, Failure> {
         let (mut setup, place) = Self::with_snapshot(context, resources)?;
         setup.open_keyed(&place, parked)?;
+        #[cfg(feature = "rocksdb")]
+        setup.reuse_store_files();
         context.start(&setup.backend, setup.restored.as_ref().is_some_and(RestoredSnapshots::finished));
         Ok(setup)
     }

@@ -76,17 +76,17 @@ impl RestoredSnapshots {
         &self,
         snapshot: &'a OpenedSubtaskSnapshot,
     ) -> Result<Vec<(&'a OpenedSubtaskSnapshot, bool)>, Error> {
-        let open = |layer: usize| {
-            let Some(cell) = snapshot.below.get(layer) else { return Ok(snapshot) };
-            if let Some(opened) = cell.get() {
-                return Ok(opened);
-            }
-            let state = SubtaskState(snapshot.layer_handles(layer).to_vec());
-            let earlier =
-                PreviousSubtaskSnapshot { subtask: snapshot.subtask, parallelism: snapshot.parallelism, state };
-            OpenedSubtaskSnapshot::open(earlier, &self.storage).map(|opened| cell.get_or_init(|| opened))
-        };
-        (snapshot.loaded..=snapshot.below.len()).map(|layer| Ok((open(layer)?, layer == 0))).collect()
+        (snapshot.loaded..=snapshot.below.len()).map(|layer| Ok((self.layer(snapshot, layer)?, layer == 0))).collect()
+    }
+
+    fn layer<'a>(&self, snapshot: &'a OpenedSubtaskSnapshot, layer: usize) -> Result<&'a OpenedSubtaskSnapshot, Error> {
+        let Some(cell) = snapshot.below.get(layer) else { return Ok(snapshot) };
+        if let Some(opened) = cell.get() {
+            return Ok(opened);
+        }
+        let state = SubtaskState(snapshot.layer_handles(layer).to_vec());
+        let earlier = PreviousSubtaskSnapshot { subtask: snapshot.subtask, parallelism: snapshot.parallelism, state };
+        OpenedSubtaskSnapshot::open(earlier, &self.storage).map(|opened| cell.get_or_init(|| opened))
     }
 
     /// Passes each key group of a snapshot's state to `take`, with the missing layers that change it.
@@ -174,6 +174,23 @@ impl RestoredSnapshots {
             }
         }
         Ok(stores)
+    }
+
+    /// Returns the files with which the store of `range` was opened: those of the only earlier store with the same key
+    /// groups. Otherwise the store's files are new, and this returns none.
+    pub(crate) fn files_of_store(
+        &self,
+        range: &KeyGroupRange,
+        max_parallelism: u32,
+    ) -> Result<Vec<(String, StateHandle)>, Error> {
+        let stores = self.snapshots.iter().filter(|snapshot| snapshot.index.store().is_some());
+        let stores: Vec<_> = stores.filter_map(|it| Some((it, it.overlap(range, max_parallelism)?))).collect();
+        let [(only, its_range)] = &stores[..] else { return Ok(Vec::new()) };
+        let base = self.layer(only, 0)?;
+        let files = base.index.store().filter(|_| its_range == range).into_iter().flat_map(|store| &store.files);
+        Ok(files
+            .filter_map(|it| Some((it.name.clone(), base.handles.get(it.location.handle as usize)?.clone())))
+            .collect())
     }
 
     /// Reads the files of a store's changes, one at a time.

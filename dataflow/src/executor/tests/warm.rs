@@ -78,13 +78,15 @@ fn disturbed_rounds(
     leader.step(running, ROUND);
 }
 
-/// Hands over with each loaded file deleted, so that only the parked state can lead to the right output.
+/// Hands over with each loaded file hidden, so that only the parked state can lead to the right output.
 fn hand_over_warm(leader: &mut Leader, running: &mut Generation, mut standby: Generation, skipped: u8) {
     assert_eq!(leader.load(&mut standby), None);
+    let mut hidden = Vec::new();
     for action in [ROUND, HOLD] {
         let loaded: Vec<_> = leader.files().into_iter().filter(|file| file.exists()).collect();
         assert!(action == ROUND || !loaded.is_empty(), "only a base may be inline");
-        loaded.iter().for_each(|file| std::fs::remove_file(file).unwrap());
+        loaded.iter().for_each(|file| std::fs::rename(file, file.with_added_extension("away")).unwrap());
+        hidden.extend(loaded);
         (0..skipped).for_each(|_| leader.step(running, ROUND));
         leader.step(running, action);
         if action == ROUND {
@@ -92,6 +94,8 @@ fn hand_over_warm(leader: &mut Leader, running: &mut Generation, mut standby: Ge
         }
     }
     leader.switch(running, standby);
+    // The successor's checkpoints may refer to these files.
+    leader.hidden = hidden;
 }
 
 fn check(programs: &[Program]) {
@@ -186,6 +190,30 @@ fn unreadable_state_is_an_obstacle_and_the_start_is_cold() {
         leader.files().iter().for_each(|file| std::fs::rename(file.with_added_extension("away"), file).unwrap());
         leader.step(&mut running, HOLD);
         leader.switch(&mut running, standby);
+        assert_undisturbed(&mut leader, running);
+    }
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn first_checkpoint_of_a_restored_store_uploads_only_new_files() {
+    for is_warm in [false, true] {
+        let mut leader = Leader::new(Program::Rolling, BACKENDS[1], 7, 2_000);
+        let (mut running, mut standby) = (leader.start(2), leader.standby(2));
+        leader.step(&mut running, ROUND);
+        let mut tables = leader.files();
+        tables.retain(|file| file.extension().is_some_and(|extension| extension == "sst"));
+        if is_warm {
+            assert_eq!(leader.load(&mut standby), None);
+        }
+        leader.step(&mut running, HOLD);
+        leader.switch(&mut running, standby);
+        leader.step(&mut running, TRIGGER);
+        assert!(tables.len() == 2 && tables.is_subset(&leader.files()), "{tables:?}");
+        let rescaled = leader.standby(3);
+        leader.switch(&mut running, rescaled);
+        leader.step(&mut running, TRIGGER);
+        assert!(tables.is_disjoint(&leader.files()), "stores with other key groups have other files");
         assert_undisturbed(&mut leader, running);
     }
 }

@@ -239,6 +239,14 @@ impl TaskContext {
         })
     }
 
+    /// Tells the writer which files of the restored checkpoint the subtask continues with.
+    #[cfg(feature = "rocksdb")]
+    pub(in crate::task) fn reuse_files(&self, files: Vec<(String, tidemill_model::checkpoint::StateHandle)>) {
+        if let Some(checkpoints) = self.checkpoints() {
+            checkpoints.writer.tell_waiting(WriterCommand::Restored { attempt: self.attempt(), files });
+        }
+    }
+
     /// Tells the writer that the subtask failed or was cancelled.
     pub(crate) fn leave_checkpoints(&self) {
         if let Some(checkpoints) = self.checkpoints() {

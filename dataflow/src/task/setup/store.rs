@@ -67,6 +67,17 @@ impl TaskSetup {
         Ok(())
     }
 
+    /// Lets the first checkpoint refer to the files of the restored one, instead of uploading them again.
+    #[cfg(feature = "rocksdb")]
+    pub(super) fn reuse_store_files(&self) {
+        let is_reusable = self.backend.is_on_disk() && self.continues_own_checkpoint();
+        let Some(restored) = self.restored.as_ref().filter(|_| is_reusable) else { return };
+        match restored.files_of_store(&self.context.key_groups(), self.context.max_parallelism()) {
+            Ok(files) => self.context.reuse_files(files),
+            Err(error) => tracing::warn!(%error, "the first checkpoint uploads all files of the store"),
+        }
+    }
+
     /// Checks that the subtask needs no store, in a build without RocksDB.
     ///
     /// # Errors

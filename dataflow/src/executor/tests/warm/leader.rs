@@ -46,6 +46,8 @@ pub(super) struct Leader {
     /// The snapshots of the latest completed checkpoint.
     pub(super) states: BTreeMap<ExecutionVertexId, SubtaskState>,
     pub(super) folder: TempDir,
+    /// Files with the added extension `away`, which return at the next completion.
+    pub(super) hidden: Vec<PathBuf>,
     attempts: u32,
     clock: Arc<AtomicI64>,
 }
@@ -65,6 +67,7 @@ impl Leader {
             checkpoint: 0,
             states: BTreeMap::new(),
             folder: tempfile::tempdir().unwrap(),
+            hidden: Vec::new(),
             attempts: 0,
             clock: Arc::default(),
         }
@@ -110,6 +113,7 @@ impl Leader {
     pub(super) fn complete(&mut self, running: &mut Generation) {
         let before = self.files();
         self.states = self.snapshots(running);
+        self.hidden.drain(..).for_each(|file| std::fs::rename(file.with_added_extension("away"), file).unwrap());
         let vertex = |vertex: &JobVertex| SavepointVertex {
             operators: vertex.operators.clone(),
             max_parallelism: vertex.max_parallelism,
