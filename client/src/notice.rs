@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use tidemill_dataflow::engine::snapshot::StateId;
 use tidemill_dataflow::files::source::LINES_NOT_UTF_8;
 use tidemill_dataflow::flow::Flow;
 use tidemill_dataflow::function::{
@@ -66,6 +67,15 @@ pub(crate) fn unconfirmed_input(name: &str, flow: &Flow, runs: &JobSettings) -> 
              execution.runtime-mode=streaming"
         )
     })
+}
+
+/// Returns the warning that a job does not take a state from its savepoint.
+pub(crate) fn discarded_state(state: &StateId) -> String {
+    format!(
+        "warning: the job discards the savepoint's state {:?} of operator {:?}, because the program does not ask for it; \
+         to retain it, restore the state's name and the kind of operator, and start from the savepoint again",
+        state.name, state.operator
+    )
 }
 
 /// Returns warnings about input that a finished job dropped or altered.

@@ -13,7 +13,7 @@ use tidemill_model::savepoint::{Savepoint, SavepointRestore, UnclaimedStatePolic
 use tidemill_storage::CheckpointStorage;
 use tokio::runtime::Runtime;
 
-use crate::submission;
+use crate::{notice, submission};
 
 /// An error that prevents a job from starting from a savepoint.
 #[derive(Debug, thiserror::Error)]
@@ -69,11 +69,16 @@ pub enum Error {
 }
 
 /// Checks a job against its savepoint, if any. The saved operators must exist and be able to read a sample of their
-/// state. Blocks.
+/// state. Warns of each state that its operator no longer asks for. Blocks.
 pub(crate) fn check(runtime: &Runtime, settings: &JobSettings, flow: &Arc<Flow>) -> Result<(), Error> {
     let Some(restore) = &settings.savepoint else { return Ok(()) };
     runtime.block_on(check_operators(restore, flow.graph()))?;
-    check_savepoint(flow, restore).map_err(|failure| Error::State { path: restore.path.clone(), failure })
+    let discarded =
+        check_savepoint(flow, restore).map_err(|failure| Error::State { path: restore.path.clone(), failure })?;
+    if restore.unclaimed == UnclaimedStatePolicy::Refuse {
+        discarded.iter().for_each(|state| eprintln!("{}", notice::discarded_state(state)));
+    }
+    Ok(())
 }
 
 /// Runs `check` on a separate thread. May be called inside a tokio runtime.

@@ -1,7 +1,9 @@
 //! Checks that a program can restore a savepoint, before its submission or an upgrade.
 
+mod unclaimed;
 mod upgrade;
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -13,9 +15,11 @@ use tidemill_model::key_group::KeyGroupRange;
 use tidemill_model::savepoint::SavepointRestore;
 use uuid::Uuid;
 
+use self::unclaimed::{holds_data, unclaimed_states};
 pub(crate) use self::upgrade::check_removed_operators;
 pub use self::upgrade::check_upgrade;
 use crate::checkpoint::{OpenedSavepoint, RestoreSourceKind, checkpoint_failure};
+use crate::engine::snapshot::StateId;
 use crate::flow::Flow;
 use crate::network::NoNetwork;
 use crate::network::wiring::ChannelRegistry;
@@ -24,18 +28,25 @@ use crate::support::mailbox::TaskWaker;
 use crate::task::{KeyedStateLocation, RestoreSource, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 
 /// Checks that every operator can read its state in a savepoint. Decodes a sample: one key group of each keyed state,
-/// and some non-keyed values.
+/// and some non-keyed values. Returns the states that the job will discard, because their operators do not ask for them.
 ///
 /// Opens keyed functions, because only they know their states. Processes no records and opens no sources or sinks.
 /// Blocks, so it must not be called inside an asynchronous runtime.
 ///
 /// # Errors
 /// Returns the failure that the job would hit at start-up. It names the operator, the state, both types and the reason.
-pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(), Failure> {
+pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<BTreeSet<StateId>, Failure> {
     let source = OpenedSavepoint::open(restore).map_err(|error| checkpoint_failure(&error))?;
     let known = |vertex: &&JobVertex| source.savepoint.of(&vertex.operators).next().is_some();
-    let mut vertices = flow.graph().vertices.iter().filter(known);
-    vertices.try_for_each(|vertex| try_vertex(flow, vertex, &source, RestoreSourceKind::Sample).map(drop))
+    let mut discarded = BTreeSet::new();
+    for vertex in flow.graph().vertices.iter().filter(known) {
+        let setup = try_vertex(flow, vertex, &source, RestoreSourceKind::Sample)?;
+        let Some(restored) = setup.as_ref().and_then(TaskSetup::restored) else { continue };
+        let claims = restored.take_claims();
+        let lost = unclaimed_states(vertex, restored, &claims).filter(|state| holds_data(state));
+        discarded.extend(lost.map(|state| state.id.clone()));
+    }
+    Ok(discarded)
 }
 
 /// Lets a vertex's operators read a sample of their state. Returns `None` if a function panicked.

@@ -83,7 +83,10 @@ pub(super) fn check_states<K: Key, F: 'static>(
     let mut runtime = KeyedOperatorServices::new(operator, setup)?;
     let function = match open_function(function, &setup.context().operator_name(operator), &mut runtime, setup) {
         // `open` may need resources that exist only where the job runs.
-        Err(_) if !setup.is_preloading() => return Ok(()),
+        Err(_) if !setup.is_preloading() => {
+            setup.note_unchecked(setup.context().plan().operator_uid(operator));
+            return Ok(());
+        }
         opened => opened?,
     };
     runtime.restore(setup)?;

@@ -8,11 +8,11 @@ use tidemill_model::job_graph::{JobGraph, JobVertex};
 use tidemill_model::savepoint::{SavepointRestore, UnclaimedStatePolicy};
 
 use super::try_vertex;
+use super::unclaimed::{has_operator, holds_data, is_auxiliary, is_of_program, unclaimed_states};
 use crate::checkpoint::{OpenedSavepoint, RestoreSourceKind, RestoredSnapshots, StateMatch, checkpoint_failure};
-use crate::engine::snapshot::StateId;
 use crate::flow::Flow;
 use crate::sink::{holds_output, loss_without};
-use crate::task::{IN_FLIGHT, TaskSetup};
+use crate::task::TaskSetup;
 
 /// Tries a program on a checkpoint of the `running` job, like [`check_savepoint`](super::check_savepoint). Returns
 /// whether both programs certainly have the same states and sinks, and so read each other's checkpoints.
@@ -59,8 +59,7 @@ fn compare_claims(
             has_operator(&running.vertices, &id.operator) && (is_auxiliary(id) || restored.finished())
         }
     });
-    let own = restored.entries().filter(|state| has_operator(std::slice::from_ref(vertex), &state.id.operator));
-    for state in own.filter(|state| !claims.contains_key(&state.id)) {
+    for state in unclaimed_states(vertex, restored, &claims) {
         if holds_output(state) {
             return Err(refusal(format!(
                 "cannot replace sink {:?} with another kind of sink: its uncommitted output would be lost; give the \
@@ -68,28 +67,16 @@ fn compare_claims(
                 state.id.operator
             )));
         }
-        let is_own = state.shape.is_some() || state.id.name == "function" || !is_auxiliary(&state.id);
-        // Ended splits are only confirmed, and a gate takes its records in flight when it opens.
-        let holds_data = is_own && state.id.name != "ended splits" && !state.id.name.starts_with(IN_FLIGHT);
-        if holds_data && policy == UnclaimedStatePolicy::Refuse {
+        if holds_data(state) && policy == UnclaimedStatePolicy::Refuse {
             return Err(refusal(format!(
                 "cannot drop state {:?} of operator {:?}: the new program does not ask for it; restore the state's name \
                  and the kind of operator, or discard the state with --allow-non-restored-state",
                 state.id.name, state.id.operator
             )));
         }
-        is_same &= !is_own;
+        is_same &= !is_of_program(state);
     }
     Ok(is_same)
-}
-
-/// Returns whether a state has a type of Tidemill's own, and is either stored only at times or not read by a check.
-fn is_auxiliary(id: &StateId) -> bool {
-    match id.name.as_str() {
-        "$broadcast" | "$event-timers" | "$processing-timers" => false,
-        "function" | "dealt" | "open transactions" => true,
-        name => name.starts_with('$'),
-    }
 }
 
 /// Checks the state of the operators that `graph` lacks. Returns whether there is any.
@@ -130,10 +117,6 @@ pub(crate) fn check_removed_operators(
          --allow-non-restored-state",
         Vec::from_iter(unclaimed).join(", ")
     )))
-}
-
-fn has_operator(vertices: &[JobVertex], uid: &str) -> bool {
-    vertices.iter().flat_map(|vertex| &vertex.operators).any(|operator| operator.uid == uid)
 }
 
 /// Lists the operators in which the graph ends. Sinks without state have no stable uids.

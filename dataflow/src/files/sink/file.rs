@@ -214,11 +214,12 @@ impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
     type Writer = FileWriter<T, F>;
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        if !setup.tries_upgrade() {
-            return Ok(());
-        }
         let context = setup.context();
         let (state, output) = (context.operator_uid(self.operator).state(FILES), context.plan().output(self.output));
+        if !setup.tries_upgrade() {
+            setup.note_unchecked(&state.operator);
+            return Ok(());
+        }
         // A state of the other kind stays unclaimed, which refuses the upgrade.
         match output {
             FileOutput::Rolling(_) if setup.is_stored_as::<StagedPosition>(&state) => return Ok(()),

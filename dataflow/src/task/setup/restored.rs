@@ -40,6 +40,14 @@ impl TaskSetup {
         self.restored.iter().for_each(|restored| restored.note(id, StateMatch::Changed));
     }
 
+    /// Notes that a savepoint's check cannot tell which states an operator takes. An upgrade must know.
+    pub(crate) fn note_unchecked(&self, operator: &str) {
+        let Some(restored) = self.restored.as_ref().filter(|it| it.origin() == RestoreSourceKind::Sample) else {
+            return;
+        };
+        restored.states().filter(|id| id.operator == operator).for_each(|id| restored.note(id, StateMatch::Changed));
+    }
+
     /// Notes that the program will drop a part of a state.
     pub(crate) fn note_discarded(&self, id: &StateId) {
         self.restored.iter().for_each(|restored| restored.note(id, StateMatch::Discarded));
