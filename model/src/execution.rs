@@ -323,4 +323,6 @@ pub struct Inheritance {
     pub unclaimed: UnclaimedStatePolicy,
     /// The highest parallelism of the replaced shapes, or 0. Vanished subtasks may have left open transactions.
     pub parallelism_max: u32,
+    /// Whether the job returns to its previous program, which discards that checkpoint's watermarks in the future.
+    pub is_return: bool,
 }

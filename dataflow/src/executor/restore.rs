@@ -61,6 +61,7 @@ impl Executor {
         let predecessor = Some(PredecessorCheckpoint {
             completed: source.savepoint.completed.0.try_into().unwrap_or_default(),
             counted: source.counted_by(self.flow.graph(), vertex, subtask),
+            is_return: deployment.inheritance.is_return,
         });
         Ok(Some(RestoreSource {
             earlier: source.of_subtask(vertex, subtask).map_err(failed)?,

@@ -96,6 +96,7 @@ impl PendingLoad {
             predecessor: Some(PredecessorCheckpoint {
                 completed: metadata.savepoint.completed.0.try_into().unwrap_or_default(),
                 counted: Vec::new(),
+                is_return: false,
             }),
         })
     }

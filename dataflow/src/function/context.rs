@@ -339,7 +339,7 @@ impl<K: Key> KeyedOperatorServices<K> {
     }
 
     pub(crate) fn unpark(&mut self, parked: ParkedServices<K>, setup: &TaskSetup) -> Result<(), Failure> {
-        if self.watermark < parked.watermark {
+        if self.watermark < parked.watermark || setup.discards_time(self.stored_watermark(setup)?) {
             return Err(setup.obstacle(&self.uid.state(WATERMARK), "event time has started again"));
         }
         self.event_timers = parked.event_timers;

@@ -5,6 +5,7 @@ mod journals;
 mod parked;
 mod restored;
 mod store;
+mod watermarks;
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -34,6 +35,9 @@ use crate::push::TaskStopped;
 use crate::record::{self, ControlElement, Data, Timestamp};
 use crate::state::{KeyedTable, StateBackend};
 
+/// Lead over the leader's clock at which a watermark does not count as lying in the future yet.
+const CLOCK_SKEW_MS: Timestamp = 60_000;
+
 /// Opens the parts of one subtask's chain. It is dropped before the first record, and the restored snapshot with it.
 pub struct TaskSetup {
     context: TaskContext,
@@ -52,6 +56,8 @@ pub struct TaskSetup {
     has_replayed: Cell<bool>,
     /// The time of the restored checkpoint. `None` unless another shape of this job took it.
     reshaped_at: Option<Timestamp>,
+    /// Restored watermarks beyond this time are discarded. `None` unless the job returns to its previous program.
+    future: Option<Timestamp>,
     former_parallelism_max: u32,
 }
 
@@ -81,6 +87,8 @@ pub(crate) struct PredecessorCheckpoint {
     pub(crate) completed: Timestamp,
     /// The snapshots whose counters this subtask continues.
     pub(crate) counted: Vec<SubtaskState>,
+    /// Whether the job returns from the checkpoint's program to its previous one.
+    pub(crate) is_return: bool,
 }
 
 pub(crate) struct OutputEdge {
@@ -144,6 +152,7 @@ impl TaskSetup {
             skips_layers: false,
             has_replayed: Cell::new(false),
             reshaped_at: None,
+            future: None,
             former_parallelism_max,
         };
         if let Some(source) = restore {
@@ -160,8 +169,9 @@ impl TaskSetup {
         let restored = RestoredSnapshots::open(earlier, &storage, place, origin)
             .map_err(|error| context.restore_failure(&error))?;
         self.check_in_flight(&restored).map_err(|error| context.restore_failure(&error))?;
-        if let Some(PredecessorCheckpoint { completed, counted }) = predecessor {
+        if let Some(PredecessorCheckpoint { completed, counted, is_return }) = predecessor {
             self.reshaped_at = Some(completed);
+            self.future = is_return.then(|| completed.saturating_add(CLOCK_SKEW_MS));
             for state in counted {
                 self.continue_counters(
                     &RestoredSnapshots::of_one(state, &storage).map_err(|error| context.restore_failure(&error))?,

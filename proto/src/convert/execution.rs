@@ -270,6 +270,7 @@ impl From<JobDeployment> for pb::JobDeployment {
             inherited_checkpoint: deployment.inheritance.checkpoint.map(|id| id.0),
             leaves_unclaimed_state: deployment.inheritance.unclaimed == UnclaimedStatePolicy::Leave,
             inherited_parallelism_max: deployment.inheritance.parallelism_max,
+            is_return: deployment.inheritance.is_return,
         }
     }
 }
@@ -296,6 +297,7 @@ impl TryFrom<pb::JobDeployment> for JobDeployment {
             checkpoint: deployment.inherited_checkpoint.map(CheckpointId),
             unclaimed: UnclaimedStatePolicy::leaving(deployment.leaves_unclaimed_state),
             parallelism_max: deployment.inherited_parallelism_max,
+            is_return: deployment.is_return,
         };
         Ok(Self { job, schedule, start, restore, inheritance })
     }

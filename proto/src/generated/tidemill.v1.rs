@@ -538,6 +538,9 @@ pub struct JobDeployment {
     /// The highest parallelism of the shapes that were replaced since the last checkpoint.
     #[prost(uint32, tag = "7")]
     pub inherited_parallelism_max: u32,
+    /// The job returns from the program that wrote `inherited_checkpoint` to its previous program.
+    #[prost(bool, tag = "8")]
+    pub is_return: bool,
 }
 /// The attempt whose staged output is published for a subtask.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -202,8 +202,8 @@ impl<K: Key, A: Data> WindowState<K, A> {
         let before = setup.stored_shape(state).and_then(|shape| shape.windows);
         let layout = windowing.layout();
         let other = before.as_ref().filter(|before| **before != layout);
-        let begins_anew = setup.ignores_watermarks();
         let reached = runtime.stored_watermark(setup)?;
+        let begins_anew = setup.discards_time(reached);
         let now = WatermarkAndProcessingTime { watermark: reached, processing_time: task.processing_time() };
         let mut ended = Vec::new();
         let gone_on = table.revise(|hash, key, windows| {

@@ -23,9 +23,10 @@ pub(super) fn restored_splits<S: Source>(source: &S, setup: &TaskSetup) -> Resul
     let splits = StateUpgrade::splits(source.upgrade(), setup, &state(SPLITS), scope)?;
     let mut watermarks = scope.read::<Vec<Timestamp>>(setup, &state(SPLIT_WATERMARKS))?.concat();
     // Earlier releases stored no watermarks.
-    if setup.ignores_watermarks() || watermarks.len() != splits.len() {
+    if watermarks.len() != splits.len() {
         watermarks = vec![Timestamp::MIN; splits.len()];
     }
+    watermarks.iter_mut().filter(|time| setup.discards_time(**time)).for_each(|time| *time = Timestamp::MIN);
     let (dormant, wanted): (Vec<_>, Vec<_>) =
         splits.into_iter().zip(watermarks).partition(|(split, _)| source.is_dormant(split));
     let (splits, watermarks) = wanted.into_iter().skip(first).step_by(step).unzip();

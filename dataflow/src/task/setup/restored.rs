@@ -6,7 +6,7 @@ use super::TaskSetup;
 use crate::checkpoint::{Error, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateMatch, StateName};
 use crate::engine::snapshot::{ExpectedStateType, StateId, ValueType};
 use crate::engine::state_shape::StateShape;
-use crate::record::{Data, END_OF_TIME, Timestamp};
+use crate::record::{Data, Timestamp};
 use crate::state::{EncodedKeyGroup, EncodedOperatorState};
 
 impl TaskSetup {
@@ -100,38 +100,6 @@ impl TaskSetup {
     /// Returns the subtask's restored snapshots. `None` on a fresh start.
     pub(crate) fn restored(&self) -> Option<&RestoredSnapshots> {
         self.restored.as_ref()
-    }
-
-    /// Returns whether to ignore a savepoint's watermarks, because the program deliberately reads earlier records.
-    pub(crate) fn ignores_watermarks(&self) -> bool {
-        let of_savepoint = |restored: &RestoredSnapshots| restored.origin() != RestoreSourceKind::Checkpoint;
-        self.context.plan().ignores_watermarks && self.restored.as_ref().is_some_and(of_savepoint)
-    }
-
-    /// Returns the watermark from which an operator resumes, so late records stay late.
-    pub(crate) fn restored_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
-        if self.ignores_watermarks() { Ok(Timestamp::MIN) } else { self.stored_watermark(id) }
-    }
-
-    /// Returns the highest event time that the inherited subtasks had reached.
-    pub(crate) fn restored_latest(&self, id: &StateId) -> Result<Timestamp, Failure> {
-        let times =
-            self.restored_values(id)?.into_iter().filter(|time| *time != END_OF_TIME && !self.ignores_watermarks());
-        Ok(times.max().unwrap_or(Timestamp::MIN))
-    }
-
-    /// Returns the watermark that an operator had sent. It sends that again, because gates start without watermarks.
-    pub(crate) fn sent_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
-        let times = self.union_values(id)?.into_iter().filter(|_| !self.ignores_watermarks());
-        Ok(times.min().unwrap_or(Timestamp::MIN))
-    }
-
-    /// Returns an operator's minimum stored watermark over the restored subtasks, even if the program ignores
-    /// watermarks.
-    pub(crate) fn stored_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
-        // Skip finished subtasks' watermarks, because there may be new input now.
-        let watermarks = self.union_values(id)?.into_iter().filter(|time| *time != END_OF_TIME);
-        Ok(watermarks.min().unwrap_or(Timestamp::MIN))
     }
 
     /// Returns this subtask's own restored value or, after rescaling, the values of all earlier subtasks.

@@ -24,8 +24,13 @@ impl JobState {
 
     /// Returns what attempts inherit if they start from `checkpoint`.
     pub fn inheritance(&self, checkpoint: Option<CheckpointId>) -> Inheritance {
+        let checkpoint = checkpoint.filter(|id| *self.writer_of(*id) != self.spec);
+        // Without a hand-over, only a rollback changes the spec.
+        let handed_over = self.reshaping.pending.as_ref().filter(|pending| pending.switch.is_some());
+        let goes_back = |request: &ReshapeRequest| request.target == ReshapeTarget::PreviousProgram;
         Inheritance {
-            checkpoint: checkpoint.filter(|id| *self.writer_of(*id) != self.spec),
+            checkpoint,
+            is_return: checkpoint.is_some() && handed_over.is_none_or(|it| it.request.as_ref().is_some_and(goes_back)),
             unclaimed: self.reshaping.unclaimed,
             parallelism_max: self.reshaping.parallelism_max,
         }
