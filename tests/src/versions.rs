@@ -10,8 +10,12 @@
 //! | `hanging` | has a further operator with state; blocks once the file `poison` exists |
 //! | `clogged` | as `second` and `slow` |
 //! | `fixed` | has an operator with the fixed parallelism 2 |
+//! | `fan-in` | unites its numbers with an empty source of the fixed parallelism 2 |
 //! | `slow` | waits for each record until the file `relief` exists |
 //! | `crashing` | aborts at its start once the file `poison` exists |
+//! | `reduced` | its operator with state is of another kind |
+//! | `timely` | gathers its output in windows of event time |
+//! | `ahead` | as `timely`, but its times lie far in the future, and it panics once the file `poison` exists |
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -21,12 +25,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
-use tidemill::Environment;
+use tidemill::{Environment, WatermarkStrategy, Windows};
 
 const KEYS: u64 = 100;
 
 /// At this wait for each record, the input occupies four subtasks.
 const SLOW_WAIT: Duration = Duration::from_millis(8);
+
+/// The year 2286, in milliseconds.
+const FUTURE_MS: u64 = 10_000_000_000_000;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Count {
@@ -53,7 +60,18 @@ pub fn run(env: &Environment, folder: &Path, version: &str) -> Result<()> {
     if version == "crashing" && poison.exists() {
         std::process::abort();
     }
-    let numbers = env.generate_sequence(0.., Some(500)).uid("numbers").key_by(|number: &u64| number % KEYS);
+    let has_windows = matches!(version, "timely" | "ahead");
+    let mut numbers = env.generate_sequence(0.., Some(500)).uid("numbers").boxed();
+    if has_windows {
+        let first_ms = if version == "ahead" { FUTURE_MS } else { 0 };
+        let times = WatermarkStrategy::monotonous(move |number: &u64| (first_ms + number).cast_signed());
+        numbers = numbers.assign_timestamps_and_watermarks(times).uid("times").boxed();
+    }
+    if version == "fan-in" {
+        let none = env.generate_sequence(0.., Some(1)).uid("none").set_parallelism(2).filter(|_| false);
+        numbers = numbers.union(none).boxed();
+    }
+    let numbers = numbers.key_by(|number: &u64| number % KEYS);
     let uid = if version == "renamed" { "other" } else { "counts" };
     let counts = match version {
         "wider" => numbers
@@ -70,6 +88,7 @@ pub fn run(env: &Environment, folder: &Path, version: &str) -> Result<()> {
             })
             .uid(uid)
             .boxed(),
+        "reduced" => numbers.reduce(|kept, last| *kept = last).uid(uid).map(|number| (number, 0)).boxed(),
         "textual" => numbers.map_with_state(|_: &mut Option<String>, number: u64| (number, 0u64)).uid(uid).boxed(),
         _ => numbers
             .map_with_state(|state: &mut Option<Count>, number: u64| {
@@ -81,6 +100,9 @@ pub fn run(env: &Environment, folder: &Path, version: &str) -> Result<()> {
     };
     let counts = if version == "hanging" {
         counts.key_by(|(number, _)| number % KEYS).reduce(|kept, last| *kept = last).uid("last").boxed()
+    } else if has_windows {
+        let windows = counts.key_by(|(number, _)| *number).window(Windows::tumbling(Duration::from_millis(50)));
+        windows.reduce(|kept, last| *kept = last).uid("windows").boxed()
     } else if version == "fixed" {
         counts.map(|count| count).set_parallelism(2).boxed()
     } else {
@@ -91,7 +113,7 @@ pub fn run(env: &Environment, folder: &Path, version: &str) -> Result<()> {
     let version = version.to_owned();
     let write = move |(number, count): (u64, u64)| {
         match version.as_str() {
-            "second" | "wider" | "clogged" => assert!(!poison.exists(), "poisoned"),
+            "second" | "wider" | "clogged" | "ahead" => assert!(!poison.exists(), "poisoned"),
             "moved" if poison.exists() => std::process::abort(),
             "hanging" if poison.exists() => loop {
                 std::thread::park();

@@ -85,6 +85,17 @@ impl RunningJob {
         Ok(line.and_then(|line| line.rsplit(' ').next()).context("a version")?.to_owned())
     }
 
+    /// Waits until a version has committed numbers well beyond all that are written now.
+    async fn until_written_by(&self, version: &str) -> Result<()> {
+        let wanted = versions::numbers(&self.plain()).last().copied().unwrap_or_default() + 500;
+        poll(version, || async {
+            let output = versions::committed(&self.cluster.path("")).ok()?;
+            let lines = output.lines().filter(|line| line.ends_with(version));
+            lines.flat_map(versions::numbers).find(|number| *number > wanted).map(drop)
+        })
+        .await
+    }
+
     /// Stops the job and checks its output. Without restarts, even the plain file has no record twice.
     async fn finish(self) -> Result<JobDetails> {
         self.until_committed().await?;
@@ -172,6 +183,54 @@ async fn a_rescale_that_would_reorder_records_is_refused() -> Result<()> {
     let job = RunningJob::start(TestCluster::start(1, 1, 3, &[]).await?, "fixed", &[]).await?;
     job.change(ReshapeTarget::Parallelism(3), ReshapePhase::Abandoned, "lose their order").await?;
     job.finish().await.map(drop)
+}
+
+#[tokio::test]
+async fn a_fan_in_is_not_dealt_by_a_rescale() -> Result<()> {
+    let job = RunningJob::start(TestCluster::start(1, 1, 3, &[]).await?, "fan-in", &[]).await?;
+    job.change(ReshapeTarget::Parallelism(1), ReshapePhase::Completed, "").await?;
+    job.change(ReshapeTarget::Parallelism(3), ReshapePhase::Abandoned, "lose their order").await?;
+    job.finish().await.map(drop)
+}
+
+#[tokio::test]
+async fn the_previous_program_takes_no_watermark_in_the_future() -> Result<()> {
+    for backend in ["-Dstate.backend.type=heap", "-Dstate.backend.type=rocksdb"] {
+        let job = RunningJob::start(TestCluster::start(1, 2, 1, &[]).await?, "timely", &[backend]).await?;
+        for is_rolled_back in [false, true] {
+            job.change(job.version("ahead"), ReshapePhase::Completed, "").await?;
+            job.until_written_by("ahead").await?;
+            if is_rolled_back {
+                fs::write(job.cluster.path("poison"), "")?;
+                job.until_phase(ReshapeKind::Upgrade, ReshapePhase::RolledBack).await?;
+            } else {
+                job.change(ReshapeTarget::PreviousProgram, ReshapePhase::Completed, "").await?;
+            }
+            job.until_written_by("timely").await?;
+        }
+        let output = versions::numbers(&versions::committed(&job.cluster.path(""))?);
+        assert!(output.windows(2).all(|pair| pair[0] != pair[1]), "a number is repeated");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_start_from_a_savepoint_warns_of_state_that_it_discards() -> Result<()> {
+    let RunningJob { cluster, client, id } =
+        RunningJob::start(TestCluster::start(1, 1, 2, &[]).await?, "first", &[]).await?;
+    let savepoint = client.suspend_job(id, Some(&cluster.path("savepoint").display().to_string())).await?.path;
+    let from = format!("-Dexecution.state-recovery.path={savepoint}");
+    for (version, allows, warns) in [("first", false, false), ("reduced", false, true), ("reduced", true, false)] {
+        let folder = cluster.path(&format!("{version}-{allows}")).display().to_string();
+        fs::create_dir(&folder)?;
+        let allow = format!("-Dexecution.state-recovery.ignore-unclaimed-state={allows}");
+        let submitted = cluster.submit(Path::new(JOB), &["versions", &folder, version, &from, &allow]).await?;
+        client.cancel_job(submitted.job).await?;
+        let told = submitted.wait().await?.stderr;
+        assert_eq!(told.contains("discards the savepoint's state"), warns, "{told}");
+        assert_eq!(told.contains("of operator \"counts\""), warns, "{told}");
+    }
+    Ok(())
 }
 
 #[tokio::test]
