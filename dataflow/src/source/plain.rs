@@ -56,6 +56,12 @@ impl<T, R: SplitlessReader<T>, N: Push<T>> SourceTask<T, R, N> {
     fn keep_position(&self) {
         self.context.keep_value(self.context.first_uid().state(POSITION), self.reader.position());
     }
+
+    /// Stays out of line, so that the chain's loop has the registers to itself.
+    #[inline(never)]
+    fn read(&mut self) -> Result<Reading, TaskStopped> {
+        self.reader.read(&mut self.next, &self.context)
+    }
 }
 
 impl<T, R: SplitlessReader<T>, N: Push<T>> ChainHead for SourceTask<T, R, N> {
@@ -89,7 +95,7 @@ impl<T, R: SplitlessReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
                 continue;
             }
             let rest = self.context.rest().map(Reading::Wait);
-            match rest.map_or_else(|| self.reader.read(&mut self.next, &self.context), Ok)? {
+            match rest.map_or_else(|| self.read(), Ok)? {
                 Reading::More => {}
                 Reading::Wait(duration) => {
                     self.next.flush()?;

@@ -182,14 +182,16 @@ impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
 
     /// Returns an exclusively owned table that includes all changes.
     fn whole(&mut self) -> &mut Table<K, V> {
-        self.table = CopyOnWriteTable::Own(match self.take() {
-            CopyOnWriteTable::Own(table) => table,
-            CopyOnWriteTable::Shared(shared) => {
-                self.version += 1;
-                Arc::try_unwrap(shared).unwrap_or_else(|shared| (*shared).clone())
-            }
-            CopyOnWriteTable::Changed(changed) => changed.whole(),
-        });
+        if !matches!(self.table, CopyOnWriteTable::Own(_)) {
+            self.table = CopyOnWriteTable::Own(match self.take() {
+                CopyOnWriteTable::Own(table) => table,
+                CopyOnWriteTable::Shared(shared) => {
+                    self.version += 1;
+                    Arc::try_unwrap(shared).unwrap_or_else(|shared| (*shared).clone())
+                }
+                CopyOnWriteTable::Changed(changed) => changed.whole(),
+            });
+        }
         match &mut self.table {
             CopyOnWriteTable::Own(table) => table,
             CopyOnWriteTable::Shared(_) | CopyOnWriteTable::Changed(_) => unreachable!("it was made the group's own"),
@@ -228,6 +230,9 @@ fn astray<K>() -> ! {
 pub(crate) struct KeyGroupTables<K, V> {
     groups: Vec<KeyGroupTable<K, V>>,
     first: u32,
+    /// Invariant: equals `first`, unless changes are noted. No key group then passes the bounds check of
+    /// [`table_mut`](Self::table_mut), so a job that notes nothing pays for no further test.
+    first_unnoted: u32,
     max_parallelism: u32,
     /// Remaining budget for copying shared tables, in slots.
     copyable: usize,
@@ -252,7 +257,7 @@ impl<K, V> KeyGroupTables<K, V> {
         let version = first_version();
         let group = |(index, _)| KeyGroupTable { version, table: CopyOnWriteTable::Own(table(index)) };
         let groups = range.clone().enumerate().map(group).collect();
-        Self { groups, first: range.start, max_parallelism, copyable: 0, noted: None }
+        Self { groups, first: range.start, first_unnoted: range.start, max_parallelism, copyable: 0, noted: None }
     }
 
     /// Returns the index of a hash's key group.
@@ -296,12 +301,9 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     /// Returns the mutable table that holds all entries of a hash.
     #[inline(always)]
     pub(super) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, V> {
-        let index = self.index(hash);
-        if let Some(noted) = &mut self.noted {
-            noted[index].note(hash);
-        }
-        if !matches!(self.groups[index].table, CopyOnWriteTable::Own(_)) {
-            return self.open(index, hash);
+        let index = KeyGroup::of(hash, self.max_parallelism).0.wrapping_sub(self.first_unnoted) as usize;
+        if !matches!(self.groups.get(index), Some(KeyGroupTable { table: CopyOnWriteTable::Own(_), .. })) {
+            return self.open(hash);
         }
         match &mut self.groups[index].table {
             CopyOnWriteTable::Own(table) => table,
@@ -309,9 +311,17 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
         }
     }
 
+    /// Notes the hash if changes are noted, and opens its table even if a snapshot shares it.
     #[cold]
     #[inline(never)]
-    fn open(&mut self, index: usize, hash: KeyHash) -> &mut Table<K, V> {
+    fn open(&mut self, hash: KeyHash) -> &mut Table<K, V> {
+        let index = self.index(hash);
+        if let Some(noted) = &mut self.noted {
+            noted[index].note(hash);
+        }
+        if matches!(self.groups[index].table, CopyOnWriteTable::Own(_)) {
+            return self.groups[index].whole();
+        }
         self.copyable += if std::mem::needs_drop::<(K, V)>() { CLONED_PER_CHANGE } else { COPIED_PER_CHANGE };
         let group = &mut self.groups[index];
         match group.shared_slots().and_then(|slots| self.copyable.checked_sub(slots)) {
@@ -358,7 +368,7 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
 
     /// Visits each key and its mutable value, group by group.
     pub(super) fn revise<E>(&mut self, each: &mut dyn FnMut(KeyHash, &K, &mut V) -> Result<bool, E>) -> Result<(), E> {
-        self.noted = None;
+        self.set_noting(false);
         let mut entries = self.groups.iter_mut().flat_map(|group| group.whole().iter_mut());
         entries.try_for_each(|(hash, key, value)| each(hash, key, value).map(|_| ()))
     }

@@ -11,6 +11,7 @@ use crate::state::scope::SnapshotScope;
 impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     /// Starts or stops noting, and returns the notes so far.
     pub(in crate::state) fn set_noting(&mut self, notes: bool) -> Option<Vec<ChangedHashes>> {
+        self.first_unnoted = if notes { self.max_parallelism } else { self.first };
         std::mem::replace(&mut self.noted, notes.then(|| vec![ChangedHashes::default(); self.groups.len()]))
     }
 

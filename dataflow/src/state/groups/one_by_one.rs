@@ -80,7 +80,7 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
 
     /// Empties a group.
     pub(in crate::state) fn take(&mut self, index: usize) -> DetachedTable<K, V> {
-        self.noted = None;
+        self.set_noting(false);
         let group = &mut self.groups[index];
         if !matches!(group.table, CopyOnWriteTable::Own(_)) {
             group.version += 1;
