@@ -279,8 +279,18 @@ impl RestoredSnapshots {
     }
 
     /// Creates `folder` and downloads a store's files into it. Blocks until done.
+    ///
+    /// A standby shares its disk with the running job, whose reads would queue behind gigabytes of unwritten pages. It
+    /// therefore syncs each file, and then leaves the disk alone for as long as the write took.
     #[cfg(feature = "rocksdb")]
-    pub(crate) fn fetch(&self, store: &RestoredStateStore<'_>, folder: &std::path::Path) -> Result<(), Error> {
+    pub(crate) fn fetch(
+        &self,
+        store: &RestoredStateStore<'_>,
+        folder: &std::path::Path,
+        is_standby: bool,
+    ) -> Result<(), Error> {
+        use std::io::Write;
+
         use futures::{StreamExt, TryStreamExt};
 
         std::fs::create_dir_all(folder).map_err(Error::StoreFile)?;
@@ -293,10 +303,18 @@ impl RestoredSnapshots {
                 // Use only the file name, so a crafted checkpoint cannot write outside the folder.
                 let name = name.file_name().ok_or_else(|| beyond(&StateId::store()))?;
                 let bytes = self.storage.read(&handle).await?;
-                std::fs::write(folder.join(name), bytes).map_err(Error::StoreFile)
+                let watch = crate::support::clock::Stopwatch::start();
+                let mut file = std::fs::File::create(folder.join(name)).map_err(Error::StoreFile)?;
+                file.write_all(&bytes).map_err(Error::StoreFile)?;
+                if is_standby {
+                    file.sync_data().map_err(Error::StoreFile)?;
+                    std::thread::sleep(watch.elapsed());
+                }
+                Ok(())
             }
         };
-        let fetched = futures::stream::iter(store.index.files.iter().map(fetch)).buffer_unordered(FETCHED_AT_ONCE);
+        let at_once = if is_standby { 1 } else { FETCHED_AT_ONCE };
+        let fetched = futures::stream::iter(store.index.files.iter().map(fetch)).buffer_unordered(at_once);
         waiting_runtime()?.block_on(fetched.try_collect())
     }
 

@@ -49,6 +49,9 @@ pub struct TaskSetup {
     /// `None`: the subtask starts without state.
     restored: Option<RestoredSnapshots>,
     parked: RefCell<ParkedOperators>,
+    /// Whether the subtask's predecessor still runs.
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only stores load more gently then"))]
+    is_standby: bool,
     is_preloading: bool,
     /// Whether keyed operators get only the layers that their parked state lacks.
     skips_layers: bool,
@@ -148,6 +151,7 @@ impl TaskSetup {
             local_folder,
             restored: None,
             parked: RefCell::default(),
+            is_standby: false,
             is_preloading: false,
             skips_layers: false,
             has_replayed: Cell::new(false),

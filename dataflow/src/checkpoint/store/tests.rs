@@ -89,7 +89,7 @@ impl StoreFixture {
         let restored = RestoredSnapshots::of_one(state, &self.storage).unwrap();
         let stores = restored.stores(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS).unwrap();
         let files = self.folder.path().join("fetched");
-        restored.fetch(&stores[0], &files).unwrap();
+        restored.fetch(&stores[0], &files, false).unwrap();
         let target = TestStore::of_groups(GROUPS);
         target.store.take_over(&files, &stores[0].states).unwrap();
         std::fs::remove_dir_all(files).unwrap();

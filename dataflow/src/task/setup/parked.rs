@@ -37,6 +37,7 @@ impl TaskSetup {
         load: LoadChain<'_>,
     ) -> Result<ParkedState, Failure> {
         let (mut setup, place) = Self::with_snapshot(context, resources)?;
+        setup.is_standby = true;
         setup.open_keyed(&place, parked.map(|parked| (parked, load)))?;
         if !setup.skips_layers {
             setup.load(load)?;

@@ -43,7 +43,7 @@ impl TaskSetup {
         let mut earlier = earlier.map_err(|error| self.context.restore_failure(&error))?.unwrap_or_default();
         earlier.retain(|store| store.is_base);
         let fetch = |store, folder: &std::path::Path| {
-            let fetched = restored.as_ref().map_or(Ok(()), |restored| restored.fetch(store, folder));
+            let fetched = restored.as_ref().map_or(Ok(()), |restored| restored.fetch(store, folder, self.is_standby));
             fetched.map_err(|error| self.context.restore_failure(&error))
         };
         // Reuse a single store with identical key groups. Otherwise, copy this subtask's key groups from each store.
