@@ -110,6 +110,8 @@ impl World {
                 Snapshot::Sink { counts: sink.counts.clone(), open: sink.open.clone() }
             }
         };
+        // A checkpoint that the task has acknowledged may complete later, and make garbage of the base.
+        task.base.clear();
         self.snapshot(task, LAST, snapshot)
     }
 
