@@ -9,10 +9,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tidemill_machine::{field, own_group};
 use tracing::{info, warn};
 
-use super::machine;
-use super::process_tree::field;
 use super::usage_watch::ResourceLimits;
 
 const AGENT: &str = "agent";
@@ -33,7 +32,7 @@ impl DelegatedCgroup {
     /// Moves this process into its sub-group, and ends what an earlier task manager has left. Returns `None` if no
     /// usable group is delegated.
     pub(super) async fn enter() -> Option<Self> {
-        let own = machine::own_group()?;
+        let own = own_group()?;
         let folder = own.parent().filter(|_| own.ends_with(AGENT)).unwrap_or(&own);
         // A desktop's user owns the group of a terminal too, which is not the task manager's to divide.
         if !is_delegated(folder) || read(&own, "cgroup.procs").trim() != std::process::id().to_string() {

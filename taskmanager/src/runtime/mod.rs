@@ -24,7 +24,6 @@ mod job_metrics;
 mod log_files;
 mod log_service;
 mod logs;
-mod machine;
 mod masking;
 mod metrics;
 mod plain_connections;

@@ -14,6 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, WaitOptions, getrlimit, setrlimit};
+use tidemill_machine::field;
 
 /// Pause between two rounds of ending orphans. Each round reaches one more generation.
 const ROUND: Duration = Duration::from_millis(2);
@@ -137,11 +138,6 @@ pub(super) fn members(executor: u32) -> Vec<u32> {
         next += 1;
     }
     members
-}
-
-/// Returns the number in a line such as `VmData: 1234 kB`.
-pub(super) fn field(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ use super::metrics::Metrics;
 use super::process::{ExecutorSettings, Spawner};
 use super::session::LeaderConnector;
 use super::spawn::{TaskKind, failure, spawn};
-use super::{clock, data_port, drain, http, machine};
+use super::{clock, data_port, drain, http};
 use crate::engine::{Agent, Settings};
 
 /// Capacity of the agent's inbox. A full inbox applies backpressure to socket readers.
@@ -110,7 +110,7 @@ pub struct TaskManager {
 /// Returns the memory limit for all executors together. Defaults to three quarters of the machine's memory.
 fn process_bytes(configuration: &Configuration) -> Option<u64> {
     let said = configuration.get(&TASKMANAGER_MEMORY_PROCESS_SIZE);
-    said.or_else(|| Some(machine::memory_bytes()? / 4 * 3))
+    said.or_else(tidemill_machine::job_memory_bytes)
 }
 
 async fn listen(configuration: &Configuration, port: u16, key: &'static str) -> Result<TcpListener, Error> {
@@ -170,7 +170,7 @@ impl TaskManager {
         }
         // Half of the limit leaves room for the agent and for other jobs.
         let threads_max = configuration.get(&TASKMANAGER_EXECUTOR_MAX_THREADS).map(u64::from);
-        let threads_max = threads_max.or_else(|| Some(machine::threads()? / 2));
+        let threads_max = threads_max.or_else(|| Some(tidemill_machine::threads()? / 2));
         Ok(Self {
             metrics_by_subtask: configuration.get(&tidemill_model::config::METRICS_SUBTASKS),
             drain_timeout: configuration.get(&TASKMANAGER_DRAIN_TIMEOUT),

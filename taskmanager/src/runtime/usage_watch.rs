@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use std::{fs, io};
 
+use tidemill_machine::field;
 use tidemill_model::config::TASKMANAGER_EXECUTOR_MAX_THREADS;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::control_groups::ExecutorCgroup;
-use super::process_tree::{field, members};
+use super::process_tree::members;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 

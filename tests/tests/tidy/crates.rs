@@ -39,6 +39,7 @@ const CRATES: &[Crate] = &[
         contents: "named fault injection points; feature `http`: their server routes",
         may_use: "",
     },
+    Crate { name: "tidemill-machine", contents: "the memory and threads that a process may use", may_use: "" },
     Crate { name: "tidemill-metrics", contents: "the servers' Prometheus page", may_use: "" },
     Crate {
         name: "tidemill-startup",
@@ -54,7 +55,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-dataflow",
         contents: "operators, tasks, exchange, sources, sinks, the executor",
-        may_use: "model proto durable storage failpoint types test-servers",
+        may_use: "model proto durable storage failpoint machine types test-servers",
     },
     Crate {
         name: "tidemill-coordinator",
@@ -64,7 +65,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-taskmanager",
         contents: "the agent: registration, slots, artifacts, executor processes, data port",
-        may_use: "model proto event-log failpoint metrics startup security test-servers",
+        may_use: "model proto event-log failpoint machine metrics startup security test-servers",
     },
     Crate {
         name: "tidemill",

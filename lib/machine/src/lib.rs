@@ -3,24 +3,37 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::process_tree::field;
-
 const GROUPS: &str = "/sys/fs/cgroup";
 
-/// Returns `None` if the machine's memory cannot be read.
-pub(super) fn memory_bytes() -> Option<u64> {
+/// Returns the number behind a name in a file like `/proc/meminfo`, or `None` if there is none.
+pub fn field(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+}
+
+/// Returns a [`field`] of this process's status, or `None` without `/proc`.
+pub fn own_status(name: &str) -> Option<u64> {
+    // The process's name need not be UTF-8.
+    field(&String::from_utf8_lossy(&fs::read("/proc/self/status").ok()?), name)
+}
+
+/// Returns the memory that jobs may use by default: three quarters of all. `None`: it cannot be read.
+pub fn job_memory_bytes() -> Option<u64> {
+    memory_bytes().map(|bytes| bytes / 4 * 3)
+}
+
+fn memory_bytes() -> Option<u64> {
     let machine = field(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")? << 10;
     let limit = lowest_limit(Path::new(GROUPS), &own_groups(), "memory", ["memory.max", "memory.limit_in_bytes"]);
     Some(limit.map_or(machine, |limit| limit.min(machine)))
 }
 
 /// Returns the limit on processes and threads, such as systemd's `TasksMax`, or `None` if there is none.
-pub(super) fn threads() -> Option<u64> {
+pub fn threads() -> Option<u64> {
     lowest_limit(Path::new(GROUPS), &own_groups(), "pids", ["pids.max"; 2])
 }
 
 /// Returns the folder of this process's group, or `None` unless the machine uses cgroup v2 alone.
-pub(super) fn own_group() -> Option<PathBuf> {
+pub fn own_group() -> Option<PathBuf> {
     let folder = Path::new(GROUPS).join(own_groups().lines().find_map(|line| line.strip_prefix("0::/"))?);
     folder.join("cgroup.controllers").exists().then_some(folder)
 }
