@@ -142,6 +142,15 @@ impl<K: Key, V: Data> Cache<K, V> {
         self.evicted.clear();
     }
 
+    /// Empties the cache, which must have been written back.
+    fn forget_resident(&mut self, groups: &mut KeyGroupTables<K, V>) {
+        for (hash, _, _) in self.resident.drain() {
+            groups.table_mut(hash).retain_hash(hash, |_, _| false);
+        }
+        self.bytes = 0;
+        self.spared_bytes = 0;
+    }
+
     /// Replaces some size estimates with the sizes that the snapshot writer measured.
     #[inline]
     fn take_sizes(&mut self) {
@@ -266,6 +275,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
 
     fn revise(&mut self, groups: &mut KeyGroupTables<K, V>, each: EntryReviser<'_, K, V>) {
         self.write_back(groups);
+        self.forget_resident(groups);
         let mut from = Some(KeyHash(0));
         while let Some(start) = from {
             let mut revised = Vec::new();
@@ -297,11 +307,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         if !goes_on {
             return;
         }
-        for (hash, _, _) in self.resident.drain() {
-            groups.table_mut(hash).retain_hash(hash, |_, _| false);
-        }
-        self.bytes = 0;
-        self.spared_bytes = 0;
+        self.forget_resident(groups);
         self.disk.clear();
     }
 

@@ -43,8 +43,7 @@ pub(crate) trait TableCache<K, V> {
         keep: &mut dyn FnMut(&K, &mut V) -> bool,
     );
 
-    /// Visits each key and its mutable value. `each` returns whether it changed the value. No entry may be resident
-    /// yet.
+    /// Visits each key and its mutable value. `each` returns whether it changed the value. No entry stays resident.
     fn revise(&mut self, groups: &mut KeyGroupTables<K, V>, each: EntryReviser<'_, K, V>);
 
     /// Passes all entries to `each`, then removes them. Removes nothing if `each` stops early.
