@@ -9,7 +9,7 @@ use tidemill_dataflow::support::instruments::{Gauge, Histogram};
 use tidemill_model::arguments::Arguments;
 use tidemill_model::config::{
     CLIENT_JOB_KEY, CLIENT_TIMEOUT, COORDINATOR_ADDRESSES, Configuration, EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS,
-    PARALLELISM_DEFAULT, PIPELINE_MAX_PARALLELISM, Scope,
+    PARALLELISM_DEFAULT, PIPELINE_MAX_PARALLELISM, STATE_MEMORY_FIXED_PER_SLOT, Scope,
 };
 use tidemill_model::id::JobId;
 use tidemill_model::job::{JobResult, JobSettings, JobSpec, Program, RuntimeMode, StateBackend};
@@ -30,6 +30,8 @@ struct JobUnderConstruction {
     runtime_mode: RuntimeMode,
     /// Whether to reset event time when starting from a savepoint.
     ignores_watermarks: bool,
+    /// The memory of each slot beyond which state spills; `None` for the default.
+    slot_state_bytes: Option<u64>,
     /// The results of the `execute` calls so far.
     results: Vec<JobResult>,
     awaited: JobResultCache,
@@ -199,6 +201,7 @@ impl Environment {
             builder,
             runtime_mode,
             ignores_watermarks,
+            slot_state_bytes: configuration.get(&STATE_MEMORY_FIXED_PER_SLOT),
             results: Vec::new(),
             awaited: JobResultCache::default(),
         };
@@ -255,9 +258,10 @@ impl Environment {
         &self.inner.settings
     }
 
-    /// Returns whether event time is reset when starting from a savepoint.
-    pub(crate) fn ignores_watermarks(&self) -> bool {
-        self.state().ignores_watermarks
+    /// Gives a flow the options that only executors need.
+    pub(crate) fn with_executor_options(&self, flow: Flow) -> Flow {
+        let state = self.state();
+        flow.ignoring_watermarks(state.ignores_watermarks).with_state_memory(state.slot_state_bytes)
     }
 
     /// Returns the index of the next `execute` call.
@@ -451,7 +455,7 @@ impl Environment {
         };
         let flow = builder.build(runtime_mode).map_err(Error::from).and_then(|flow| self.with_key_groups(flow));
         let flow = flow.inspect_err(|error| self.state().role.refuse(error))?;
-        Ok(Arc::new(flow.ignoring_watermarks(self.ignores_watermarks())))
+        Ok(Arc::new(self.with_executor_options(flow)))
     }
 
     /// Sets each vertex's number of key groups. Executors copy the numbers from the graph that the client submitted.

@@ -273,6 +273,7 @@ impl Executor {
             output_bytes: self.output_bytes(&deployment.schedule),
             state: self.state_place(attempt, &deployment.schedule),
             local_folder: self.state_folder.clone(),
+            state_bytes: self.state_bytes(&deployment.schedule),
             restore,
             former_parallelism_max: deployment.inheritance.parallelism_max,
         };

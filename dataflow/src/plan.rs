@@ -31,6 +31,8 @@ pub(crate) struct Plan {
     pub(crate) counters: Counters,
     /// Whether event time starts again when the job is restored from a savepoint.
     pub(crate) ignores_watermarks: bool,
+    /// The memory of each slot beyond which state spills. `None`: it follows the memory limit or the backend.
+    pub(crate) slot_state_bytes: Option<u64>,
     /// Whether tasks act as if the job took no checkpoints. Only a test sets it, between the snapshots that it asks for.
     pub(crate) skips_checkpoints: Arc<AtomicBool>,
 }

@@ -63,6 +63,7 @@ fn try_vertex(
         output_bytes: None,
         state: KeyedStateLocation::Heap,
         local_folder: std::env::temp_dir(),
+        state_bytes: usize::MAX,
         restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin, predecessor: None }),
         former_parallelism_max: 0,
     };

@@ -63,6 +63,7 @@ fn entries(content: &StateDataLocation) -> Option<u64> {
         StateDataLocation::Stored(_)
         | StateDataLocation::Store(_)
         | StateDataLocation::Changes(_)
+        | StateDataLocation::Spilled(_)
         | StateDataLocation::Layers(_) => None,
     }
 }

@@ -214,7 +214,7 @@ impl TestJob {
             let builder = FlowBuilder::new(Counters::default());
             let builder = self.environment.build(|described| std::mem::replace(described, builder));
             let flow = self.environment.with_key_groups(builder.build(self.mode)?)?;
-            let flow = flow.ignoring_watermarks(self.environment.ignores_watermarks());
+            let flow = self.environment.with_executor_options(flow);
             let flow = Arc::new(flow);
             let settings = self.environment.settings();
             savepoint::check_apart(settings, &flow).map_err(submission::Error::Savepoint)?;

@@ -28,6 +28,7 @@ mod restores;
 mod rows;
 mod same_values;
 mod sources;
+mod spilling;
 mod state;
 mod stored_types;
 mod support;

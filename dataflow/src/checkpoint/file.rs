@@ -16,6 +16,14 @@ const WRITE_BYTES: usize = 1024 * 1024;
 /// is not worth a file's overhead.
 pub(super) const INLINE_BYTES_MAX: usize = 1024;
 
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct CheckpointFileRange {
+    pub(super) path: String,
+    pub(super) offset: u64,
+    pub(super) length: u64,
+    pub(super) checksum: u32,
+}
+
 /// One process's file for a checkpoint, created when the first state is too large to inline.
 pub(super) struct CheckpointFile {
     storage: JobStorage,
@@ -108,6 +116,14 @@ impl SubtaskByteRange {
         Self { begin: file.position(), length: 0, buffer: Vec::new(), hasher: Hasher::new(), spilled: false }
     }
 
+    /// Writes bytes to the file as a range of their own.
+    pub(super) async fn write_whole(bytes: Bytes, file: &mut CheckpointFile) -> Result<CheckpointFileRange, Error> {
+        let mut range = Self::begin(file);
+        range.write(bytes, file).await?;
+        let Self { begin: offset, length, hasher, .. } = range;
+        Ok(CheckpointFileRange { path: file.path.clone(), offset, length, checksum: hasher.finalize() })
+    }
+
     /// Returns the buffer. Call [`settle`](Self::settle) after appending.
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
@@ -161,4 +177,23 @@ impl SubtaskByteRange {
         let checksum = self.hasher.finalize();
         Ok(Some(StateHandle::File { path: file.path.clone(), offset, length, checksum }))
     }
+}
+
+/// Appends a range of an older file to `handles`, merging it into the last handle if adjacent. Returns the range's
+/// offset within the last handle.
+pub(super) fn join(handles: &mut Vec<StateHandle>, place: CheckpointFileRange, first_is_new: bool) -> u64 {
+    let joinable = handles.len() > usize::from(first_is_new);
+    if let Some(StateHandle::File { path, offset, length, checksum }) = handles.last_mut().filter(|_| joinable)
+        && *path == place.path
+        && *offset + *length == place.offset
+    {
+        let mut joined = Hasher::new_with_initial_len(*checksum, *length);
+        joined.combine(&Hasher::new_with_initial_len(place.checksum, place.length));
+        *checksum = joined.finalize();
+        *length += place.length;
+        return *length - place.length;
+    }
+    let CheckpointFileRange { path, offset, length, checksum } = place;
+    handles.push(StateHandle::File { path, offset, length, checksum });
+    0
 }

@@ -15,6 +15,7 @@ mod piece;
 mod restore;
 mod rounds;
 mod savepoint;
+mod spilled;
 mod store;
 mod subtask;
 mod text;
@@ -34,12 +35,13 @@ use tidemill_storage::{CheckpointStorage, JobStorage};
 use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::StateShape;
 use crate::record::StructureDigest;
-use crate::state::{KeyedStateSnapshot, ValueSnapshot};
+use crate::state::{KeyedStateSnapshot, SpilledPaneLogs, ValueSnapshot};
 
 pub(crate) use notices::CheckpointNotifications;
 pub(crate) use piece::{LocalFileRange, StagedSinkBytes};
 pub(crate) use restore::{
-    LoadedLayers, PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateMatch,
+    LoadedLayers, PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredLog, RestoredSnapshots,
+    StateMatch,
 };
 pub(crate) use rounds::RoundCommand;
 pub(crate) use savepoint::OpenedSavepoint;
@@ -97,6 +99,13 @@ pub(crate) enum Error {
          savepoint if you want to change the backend"
     )]
     OtherBackend { state: StateName },
+    #[error(
+        "cannot restore {state}: the checkpoint has spilled records, and their types {types:?} have changed; restore it \
+         with the earlier program, and start this one from a savepoint"
+    )]
+    SpilledTypes { state: StateName, types: Vec<String> },
+    #[error(transparent)]
+    Spill(#[from] crate::state::spill::Error),
     #[error("cannot encode the subtask's state: the program panicked: {0}")]
     Panicked(String),
     #[error("cannot run checkpoint I/O: {0}")]
@@ -140,6 +149,7 @@ impl Error {
             | Self::NoBase => FailureKind::Io,
             Self::Storage(error) if error.is_damage() => FailureKind::Restore,
             Self::Index(_) => FailureKind::Restore,
+            Self::Spill(error) => error.kind(),
             Self::Panicked(_) => FailureKind::Panic,
             #[cfg(not(feature = "rocksdb"))]
             Self::NoRocksDb => FailureKind::InvalidInput,
@@ -148,6 +158,7 @@ impl Error {
             | Self::Content { .. }
             | Self::Types { .. }
             | Self::Structure { .. }
+            | Self::SpilledTypes { .. }
             | Self::Evolution { .. }
             | Self::Shape { .. }
             | Self::InFlight { .. }
@@ -211,6 +222,8 @@ pub(crate) enum SnapshotContent {
     File(Box<dyn ValueSnapshot>, FilePrefix, Option<CheckpointedFilePrefix>),
     /// A non-keyed value and staged bytes. Each piece is stored once, and later checkpoints refer to it.
     Pieces(Box<dyn ValueSnapshot>, Vec<StagedSinkBytes>),
+    /// The logs of a keyed state's spilled key groups. A savepoint has their entries in that state instead.
+    Spilled(SpilledPaneLogs),
     /// The subtask's in-flight input, in wire form.
     InFlight(Bytes),
 }

@@ -25,10 +25,12 @@ use crate::state::{EncodedKeyGroup, EncodedOperatorState};
 mod claims;
 mod files;
 mod layers;
+mod spilled;
 
 pub(crate) use claims::StateMatch;
 pub(crate) use files::RestoredInProgressFile;
 pub(crate) use layers::LoadedLayers;
+pub(crate) use spilled::RestoredLog;
 
 /// Largest handle that is read whole and cached. Larger handles are read part by part.
 const WHOLE_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -250,6 +252,7 @@ impl RestoredSnapshots {
                     StateDataLocation::Value(_)
                     | StateDataLocation::File(_)
                     | StateDataLocation::Store(_)
+                    | StateDataLocation::Spilled(_)
                     | StateDataLocation::Layers(_),
                 )) => {
                     return Err(other_kind(id, "a value of the subtask", "values by key"));
@@ -356,6 +359,7 @@ impl RestoredSnapshots {
                     | StateDataLocation::Stored(_)
                     | StateDataLocation::Store(_)
                     | StateDataLocation::Changes(_)
+                    | StateDataLocation::Spilled(_)
                     | StateDataLocation::Layers(_),
                 )) => {
                     return Err(other_kind(id, "values by key", "a value of the subtask"));

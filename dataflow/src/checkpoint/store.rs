@@ -9,11 +9,11 @@ use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::id::ExecutionVertexId;
 
 use super::Error;
-use super::file::{CheckpointFile, INLINE_BYTES_MAX};
-use super::subtask::CheckpointFileRange;
+use super::file::{CheckpointFile, CheckpointFileRange, INLINE_BYTES_MAX};
 use crate::engine::snapshot::{
     HandleByteRange, StateDataLocation, StateId, StateIndexEntry, StoreFileList, StoredFile, ValueEncoding,
 };
+use crate::state::spill::LogPiece;
 use crate::state::{JOURNAL_FILE, StoreFiles};
 
 /// Number of files uploaded concurrently. Each is held in memory during the upload.
@@ -92,10 +92,12 @@ impl UploadedStoreFiles {
     }
 }
 
-/// Returns the tables' locations, for reuse by a later snapshot.
+/// Returns the locations of tables and spilled pieces, for reuse by a later snapshot.
 pub(super) fn places(files: impl IntoIterator<Item = (String, StateHandle)>) -> BTreeMap<String, CheckpointFileRange> {
     let place = |(name, handle): (String, StateHandle)| match handle {
-        StateHandle::File { path, offset, length, checksum } if name.ends_with(TABLE) => {
+        StateHandle::File { path, offset, length, checksum }
+            if name.ends_with(TABLE) || name.ends_with(LogPiece::SUFFIX) =>
+        {
             Some((name, CheckpointFileRange { path, offset, length, checksum }))
         }
         StateHandle::File { .. } | StateHandle::Inline(_) => None,

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 
 use bytes::Bytes;
-use crc32fast::Hasher;
 use futures::FutureExt;
 use tidemill_model::checkpoint::{CheckpointKind, StateHandle, SubtaskState};
 use tidemill_model::id::ExecutionVertexId;
 
-use super::file::{CheckpointFile, INLINE_BYTES_MAX, SubtaskByteRange};
+use super::file::{CheckpointFile, CheckpointFileRange, INLINE_BYTES_MAX, SubtaskByteRange, join};
 use super::layers::WrittenLayers;
-use super::{Error, SnapshotContent, StagedSinkBytes, StateName, StateSnapshotEntry, store};
+use super::{Error, SnapshotContent, StagedSinkBytes, StateName, StateSnapshotEntry, spilled, store};
 use crate::engine::snapshot::{
     HandleByteRange, InProgressFileLocation, KeyGroupLocation, SnapshotIndex, StateDataLocation, StateId,
     StateIndexEntry, ValueEncoding,
@@ -33,21 +32,13 @@ struct WrittenKeyGroup {
     place: Option<CheckpointFileRange>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct CheckpointFileRange {
-    pub(super) path: String,
-    pub(super) offset: u64,
-    pub(super) length: u64,
-    pub(super) checksum: u32,
-}
-
 /// A snapshot's locations, which a later incremental snapshot may reuse.
 #[derive(Debug, Clone, Default)]
 pub(super) struct IncrementalSnapshotBase {
     groups: BTreeMap<(StateId, u32), WrittenKeyGroup>,
     /// Staged pieces, by mark.
     pieces: BTreeMap<(StateId, u64), CheckpointFileRange>,
-    /// The store's immutable files, by name.
+    /// The store's immutable files and the pieces of spilled logs, by name.
     files: BTreeMap<String, CheckpointFileRange>,
     pub(super) layers: WrittenLayers,
 }
@@ -81,6 +72,8 @@ struct SnapshotInProgress<'a> {
     occasion: SnapshotTrigger,
     file: &'a mut CheckpointFile,
     base: Option<&'a IncrementalSnapshotBase>,
+    /// The base's files. They are reused even if `base` is dropped for its many ranges.
+    files: Option<&'a BTreeMap<String, CheckpointFileRange>>,
     range: SubtaskByteRange,
     states: Vec<StateIndexEntry>,
     /// Reused key groups and pieces: index in `states`, index within that state, and location.
@@ -121,6 +114,7 @@ async fn write_parts(
 ) -> Result<(SubtaskState, IncrementalSnapshotBase), Error> {
     let layers = WrittenLayers::below(parts, base.filter(|_| occasion.keeps_files()).map(|base| &base.layers))?;
     let reused = |base: &IncrementalSnapshotBase| parts.iter().map(|part| base.reusable(part)).sum::<usize>();
+    let files = base.filter(|_| occasion.form() == ValueEncoding::Wire).map(|base| &base.files);
     let base = base.filter(|base| occasion.form() == ValueEncoding::Wire && reused(base) <= OLDER_RANGES_MAX);
     let range = SubtaskByteRange::begin(file);
     let mut writing = SnapshotInProgress {
@@ -128,6 +122,7 @@ async fn write_parts(
         occasion,
         file,
         base,
+        files,
         range,
         states: Vec::new(),
         older: Vec::new(),
@@ -142,9 +137,9 @@ async fn write_parts(
 }
 
 impl IncrementalSnapshotBase {
-    /// Builds the base of a subtask that continues with files of the job's own checkpoint.
-    pub(super) fn of_files(files: impl IntoIterator<Item = (String, StateHandle)>) -> Self {
-        Self { files: store::places(files), ..Self::default() }
+    /// Adds files of the job's own checkpoint, with which a subtask continues.
+    pub(super) fn add_files(&mut self, files: Vec<(String, StateHandle)>) {
+        self.files.extend(store::places(files));
     }
 
     /// Counts the ranges of older files that a snapshot of this state would reuse.
@@ -162,6 +157,7 @@ impl IncrementalSnapshotBase {
             SnapshotContent::Keyed(_)
             | SnapshotContent::Value(_)
             | SnapshotContent::File(..)
+            | SnapshotContent::Spilled(_)
             | SnapshotContent::InFlight(_) => return 0,
         };
         let (mut ranges, mut end): (usize, Option<(String, u64)>) = (0, None);
@@ -206,6 +202,9 @@ impl SnapshotInProgress<'_> {
                     }),
                 )
             }
+            SnapshotContent::Spilled(_) if form == ValueEncoding::Described => return Ok(()),
+            // `end` fills in the logs once all other handles are known.
+            SnapshotContent::Spilled(_) => (form, StateDataLocation::Spilled(Vec::new())),
             SnapshotContent::InFlight(bytes) => {
                 (ValueEncoding::Wire, StateDataLocation::Value(self.bytes(bytes.clone()).await?))
             }
@@ -336,6 +335,7 @@ impl SnapshotInProgress<'_> {
                 | StateDataLocation::Stored(_)
                 | StateDataLocation::Changes(_)
                 | StateDataLocation::Layers(_)
+                | StateDataLocation::Spilled(_)
                 | StateDataLocation::Store(_) => continue,
             };
             (location.handle, location.offset) = (handle, offset);
@@ -357,15 +357,23 @@ impl SnapshotInProgress<'_> {
         };
         if let Some(store) = self.store.take() {
             let files = store.files().map_err(Error::Store)?;
-            let kept = store::keep(files, self.base.map(|base| &base.files), (self.file, self.vertex)).await?;
+            let kept = store::keep(files, self.files, (self.file, self.vertex)).await?;
             self.states.push(kept.index(&mut handles)?);
             base.files = store::places(kept.files);
+        }
+        for (number, part) in parts.iter().enumerate() {
+            if let SnapshotContent::Spilled(logs) = &part.content
+                && let Some(state) = self.states.iter_mut().find(|state| state.id == part.id)
+            {
+                let file = self.file.beside(self.vertex, &format!("spilled-{number}"));
+                state.content = spilled::keep(logs, (self.files, &mut base.files), file, &mut handles).await?;
+            }
         }
         if is_layered {
             self.states.push(layers.index(handles.len() + 1));
             // The base's files stay retained, so the next full snapshot can still refer to them.
-            (base.groups, base.files) =
-                self.base.map(|base| (base.groups.clone(), base.files.clone())).unwrap_or_default();
+            base.groups = self.base.map(|base| base.groups.clone()).unwrap_or_default();
+            base.files.extend(self.files.cloned().unwrap_or_default());
         }
         let finished = self.occasion == SnapshotTrigger::End;
         let index = SnapshotIndex { finished, states: self.states }.encode()?;
@@ -436,23 +444,4 @@ fn place_of(location: &HandleByteRange, handles: &[StateHandle]) -> Option<Check
 fn new_location(offset: u64, bytes: &[u8]) -> HandleByteRange {
     let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
     HandleByteRange { handle: NEW, offset, length, checksum: crc32fast::hash(bytes) }
-}
-
-/// Appends a range of an older file to `handles`, merging it into the last handle if adjacent. Returns the range's
-/// offset within the last handle.
-fn join(handles: &mut Vec<StateHandle>, place: CheckpointFileRange, first_is_new: bool) -> u64 {
-    let joinable = handles.len() > usize::from(first_is_new);
-    if let Some(StateHandle::File { path, offset, length, checksum }) = handles.last_mut().filter(|_| joinable)
-        && *path == place.path
-        && *offset + *length == place.offset
-    {
-        let mut joined = Hasher::new_with_initial_len(*checksum, *length);
-        joined.combine(&Hasher::new_with_initial_len(place.checksum, place.length));
-        *checksum = joined.finalize();
-        *length += place.length;
-        return *length - place.length;
-    }
-    let CheckpointFileRange { path, offset, length, checksum } = place;
-    handles.push(StateHandle::File { path, offset, length, checksum });
-    0
 }

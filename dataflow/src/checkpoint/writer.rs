@@ -34,7 +34,6 @@ const NICER: i32 = 5;
 
 pub(crate) enum WriterCommand {
     /// An attempt continues with these files of the job's newest checkpoint, by their local names.
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only stores have such files"))]
     Restored { attempt: ExecutionAttemptId, files: Vec<(String, StateHandle)> },
     /// A checkpoint was triggered for these local attempts.
     Trigger { checkpoint: CheckpointId, kind: CheckpointKind, attempts: Vec<ExecutionAttemptId> },
@@ -224,7 +223,7 @@ impl SnapshotWriterThread {
     async fn obey(&mut self, message: WriterCommand) {
         match message {
             WriterCommand::Restored { attempt, files } => {
-                self.restored.insert(attempt, IncrementalSnapshotBase::of_files(files));
+                self.restored.entry(attempt).or_default().add_files(files);
             }
             WriterCommand::Trigger { checkpoint, kind, attempts } => self.trigger(checkpoint, kind, attempts).await,
             WriterCommand::Snapshot { attempt, checkpoint, parts } => {

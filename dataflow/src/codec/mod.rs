@@ -11,6 +11,7 @@
 //! bitcode starts a list with its length, so a non-empty list never starts with 0.
 
 mod columns;
+mod heap_bytes;
 mod inventor;
 mod kind;
 mod named;
@@ -21,6 +22,7 @@ mod trial;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
+pub(crate) use self::heap_bytes::heap_bytes;
 pub(crate) use self::kind::{TypeEncoding, carrier, check, digest};
 pub use self::structure::StructureDigest;
 pub(crate) use self::trial::example;

@@ -12,6 +12,7 @@ pub mod in_flight;
 pub(crate) mod interleaved;
 pub(crate) mod interval_join;
 pub(crate) mod long_list;
+pub(crate) mod memory_gauge;
 pub(crate) mod output_watermark;
 pub mod pace;
 pub mod pending;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tidemill_model::checkpoint::StateHandle;
 
 use super::state_shape::StateShape;
+use super::window::PaneLayout;
 use crate::record::{Data, StructureDigest, digest};
 
 /// The version of snapshots without pages, which every release reads.
@@ -22,6 +23,8 @@ const VERSION: u8 = 2;
 const VERSION_WITH_PAGES: u8 = 3;
 /// The version of layered snapshots. A release without layers must refuse them: it would restore only changes.
 const VERSION_WITH_LAYERS: u8 = 4;
+/// The version of snapshots with spilled panes.
+const VERSION_WITH_SPILLS: u8 = 5;
 
 /// The prefix of the name under which a state's pages are listed.
 const PAGES: &str = "$pages of ";
@@ -52,6 +55,11 @@ impl StateId {
     pub fn is_dispensable(&self) -> bool {
         ["$store", "$layers", "$counters", "$watermark", "$sent-watermark", "$latest-time", "$latest-time-of-input"]
             .contains(&self.name.as_str())
+    }
+
+    /// Names the logs of this state's spilled key groups.
+    pub(crate) fn spilled(&self) -> Self {
+        Self { operator: self.operator.clone(), name: format!("$spilled {}", self.name) }
     }
 
     /// Names the pages of this state's large maps or lists in a store.
@@ -156,6 +164,22 @@ pub enum StateDataLocation {
     /// The index of each earlier layer's first handle, starting with the base. A layer has the handles of an earlier
     /// snapshot, without that snapshot's layers. A store then lists files of changes.
     Layers(Vec<u32>),
+    /// The logs of all spilled panes. Of one pane, the oldest comes first.
+    Spilled(Vec<SpilledLogLocation>),
+}
+
+/// A log with some key groups of one pane.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpilledLogLocation {
+    /// Logs with the same id begin with the same bytes.
+    pub(crate) id: u64,
+    /// The pane's start.
+    pub(crate) pane: i64,
+    pub(crate) layout: PaneLayout,
+    /// The time up to which windows have fired.
+    pub(crate) passed: i64,
+    /// The log's bytes in order, in pieces of whole segments.
+    pub pieces: Vec<HandleByteRange>,
 }
 
 /// A value that names a file, and the file's text.
@@ -238,7 +262,7 @@ impl HandleByteRange {
 pub enum Error {
     /// Unsupported format version.
     #[error(
-        "cannot read snapshot: format {version}, this program reads formats {VERSION} to {VERSION_WITH_LAYERS}; use a \
+        "cannot read snapshot: format {version}, this program reads formats {VERSION} to {VERSION_WITH_SPILLS}; use a \
          program built with a newer release"
     )]
     Version {
@@ -258,7 +282,9 @@ impl SnapshotIndex {
     pub fn encode(&self) -> Result<Vec<u8>, Error> {
         let failed = |error: postcard::Error| Error::Encode(error.to_string());
         let has_pages = self.states.iter().any(|state| state.id.name.starts_with(PAGES));
-        let version = if !self.layers().is_empty() {
+        let version = if self.states.iter().any(|state| matches!(state.content, StateDataLocation::Spilled(_))) {
+            VERSION_WITH_SPILLS
+        } else if !self.layers().is_empty() {
             VERSION_WITH_LAYERS
         } else if has_pages {
             VERSION_WITH_PAGES
@@ -280,7 +306,7 @@ impl SnapshotIndex {
     /// Decodes the output of [`encode`](Self::encode).
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let body = match bytes.split_first() {
-            Some((&(VERSION | VERSION_WITH_PAGES | VERSION_WITH_LAYERS), body)) => body,
+            Some((&(VERSION..=VERSION_WITH_SPILLS), body)) => body,
             Some((&version, _)) => return Err(Error::Version { version }),
             None => return Err(Error::Damaged),
         };
@@ -306,7 +332,7 @@ impl SnapshotIndex {
     pub fn has_keys(&self) -> bool {
         self.states.iter().any(|state| match &state.content {
             StateDataLocation::Keyed(groups) => !groups.is_empty(),
-            StateDataLocation::Changes(_) | StateDataLocation::Stored(_) => true,
+            StateDataLocation::Changes(_) | StateDataLocation::Stored(_) | StateDataLocation::Spilled(_) => true,
             StateDataLocation::Value(_)
             | StateDataLocation::Store(_)
             | StateDataLocation::Layers(_)

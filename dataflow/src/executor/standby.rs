@@ -189,6 +189,7 @@ impl Executor {
             output_bytes: None,
             state: self.state_place(attempt, schedule),
             local_folder: self.state_folder.clone(),
+            state_bytes: self.state_bytes(schedule),
             restore: None,
             former_parallelism_max: 0,
         };

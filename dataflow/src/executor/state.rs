@@ -1,5 +1,9 @@
 //! Chooses the state location and memory budgets for an executor's tasks.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use rustix::process::{Resource, getrlimit};
 use tidemill_model::execution::Schedule;
 use tidemill_model::id::{ExecutionAttemptId, JobVertexId};
 use tidemill_model::job::StateBackend;
@@ -14,6 +18,15 @@ const STORE_BYTES_MIN: u64 = 1024 * 1024;
 /// Memory per store in the embedded cluster, where no task manager sets a budget.
 const STORE_BYTES_EMBEDDED: u64 = 64 * 1024 * 1024;
 
+/// The part of the process's memory for state that can spill. The rest is for other state, records and the program.
+const STATE_PERCENT: u64 = 60;
+
+/// The memory that this process may use. An executor has made its slots' share a limit of the process.
+static MEMORY_LIMIT_BYTES: LazyLock<u64> = LazyLock::new(|| {
+    let limits = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
+    limits.into_iter().chain([tidemill_machine::job_memory_bytes()]).flatten().min().unwrap_or(u64::MAX)
+});
+
 impl Executor {
     pub(super) fn state_place(&self, attempt: ExecutionAttemptId, schedule: &Schedule) -> KeyedStateLocation {
         let StateBackend::RocksDb { slot_memory_bytes } = self.state else { return KeyedStateLocation::Heap };
@@ -26,17 +39,32 @@ impl Executor {
 
     /// Divides the memory of this process, or of its slots, evenly among the local keyed subtasks.
     fn store_bytes(&self, slot_memory_bytes: Option<u64>, schedule: &Schedule) -> u64 {
-        let here = schedule.attempts.iter().filter(|(_, at)| at.slot.task_manager == self.task_manager);
-        let mut slots: Vec<_> = here.clone().map(|(_, scheduled)| scheduled.slot).collect();
-        slots.sort_unstable();
-        slots.dedup();
-        let keyed = u64::try_from(here.filter(|(vertex, _)| self.is_keyed(vertex.vertex)).count().max(1)).unwrap_or(1);
-        let slots = u64::try_from(slots.len().max(1)).unwrap_or(1);
+        let (slots, keyed) = self.slots_and_keyed_subtasks(schedule);
         match slot_memory_bytes {
             Some(bytes) => bytes.saturating_mul(slots) / keyed,
             None if self.state_memory_bytes == 0 => STORE_BYTES_EMBEDDED,
             None => self.state_memory_bytes / keyed,
         }
+    }
+
+    /// Returns the memory beyond which a keyed subtask's state spills.
+    pub(super) fn state_bytes(&self, schedule: &Schedule) -> usize {
+        let (slots, keyed) = self.slots_and_keyed_subtasks(schedule);
+        let bytes = match (self.flow.plan().slot_state_bytes, self.state) {
+            (Some(bytes), _) => bytes.saturating_mul(slots) / keyed,
+            (None, StateBackend::Heap) => *MEMORY_LIMIT_BYTES / 100 * STATE_PERCENT / keyed,
+            (None, StateBackend::RocksDb { slot_memory_bytes }) => {
+                self.store_bytes(slot_memory_bytes, schedule).max(STORE_BYTES_MIN)
+            }
+        };
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// Counts both on this task manager, as at least one.
+    fn slots_and_keyed_subtasks(&self, schedule: &Schedule) -> (u64, u64) {
+        let here = schedule.attempts.iter().filter(|(_, at)| at.slot.task_manager == self.task_manager);
+        let slots: BTreeSet<_> = here.clone().map(|(_, scheduled)| scheduled.slot).collect();
+        (slots.len().max(1) as u64, here.filter(|(vertex, _)| self.is_keyed(vertex.vertex)).count().max(1) as u64)
     }
 
     /// Divides the managed memory among the local subtasks' outputs. RocksDB may use all of it too, so

@@ -9,4 +9,5 @@ mod sampler;
 
 pub(crate) use keys::SamplingStride;
 pub(crate) use meter::{SourceMetrics, SubtaskMeter, ThreadActivity};
+pub(crate) use process::resident_bytes;
 pub(crate) use sampler::MetricsSampler;

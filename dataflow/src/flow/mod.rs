@@ -122,6 +122,13 @@ impl Flow {
         self
     }
 
+    /// Sets the memory of each slot beyond which state spills. With `None`, that follows the memory limit or the backend.
+    #[must_use]
+    pub fn with_state_memory(mut self, slot_bytes: Option<u64>) -> Self {
+        Arc::make_mut(&mut self.plan).slot_state_bytes = slot_bytes;
+        self
+    }
+
     /// Returns the program's counters.
     #[must_use]
     pub fn counters(&self) -> &Counters {

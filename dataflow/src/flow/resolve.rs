@@ -233,6 +233,7 @@ impl FlowBuilder {
             outputs,
             counters,
             ignores_watermarks: false,
+            slot_state_bytes: None,
             skips_checkpoints: Arc::default(),
         };
         Ok(Flow {

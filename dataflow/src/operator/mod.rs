@@ -3,6 +3,7 @@
 mod async_io;
 mod broadcast_process;
 mod combine;
+mod deferral;
 mod filter;
 mod flat_map;
 mod interval_join;

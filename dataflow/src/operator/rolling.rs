@@ -13,11 +13,13 @@ use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
+use crate::operator::deferral::Deferral;
 use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
 use crate::pipe::{Input, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame, blame_key, showing};
 use crate::record::{Batch, ControlElement, Data, NO_TIME, Timestamp};
+use crate::state::spill::{self, SpilledChunk};
 use crate::state::{KeyedTable, NO_GUESS};
 use crate::task::{Task, TaskContext, TaskSetup};
 
@@ -190,6 +192,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Pipe for Rolling
         let context = setup.context();
         let operator = RollingOperator {
             table: self.open_table(setup)?,
+            deferral: Deferral::of(setup),
             state: self.state(context),
             selector: self.selector.clone(),
             function: self.function.clone(),
@@ -223,6 +226,8 @@ fn value_types<K, V>() -> [&'static str; 2] {
 
 struct RollingOperator<T, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N> {
     table: KeyedTable<S::Key, R::Value>,
+    /// `None` unless the table can spill.
+    deferral: Option<Box<Deferral<S::Key, R::Value, T>>>,
     state: StateId,
     selector: S,
     function: R,
@@ -284,6 +289,38 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         self.settle()
     }
 
+    /// Defers a batch if the table no longer fits into its memory. Returns whether it has.
+    #[inline(never)]
+    fn defer(&mut self, batch: &mut Batch<T>, hashes: &[KeyHash]) -> Result<bool, spill::Error> {
+        let Self { deferral: Some(deferral), table, context, .. } = self else { return Ok(false) };
+        if !deferral.has_begun() {
+            if deferral.limit.excess(hashes.len(), &|| table.estimate_bytes()) == 0 {
+                return Ok(false);
+            }
+            let (memory_bytes, state) = (table.estimate_bytes(), table.freeze());
+            *table = KeyedTable::of(&context.key_groups(), context.max_parallelism());
+            deferral.begin(state, memory_bytes)?;
+        }
+        deferral.push(batch, hashes).map(|()| true)
+    }
+
+    /// Emits the results of the deferred keys, part by part.
+    #[cold]
+    fn catch_up(&mut self) -> Result<(), spill::Error> {
+        let Some(mut deferral) = self.deferral.take() else { return Ok(()) };
+        while let Some(part) = deferral.next_part(&mut |record| self.hash(record))? {
+            for chunk in part.chunks() {
+                self.context.poll()?;
+                match chunk? {
+                    SpilledChunk::Entries(bytes) => self.table.restore_section(&deferral.section(bytes))?,
+                    SpilledChunk::Records(mut batch) => self.push_batch(&mut batch)?,
+                }
+            }
+            self.emit_results()?;
+        }
+        Ok(())
+    }
+
     /// Fails the task if any state read or write has failed since the last call.
     #[inline]
     fn settle(&mut self) -> Result<(), TaskStopped> {
@@ -296,6 +333,9 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
     for RollingOperator<T, S, R, N>
 {
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
+        if self.deferral.is_some() {
+            return self.push_batch(&mut Batch::new(vec![record], vec![time]));
+        }
         let hash = self.hash(&record);
         self.push_hashed(hash, NO_GUESS, record, time)
     }
@@ -304,6 +344,12 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         let mut hashes = std::mem::take(&mut self.hashes);
         hashes.clear();
         hashes.extend(batch.records.iter().map(|record| self.hash(record)));
+        if self.deferral.is_some()
+            && self.defer(batch, &hashes).map_err(|error| self.context.spill_failure(&self.operator, &error))?
+        {
+            self.hashes = hashes;
+            return Ok(());
+        }
         let (records, times) = batch.take();
         self.table.prepare(&hashes);
         for (index, record) in records.enumerate() {
@@ -327,6 +373,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
             return self.next.control(control);
         }
         if control == ControlElement::EndOfInput {
+            self.catch_up().map_err(|error| self.context.spill_failure(&self.operator, &error))?;
             self.emit_results()?;
         }
         self.watermark.pass(control).try_for_each(|control| self.next.control(control))

@@ -4,6 +4,7 @@
 //! therefore go into a small overlay, as in a log-structured tree. They are merged back once the snapshot is written.
 //! Under heavy writes the tables are also copied, but one at a time.
 
+mod memory;
 mod noting;
 mod one_by_one;
 
@@ -284,16 +285,6 @@ impl<K, V> KeyGroupTables<K, V> {
         if let Some(&later) = hashes.get(index + PREFETCH_BLOCK) {
             self.table(later).prefetch_index(later);
         }
-    }
-
-    /// Returns all base and overlay tables, for measuring memory. Their entries may overlap.
-    #[cfg(all(test, feature = "rocksdb"))]
-    pub(super) fn tables(&self) -> impl Iterator<Item = &Table<K, V>> {
-        self.groups.iter().flat_map(|group| match &group.table {
-            CopyOnWriteTable::Own(table) => vec![table],
-            CopyOnWriteTable::Shared(table) => vec![&**table],
-            CopyOnWriteTable::Changed(changed) => vec![&*changed.before, &changed.now],
-        })
     }
 }
 

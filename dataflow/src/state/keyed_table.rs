@@ -16,7 +16,8 @@ use super::prefetch::{CACHED_BYTES, DISTANT_BYTES};
 use super::scope::SharedScope;
 use super::table::{NO_GUESS, Table};
 use super::table_cache::TableCache;
-use super::{EncodedKeyGroup, KeyedStateSnapshot};
+use super::{EncodedKeyGroup, KeyedStateSnapshot, SAMPLED_ENTRIES};
+use crate::codec::heap_bytes;
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
@@ -74,6 +75,11 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         };
         let groups: usize = self.groups.tables().map(table).sum();
         groups + self.cache.as_ref().map_or(0, |cache| cache.index_bytes())
+    }
+
+    /// Estimates the memory of the entries that are not on disk.
+    pub(crate) fn estimate_bytes(&self) -> usize {
+        self.groups.memory_bytes(SAMPLED_ENTRIES, &|key, value| heap_bytes(key) + heap_bytes(value))
     }
 
     /// Returns the mutable table for a hash's keys.

@@ -27,6 +27,8 @@ mod prefetch;
 pub(crate) mod rocks;
 mod scope;
 mod session_tables;
+pub(crate) mod spill;
+mod spilled_panes;
 mod state_table;
 mod stored;
 mod table;
@@ -37,15 +39,16 @@ mod value;
 pub(crate) use backend::StateBackend;
 #[cfg(feature = "rocksdb")]
 pub(crate) use cache::{Cache, CacheMemoryBudget};
-pub(crate) use changes::{ChangeObserver, EncodedChanges, EntryChange};
+pub(crate) use changes::{ChangeObserver, EncodedChanges, EntryChange, PaneProgress};
 pub(crate) use join_slices::{CandidateJoinSlices, JoinSliceLimits, JoinTimeSlices};
 pub(crate) use keyed_table::KeyedTable;
-pub(crate) use pane_tables::{PaneCallbacks, PaneTables};
+pub(crate) use pane_tables::{PaneCallbacks, PaneTables, merge_entry};
 pub(crate) use prefetch::{PREFETCH_BLOCK, PREFETCH_DISTANCE, prefetch};
 #[cfg(feature = "rocksdb")]
 pub(crate) use rocks::{RocksStore, StoreFolder};
 pub(crate) use scope::SnapshotScope;
 pub(crate) use session_tables::SessionTables;
+pub(crate) use spilled_panes::{SpilledPaneLogs, SpilledPanes};
 pub(crate) use table::{NO_GUESS, Table};
 
 pub use crate::engine::state_shape::StateKind;
@@ -67,3 +70,6 @@ pub use stored::{DeferredStoreSnapshot, LaterFiles, RocksStateFiles, StoreFiles}
 pub(crate) use time_to_live::ExpiryChecker;
 pub use time_to_live::TimeToLive;
 pub(crate) use value::ValueTable;
+
+/// Number of entries whose heap memory stands for that of a whole state.
+const SAMPLED_ENTRIES: usize = 64;

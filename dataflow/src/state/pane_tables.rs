@@ -1,5 +1,7 @@
 //! Window contents stored as one table per pane. A window's keys fire together, without per-key timers or lists.
 
+mod spilling;
+
 use std::convert::Infallible;
 use std::mem::needs_drop;
 
@@ -154,6 +156,15 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         index
     }
 
+    /// Works like [`place`](Self::place) for restored contents, whose panes come in any order.
+    pub(crate) fn place_without_room(&mut self, start: i64) -> usize {
+        let index = self.panes.partition_point(|pane| pane.start < start);
+        if self.panes.get(index).is_none_or(|pane| pane.start != start) {
+            self.make(start, 0);
+        }
+        index
+    }
+
     /// Splits panes that have outgrown `SMALL_KEYS` into one table per key group.
     pub(crate) fn split_large(&mut self) {
         for index in 0..self.panes.len() {
@@ -188,13 +199,11 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     /// The host's first error.
     pub(crate) fn fire<H: PaneCallbacks<K, A>>(&mut self, window: i128, host: &mut H) -> Result<(), H::Error> {
         let layout = self.layout;
-        let end = self.layout.window_end(window);
-        let first = self.panes.partition_point(|pane| layout.start(pane.start) < window);
-        let behind = self.panes.partition_point(|pane| layout.start(pane.start) < end);
-        if (first..behind).any(|index| !self.is_small(&self.panes[index])) {
-            (first..behind).for_each(|index| self.split(index));
+        let places = self.of_window(window);
+        if places.clone().any(|index| !self.is_small(&self.panes[index])) {
+            places.clone().for_each(|index| self.split(index));
         }
-        let panes = &mut self.panes[first..behind];
+        let panes = &mut self.panes[places];
         panes.iter_mut().for_each(|pane| pane.hints = Vec::new());
         let is_last = |start: i64| layout.lateness == 0 && layout.last_window(layout.start(start)) == window;
         for group in 0..panes.first().map_or(0, |pane| pane.groups.count()) {
@@ -318,7 +327,7 @@ fn merged<K: Key, A: Data, H: PaneCallbacks<K, A>>(
 }
 
 #[inline(always)]
-fn merge_entry<K: Key, A>(
+pub(crate) fn merge_entry<K: Key, A>(
     merged: &mut Table<K, A>,
     (hash, key, held): (KeyHash, K, A),
     host: &mut impl PaneCallbacks<K, A>,

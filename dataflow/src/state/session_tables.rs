@@ -13,8 +13,9 @@ use super::look_ahead::PrefetchedSlots;
 use super::prefetch::{PREFETCH_BLOCK, prefetch};
 use super::scope::SnapshotScope;
 use super::table::Table;
+use crate::codec::heap_bytes;
 use crate::engine::snapshot::ValueEncoding;
-use crate::engine::window::{KeyWindows, OpenSessions};
+use crate::engine::window::{KeyWindows, OpenSessions, Session};
 use crate::record::{self, Data};
 
 pub(crate) struct SessionTables<K, A> {
@@ -39,6 +40,13 @@ impl<K: Key, A: Data> SessionTables<K, A> {
             Ok::<(), Infallible>(())
         });
         Self { groups, ahead: PrefetchedSlots::new() }
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.groups.memory_bytes(super::SAMPLED_ENTRIES, &|key, sessions| {
+            let further = sessions.iter().count().saturating_sub(1) * 2 * size_of::<Session<A>>();
+            heap_bytes(key) + further + sessions.iter().map(|session| heap_bytes(&session.contents)).sum::<usize>()
+        })
     }
 
     /// Returns the table of `hashes[index]` and a guess for its slot, and prefetches for the hashes that follow.

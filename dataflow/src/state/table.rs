@@ -113,6 +113,16 @@ impl<K, V> Table<K, V> {
         self.slots.get(slot as usize)?.as_ref().map(|entry| &entry.value)
     }
 
+    /// Returns the number of slots that are occupied or were freed.
+    pub(super) fn used_slots(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Returns a used slot's entry, if it has one. `None`: the slot was never used.
+    pub(super) fn slot(&self, slot: usize) -> Option<Option<(&K, &V)>> {
+        Some(self.slots.get(slot)?.as_ref().map(|entry| (&entry.key, &entry.value)))
+    }
+
     /// Returns the key and value in a guessed slot; `None` unless the slot has this hash.
     #[inline(always)]
     pub(crate) fn guessed(&mut self, hash: KeyHash, guess: u32) -> Option<(&K, &mut V)> {

@@ -21,7 +21,7 @@ use crate::operator_name::OperatorName;
 use crate::plan::Plan;
 use crate::push::TaskStopped;
 use crate::record::Timestamp;
-use crate::state::StateBackend;
+use crate::state::{StateBackend, spill};
 use crate::support::async_pool::AsyncPool;
 use crate::support::clock::ProcessingClock;
 use crate::support::mailbox::{Mail, TaskWaker};
@@ -276,6 +276,14 @@ impl TaskContext {
     #[cold]
     pub(crate) fn fail(&self, failure: Failure) -> TaskStopped {
         self.stop(StopReason::Failed(failure))
+    }
+
+    #[cold]
+    pub(crate) fn spill_failure(&self, operator: &str, error: &spill::Error) -> TaskStopped {
+        if matches!(error, spill::Error::Stopped) {
+            return TaskStopped;
+        }
+        self.fail(self.failure(error.kind(), Some(operator), error.to_string()))
     }
 
     /// Builds a failure attributed to this subtask.

@@ -4,6 +4,7 @@ mod in_flight;
 mod journals;
 mod parked;
 mod restored;
+mod spilled;
 mod store;
 mod watermarks;
 
@@ -46,6 +47,7 @@ pub struct TaskSetup {
     output_bytes: Option<usize>,
     backend: StateBackend,
     local_folder: PathBuf,
+    state_bytes: usize,
     /// `None`: the subtask starts without state.
     restored: Option<RestoredSnapshots>,
     parked: RefCell<ParkedOperators>,
@@ -71,6 +73,8 @@ pub(crate) struct TaskResources {
     pub(crate) output_bytes: Option<usize>,
     pub(crate) state: KeyedStateLocation,
     pub(crate) local_folder: PathBuf,
+    /// The memory for keyed state that can spill.
+    pub(crate) state_bytes: usize,
     /// `None`: the subtask starts without state.
     pub(crate) restore: Option<RestoreSource>,
     /// The highest parallelism of the shapes that were replaced since the last checkpoint, or 0.
@@ -139,8 +143,16 @@ impl TaskSetup {
     }
 
     fn with_snapshot(context: &TaskContext, resources: TaskResources) -> Result<(Self, KeyedStateLocation), Failure> {
-        let TaskResources { wiring, side_outputs, output_bytes, state, local_folder, restore, former_parallelism_max } =
-            resources;
+        let TaskResources {
+            wiring,
+            side_outputs,
+            output_bytes,
+            state,
+            local_folder,
+            state_bytes,
+            restore,
+            former_parallelism_max,
+        } = resources;
         let backend = StateBackend::heap(context.key_groups(), context.max_parallelism());
         let mut setup = Self {
             context: context.clone(),
@@ -149,6 +161,7 @@ impl TaskSetup {
             output_bytes,
             backend,
             local_folder,
+            state_bytes,
             restored: None,
             parked: RefCell::default(),
             is_standby: false,

@@ -23,7 +23,7 @@ pub(crate) struct LoadedLayers(Vec<Vec<Vec<StateHandle>>>);
 
 impl OpenedSubtaskSnapshot {
     /// Returns the snapshot's key groups. `None`: they are all outside `range`.
-    fn overlap(&self, range: &KeyGroupRange, max_parallelism: u32) -> Option<KeyGroupRange> {
+    pub(super) fn overlap(&self, range: &KeyGroupRange, max_parallelism: u32) -> Option<KeyGroupRange> {
         // A snapshot without keys may have had more key groups.
         let of = (self.parallelism <= max_parallelism)
             .then(|| KeyGroupRange::of(SubtaskIndex(self.subtask), self.parallelism, max_parallelism));
@@ -52,6 +52,12 @@ impl RestoredSnapshots {
     pub(crate) fn has_sections(&self, id: &StateId) -> bool {
         let mut states = self.snapshots.iter().filter_map(|snapshot| snapshot.index.state(id));
         states.any(|state| !matches!(state.content, StateDataLocation::Stored(_)))
+    }
+
+    /// Returns whether a snapshot has the keyed state in a store.
+    pub(crate) fn has_stored(&self, id: &StateId) -> bool {
+        let mut states = self.snapshots.iter().filter_map(|snapshot| snapshot.index.state(id));
+        states.any(|state| matches!(state.content, StateDataLocation::Stored(_)))
     }
 
     /// Skips the `loaded` layers from now on. Returns false, and skips none, unless the snapshots begin with them.

@@ -114,6 +114,7 @@ impl SnapshotWriterThread {
             SnapshotContent::Keyed(_)
             | SnapshotContent::Value(_)
             | SnapshotContent::Pieces(..)
+            | SnapshotContent::Spilled(_)
             | SnapshotContent::InFlight(_) => None,
         });
         kept.zip(texts).for_each(|(kept, text)| *kept = Some(text));
@@ -133,6 +134,7 @@ impl StateSnapshotEntry {
             SnapshotContent::Keyed(_)
             | SnapshotContent::Value(_)
             | SnapshotContent::Pieces(..)
+            | SnapshotContent::Spilled(_)
             | SnapshotContent::InFlight(_) => None,
         }
     }

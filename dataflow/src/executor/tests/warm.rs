@@ -2,6 +2,7 @@
 
 mod leader;
 mod programs;
+mod spilled;
 
 use std::time::Duration;
 

@@ -2,12 +2,13 @@
 //! together.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use tidemill_model::key::{Key, KeyHash};
 
 use super::host::WindowOperatorContext;
 use super::operator::WindowOperator;
+use super::spilling::PaneSpilling;
 use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
 use crate::engine::window::{FiredWindowContents, KeyWindows, PaneLayout, TimeWindow};
 use crate::key_selector::KeySelector;
@@ -15,8 +16,8 @@ use crate::operator_name::OperatorName;
 use crate::push::{Push, TaskStopped, blame};
 use crate::record::{self, Batch, Data, NO_TIME, Timestamp};
 use crate::state::{
-    EncodedKeyGroup, KeyedStateSnapshot, KeyedTable, NO_GUESS, PREFETCH_BLOCK, PaneCallbacks, PaneTables,
-    SnapshotScope, Table, decode_entries, prefetch,
+    EncodedKeyGroup, KeyedStateSnapshot, KeyedTable, NO_GUESS, PREFETCH_BLOCK, PaneCallbacks, PaneProgress, PaneTables,
+    SnapshotScope, SpilledPaneLogs, Table, decode_entries, prefetch, spill,
 };
 use crate::task::TaskContext;
 
@@ -24,68 +25,103 @@ use crate::task::TaskContext;
 /// hold one or two keys, so a table per pane costs more than a list per key.
 const PANES_MAX: usize = 4096;
 
+/// Number of restored entries between two looks at the size of the panes.
+const ENTRIES_PER_LOOK: usize = 1024;
+
 /// Pane index of records that have no window, or whose windows were discarded.
 const NOWHERE: usize = usize::MAX;
 
-pub(super) struct PaneWindowState<K, A> {
-    layout: PaneLayout,
-    tables: PaneTables<K, A>,
+pub(super) struct PaneWindowState<K, A, T> {
+    pub(super) layout: PaneLayout,
+    pub(super) tables: PaneTables<K, A>,
+    /// `None` if the panes cannot spill.
+    pub(super) spilling: Option<PaneSpilling<K, A, T>>,
     /// The time up to which windows have fired.
     passed: Timestamp,
     /// Pane index of each record in the current batch.
     places: Vec<usize>,
 }
 
-impl<K: Key, A: Data> PaneWindowState<K, A> {
-    /// Moves restored per-key windows into panes. Returns `None` if a key's windows have no pane form at watermark
-    /// `passed`, or if there are too many panes.
-    pub(super) fn take_over(
-        layout: PaneLayout,
-        table: &mut KeyedTable<K, KeyWindows<A>>,
-        passed: Timestamp,
-        context: &TaskContext,
-    ) -> Option<Self> {
-        let mut keys = BTreeMap::<i64, usize>::new();
+impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
+    pub(super) fn new(layout: PaneLayout, passed: Timestamp, context: &TaskContext) -> Self {
+        let tables = PaneTables::new(layout, context.key_groups(), context.max_parallelism());
+        Self { layout, tables, spilling: None, passed, places: Vec::new() }
+    }
+
+    /// Moves restored per-key windows into panes. Returns false, and moves none, if a key's windows have no pane form
+    /// at the watermark, or if there are too many panes.
+    pub(super) fn take_in(&mut self, table: &mut KeyedTable<K, KeyWindows<A>>) -> Result<bool, spill::Error> {
+        let (passed, mut starts) = (self.passed, BTreeSet::from_iter(self.tables.panes().iter().map(|it| it.start)));
         let is_by_pane = table.revise(|_, _, windows| {
-            windows.as_panes(passed).ok_or(())?.for_each(|(start, _)| *keys.entry(start).or_default() += 1);
-            if keys.len() > PANES_MAX { Err(()) } else { Ok(false) }
+            starts.extend(windows.as_panes(passed).ok_or(())?.map(|(start, _)| start));
+            if starts.len() > PANES_MAX { Err(()) } else { Ok(false) }
         });
-        is_by_pane.ok()?;
-        let mut tables = PaneTables::new(layout, context.key_groups(), context.max_parallelism());
-        keys.into_iter().for_each(|(start, keys)| tables.make(start, keys));
-        let taken: Result<(), ()> = table.drain(|hash, key, windows| {
+        if is_by_pane.is_err() {
+            return Ok(false);
+        }
+        let mut unwatched = 0;
+        table.drain(|hash, key, windows| {
             for (start, held) in windows.into_panes() {
-                let place = tables.place(start);
-                if let Some(pane) = tables.get_mut(place) {
+                let place = self.tables.place_without_room(start);
+                if let Some(pane) = self.tables.get_mut(place) {
                     pane.table_mut(hash).put(hash, key.clone(), held);
                 }
+                unwatched += 1;
             }
-            Ok(())
-        });
-        taken.ok()?;
-        tables.pass(passed);
-        Some(Self { layout, tables, passed, places: Vec::new() })
+            if unwatched < ENTRIES_PER_LOOK { Ok(()) } else { self.take_stock(std::mem::take(&mut unwatched)) }
+        })?;
+        self.take_stock(unwatched)?;
+        self.tables.pass(passed);
+        Ok(true)
+    }
+
+    /// Splits and spills panes after entries were added.
+    pub(super) fn take_stock(&mut self, added: usize) -> Result<(), spill::Error> {
+        self.tables.split_large();
+        self.watch_memory(added)
     }
 
     pub(super) fn has_too_many(&self) -> bool {
         self.tables.panes().len() > PANES_MAX
     }
 
-    /// Moves all contents back into the general per-key table.
-    pub(super) fn leave(self, table: &mut KeyedTable<K, KeyWindows<A>>) {
+    /// Moves all contents back into the general per-key table, which has none of their keys.
+    pub(super) fn leave(mut self, table: &mut KeyedTable<K, KeyWindows<A>>) -> Result<(), spill::Error> {
+        self.join_spilled()?;
+        let progress = self.progress();
         for (hash, key, panes) in self.tables.into_keys() {
             table.put(hash, &key, KeyWindows::of_panes(&self.layout, panes, self.passed));
         }
+        let Some(PaneSpilling { spilled, .. }) = &mut self.spilling else { return Ok(()) };
+        let logs = spilled.logs(progress)?;
+        spilled.range.0.clone().try_for_each(|group| spilled.add_to_table(&logs, group, table))
     }
 
-    pub(super) fn freeze(&mut self, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot> {
-        self.tables.freeze(self.passed, scope)
+    pub(super) fn progress(&self) -> PaneProgress {
+        PaneProgress { layout: self.layout, passed: self.passed }
     }
 
-    /// Discards the preloaded panes that the predecessor has discarded, and marks those that it has fired.
+    /// Returns a snapshot, and the logs that its wire form lacks.
+    pub(super) fn freeze(
+        &mut self,
+        scope: SnapshotScope,
+    ) -> Result<(Box<dyn KeyedStateSnapshot>, Option<SpilledPaneLogs>), spill::Error> {
+        let (resident, progress) = (self.tables.freeze(self.passed, scope), self.progress());
+        let Some(PaneSpilling { spilled, .. }) = self.spilling.as_mut().filter(|it| !it.spilled.panes.is_empty())
+        else {
+            return Ok((resident, None));
+        };
+        let logs = spilled.logs(progress)?;
+        Ok((spilled.freeze(resident, logs.clone()), Some(logs)))
+    }
+
+    /// Discards the panes whose windows have ended, and marks those of which some have fired.
     pub(super) fn skip_to(&mut self, watermark: Timestamp) {
         self.passed = watermark;
         self.tables.pass(watermark);
+        if let Some(PaneSpilling { spilled, .. }) = &mut self.spilling {
+            spilled.panes.retain(|start, _| self.layout.forgotten(self.layout.start(*start)) > watermark);
+        }
     }
 
     /// Applies a section's layers to preloaded panes. Returns false if a key needs the general form.
@@ -222,26 +258,40 @@ where
     /// Adds a batch of records; `hashes` is scratch space.
     pub(super) fn push_by_pane(
         &mut self,
-        panes: &mut PaneWindowState<S::Key, F::Contents>,
+        panes: &mut PaneWindowState<S::Key, F::Contents, T>,
         batch: &mut Batch<T>,
         hashes: &mut Vec<KeyHash>,
     ) -> Result<(), TaskStopped> {
         if batch.times.len() < batch.records.len() {
             return Err(self.refuse_untimed());
         }
-        if let Some(place) = panes.only_pane(&batch.times) {
+        let count = batch.records.len();
+        match panes.only_pane(&batch.times).filter(|place| !panes.has_spilled(*place..*place + 1)) {
             // The common case for an ordered stream.
-            self.fill_pane(&mut panes.tables, place, batch, hashes);
-            panes.tables.split_large();
-            return Ok(());
+            Some(place) => self.fill_pane(&mut panes.tables, place, batch, hashes),
+            None => self.fill_panes(panes, batch, hashes)?,
         }
+        panes.take_stock(count).map_err(|error| self.spill_failure(&error))
+    }
+
+    /// Adds a batch whose records may be in any pane.
+    fn fill_panes(
+        &mut self,
+        panes: &mut PaneWindowState<S::Key, F::Contents, T>,
+        batch: &mut Batch<T>,
+        hashes: &mut Vec<KeyHash>,
+    ) -> Result<(), TaskStopped> {
         self.hash_all(batch, hashes);
         panes.find_places(&batch.times);
+        let has_spilled = panes.spilling.as_ref().is_some_and(|it| !it.spilled.panes.is_empty());
         let (records, times) = batch.take();
         for (index, record) in records.enumerate() {
             let guess = panes.tables.look_ahead(hashes, index, |index| panes.places[index]);
             let time = times[index];
             let hash = hashes[index];
+            let resident =
+                if has_spilled { panes.spill_record(panes.places[index], hash, record, time) } else { Some(record) };
+            let Some(record) = resident else { continue };
             match panes.tables.get_mut(panes.places[index]) {
                 Some(pane) if !pane.fires_again => {
                     self.add_to_table(pane.table_mut(hash), hash, guess, record, time);
@@ -252,8 +302,12 @@ where
                 None => {}
             }
         }
-        panes.tables.split_large();
-        Ok(())
+        let task = &self.works.runtime.task;
+        if has_spilled {
+            panes.flush_spilled(false, &|| task.poll()).map_err(|error| self.spill_failure(&error))
+        } else {
+            Ok(())
+        }
     }
 
     /// Adds a batch whose records are all in one pane.
@@ -354,7 +408,7 @@ where
     #[inline(never)]
     fn add_late(
         &mut self,
-        panes: &mut PaneWindowState<S::Key, F::Contents>,
+        panes: &mut PaneWindowState<S::Key, F::Contents, T>,
         place: usize,
         hash: KeyHash,
         record: T,
@@ -386,7 +440,7 @@ where
     /// Fires the windows that end up to a watermark, in order of time.
     pub(super) fn advance_panes(
         &mut self,
-        panes: &mut PaneWindowState<S::Key, F::Contents>,
+        panes: &mut PaneWindowState<S::Key, F::Contents, T>,
         watermark: Timestamp,
     ) -> Result<(), TaskStopped> {
         let layout = panes.layout;
@@ -403,18 +457,17 @@ where
                 self.fire_panes(panes, later)?;
                 later = layout.next_window(later);
             }
-            panes.tables.pass(panes.passed);
+            panes.skip_to(panes.passed);
         }
         if watermark > panes.passed {
-            panes.passed = watermark;
-            panes.tables.pass(watermark);
+            panes.skip_to(watermark);
         }
         Ok(())
     }
 
     fn fire_panes(
         &mut self,
-        panes: &mut PaneWindowState<S::Key, F::Contents>,
+        panes: &mut PaneWindowState<S::Key, F::Contents, T>,
         window: i128,
     ) -> Result<(), TaskStopped> {
         let shown = panes.layout.window(window);
@@ -423,7 +476,13 @@ where
             works.runtime.task.poll()?;
             works.send_results(operator, next)
         };
-        panes.tables.fire(window, &mut WindowFunctionCaller { window: shown, operator, works, send, gathered: 0 })?;
+        let task = works.runtime.task.clone();
+        let mut caller = WindowFunctionCaller { window: shown, operator, works, send, gathered: 0 };
+        if panes.has_spilled(panes.tables.of_window(window)) {
+            panes.fire_spilled(window, &mut caller, &|| task.poll()).map_err(|error| self.spill_failure(&error))?;
+        } else {
+            panes.tables.fire(window, &mut caller)?;
+        }
         self.send_results()
     }
 }

@@ -40,6 +40,10 @@ impl<K: Key, A: Data> SessionWindowState<K, A> {
         Some(Self { tables, timers, due: Vec::new() })
     }
 
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.tables.memory_bytes()
+    }
+
     pub(super) fn freeze(&mut self, watermark: Timestamp, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot> {
         self.tables.freeze(watermark, scope)
     }

@@ -3,11 +3,14 @@
 mod aggregate;
 mod by_pane;
 mod by_session;
+mod deferred;
 mod elements;
 mod evicting;
 mod host;
 mod joined;
+mod loading;
 mod operator;
+mod spilling;
 mod state;
 
 use tidemill_model::execution::Failure;
@@ -155,7 +158,7 @@ where
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        WindowState::<S::Key, F::Contents>::open(self, setup, None).map(|(state, _)| state.park(setup))
+        WindowState::<S::Key, F::Contents, T>::open(self, setup, None).map(|(state, _)| state.park(setup))
     }
 
     fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {

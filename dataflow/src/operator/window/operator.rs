@@ -6,24 +6,33 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::{Key, KeyHash};
 
 use super::host::{KeyedWindowCallbacks, WindowOperatorContext};
-use super::state::{DISCARDED, RECORDS_KEPT, WindowRepresentation, WindowState, arm, typed};
+use super::state::{
+    DISCARDED, HAS_SPILLED, RECORDS_KEPT, WindowRepresentation, WindowState, arm, spilled_types, typed,
+};
 use super::{SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
 use crate::engine::window::{AddRecordOutcome, KeyWindows, TimeDomain, WatermarkAndProcessingTime, WindowDefinition};
 use crate::function::{Collector, OutputTag};
 use crate::key_selector::KeySelector;
+use crate::operator::deferral::Deferral;
 use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, TaskStopped, blame};
 use crate::record::{Batch, ControlElement, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::sink::Subtask;
-use crate::state::{KeyedTable, PREFETCH_DISTANCE};
+use crate::state::{KeyedStateSnapshot, KeyedTable, PREFETCH_DISTANCE, SnapshotScope};
 use crate::task::TaskSetup;
+
+type WindowDeferral<K, A, T> = Deferral<K, KeyWindows<A>, T>;
 
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>, N> {
     /// Empty unless the path is general.
-    table: KeyedTable<S::Key, KeyWindows<F::Contents>>,
-    path: WindowRepresentation<S::Key, F::Contents>,
+    pub(super) table: KeyedTable<S::Key, KeyWindows<F::Contents>>,
+    pub(super) path: WindowRepresentation<S::Key, F::Contents, T>,
+    /// `None` unless the windows can spill in batch mode.
+    pub(super) deferral: Option<Box<WindowDeferral<S::Key, F::Contents, T>>>,
+    /// The watermarks that have arrived since the deferral began.
+    pub(super) withheld: Vec<Timestamp>,
     state: StateId,
     pub(super) windowing: WindowDefinition<T>,
     pub(super) selector: S,
@@ -57,6 +66,9 @@ where
         Ok(Self {
             table,
             path,
+            deferral: Deferral::of(setup)
+                .filter(|_| windowing.domain() == TimeDomain::Event && !windowing.has_custom_trigger()),
+            withheld: Vec::new(),
             state,
             windowing,
             selector: window.selector.clone(),
@@ -187,8 +199,48 @@ where
         self.table.settle().map_err(|error| task.fail(user_failure(task, &self.operator, &error)))
     }
 
+    /// Returns a snapshot of the windows. Adds the logs of spilled panes to the current barrier's snapshot.
+    pub(super) fn freeze(&mut self, scope: SnapshotScope) -> Result<Box<dyn KeyedStateSnapshot>, TaskStopped> {
+        let Self { path, table, state, operator, works: WindowOperatorContext { runtime, .. }, .. } = self;
+        Ok(match path {
+            WindowRepresentation::Panes(panes) => {
+                let frozen = panes.flush_spilled(true, &|| runtime.task.poll()).and_then(|()| panes.freeze(scope));
+                let (frozen, logs) = frozen.map_err(|error| runtime.task.spill_failure(operator, &error))?;
+                if let Some(logs) = logs {
+                    spilled_types::<S::Key, F::Contents, T, _>(|of| runtime.task.keep_spilled(state, of, logs));
+                }
+                if panes.spilling.as_ref().is_some_and(|spilling| spilling.has_spilled) {
+                    runtime.task.keep_value(runtime.state(HAS_SPILLED), true);
+                }
+                frozen
+            }
+            WindowRepresentation::Sessions(sessions) => sessions.freeze(runtime.watermark, scope),
+            WindowRepresentation::General => table.freeze(),
+        })
+    }
+
+    /// Adds the windows to the current barrier's snapshot.
+    fn keep(&mut self) -> Result<(), TaskStopped> {
+        let frozen = self.freeze(self.works.runtime.task.snapshot_scope())?;
+        let runtime = &self.works.runtime;
+        typed::<S::Key, T, F, _>(&self.windowing, |of| runtime.task.keep_keyed(self.state.clone(), of, frozen));
+        runtime.keep_watermark();
+        if let Some(records) = self.works.function.records_kept() {
+            runtime.task.keep_value(runtime.state(RECORDS_KEPT), records);
+        }
+        if self.windowing.discarded() > Timestamp::MIN {
+            runtime.task.keep_value(runtime.state(DISCARDED), self.windowing.discarded());
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn is_deferring(&self) -> bool {
+        self.deferral.as_ref().is_some_and(|deferral| deferral.has_begun())
+    }
+
     /// Fires the windows that a watermark ends.
-    fn advance(&mut self, watermark: Timestamp) -> Result<(), TaskStopped> {
+    pub(super) fn advance(&mut self, watermark: Timestamp) -> Result<(), TaskStopped> {
         let watermark = self.works.runtime.advance(watermark);
         let mut path = std::mem::replace(&mut self.path, WindowRepresentation::General);
         match &mut path {
@@ -201,7 +253,7 @@ where
     }
 
     /// Fires the timers of a domain up to this time.
-    fn fire_timers(&mut self, domain: TimeDomain, until: Timestamp) -> Result<(), TaskStopped> {
+    pub(super) fn fire_timers(&mut self, domain: TimeDomain, until: Timestamp) -> Result<(), TaskStopped> {
         let clock = self.works.runtime.task.processing_time();
         if until == END_OF_TIME && self.ends_at_once(domain) {
             let queue = self.works.runtime.queue(domain);
@@ -268,6 +320,12 @@ where
 
     fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), TaskStopped> {
         let mut hashes = std::mem::take(&mut self.hashes);
+        if self.is_deferring() {
+            self.defer(batch, &mut hashes)?;
+            self.hashes = hashes;
+            return Ok(());
+        }
+        let count = batch.records.len();
         let mut path = std::mem::replace(&mut self.path, WindowRepresentation::General);
         match &mut path {
             WindowRepresentation::Panes(panes) => self.push_by_pane(panes, batch, &mut hashes)?,
@@ -277,14 +335,14 @@ where
         self.hashes = hashes;
         match path {
             WindowRepresentation::Panes(panes) if panes.has_too_many() => {
-                panes.leave(&mut self.table);
+                panes.leave(&mut self.table).map_err(|error| self.spill_failure(&error))?;
                 arm(&self.windowing, &mut self.table, &mut self.works.runtime);
             }
             WindowRepresentation::Panes(_) | WindowRepresentation::Sessions(_) | WindowRepresentation::General => {
                 self.path = path
             }
         }
-        Ok(())
+        self.watch_batch_memory(count)
     }
 
     fn control(&mut self, control: ControlElement) -> Result<(), TaskStopped> {
@@ -296,29 +354,19 @@ where
                 self.control(ControlElement::Watermark(END_OF_TIME))?;
             }
         }
+        if self.is_deferring() {
+            if let ControlElement::Watermark(time) = control {
+                self.withheld.push(time);
+                return Ok(());
+            } else if control == ControlElement::EndOfInput {
+                self.catch_up()?;
+            }
+        }
         match control {
             ControlElement::Watermark(time) => self.advance(time)?,
             ControlElement::ProcessingTime(time) => self.fire_timers(TimeDomain::Processing, time)?,
             ControlElement::EndOfInput => self.fire_timers(TimeDomain::Processing, END_OF_TIME)?,
-            ControlElement::Barrier(_) if self.works.runtime.task.takes_checkpoints() => {
-                let scope = self.works.runtime.task.snapshot_scope();
-                let frozen = match &mut self.path {
-                    WindowRepresentation::Panes(panes) => panes.freeze(scope),
-                    WindowRepresentation::Sessions(sessions) => sessions.freeze(self.works.runtime.watermark, scope),
-                    WindowRepresentation::General => self.table.freeze(),
-                };
-                let runtime = &self.works.runtime;
-                typed::<S::Key, T, F, _>(&self.windowing, |of| {
-                    runtime.task.keep_keyed(self.state.clone(), of, frozen);
-                });
-                runtime.keep_watermark();
-                if let Some(records) = self.works.function.records_kept() {
-                    runtime.task.keep_value(runtime.state(RECORDS_KEPT), records);
-                }
-                if self.windowing.discarded() > Timestamp::MIN {
-                    runtime.task.keep_value(runtime.state(DISCARDED), self.windowing.discarded());
-                }
-            }
+            ControlElement::Barrier(_) if self.works.runtime.task.takes_checkpoints() => self.keep()?,
             ControlElement::Barrier(_)
             | ControlElement::Idle
             | ControlElement::Vacant

@@ -8,14 +8,17 @@ use tidemill_model::key::Key;
 
 use super::by_pane::PaneWindowState;
 use super::by_session::SessionWindowState;
+use super::loading::{OTHER_FORM, WindowLoading};
+use super::spilling::WindowFolder;
 use super::{Window, WindowFunction};
-use crate::checkpoint::{Error, StateName};
+use crate::checkpoint::RestoredLog;
 use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::StateShape;
-use crate::engine::window::{KeyWindows, TimeDomain, WatermarkAndProcessingTime, WindowDefinition};
+use crate::engine::window::{KeyWindows, TimeDomain, WindowDefinition};
 use crate::function::{KeyedOperatorServices, ParkedServices};
-use crate::record::Data;
-use crate::state::{EntryChange, KeyedTable, restore_windows};
+use crate::key_selector::KeySelector;
+use crate::record::{Data, StructureDigest, digest};
+use crate::state::{EntryChange, KeyedTable};
 use crate::task::TaskSetup;
 
 /// State name of the per-key windows.
@@ -26,6 +29,18 @@ pub(super) const DISCARDED: &str = "$discarded-until";
 
 /// State name of [`WindowFunction::records_kept`].
 pub(super) const RECORDS_KEPT: &str = "$records-kept";
+
+/// State name of the mark that an attempt has had spilled panes.
+pub(super) const HAS_SPILLED: &str = "$has-spilled";
+
+/// Calls `show` with the type description of spilled panes, which have records beside their contents.
+pub(super) fn spilled_types<K: Key, A: Data, T: Data, R>(show: impl FnOnce(ExpectedStateType<'_>) -> R) -> R {
+    let digest = StructureDigest::of_parts([digest::<K>(), digest::<A>(), digest::<T>()]);
+    show(ExpectedStateType {
+        digest,
+        ..ExpectedStateType::value(&[type_name::<K>(), type_name::<A>(), type_name::<T>()])
+    })
+}
 
 /// Calls `show` with the window state's type description, which snapshots store and restores compare.
 pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
@@ -39,42 +54,46 @@ pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
     ))
 }
 
-type Merge<'a, A> = &'a mut dyn FnMut(&mut A, A);
+pub(super) type Merge<'a, A> = &'a mut dyn FnMut(&mut A, A);
 
 /// Each key's windows and their timers.
-pub(super) struct WindowState<K, A> {
+pub(super) struct WindowState<K, A, T> {
     pub(super) table: KeyedTable<K, KeyWindows<A>>,
     pub(super) state: StateId,
     pub(super) runtime: KeyedOperatorServices<K>,
-    pub(super) path: WindowRepresentation<K, A>,
+    pub(super) path: WindowRepresentation<K, A, T>,
 }
 
 /// The windows that a standby has preloaded.
-struct ParkedWindows<K, A> {
+struct ParkedWindows<K, A, T> {
     table: KeyedTable<K, KeyWindows<A>>,
-    path: WindowRepresentation<K, A>,
+    path: WindowRepresentation<K, A, T>,
     services: ParkedServices<K>,
 }
 
 /// The representation of a subtask's windows. Snapshots always use the general form.
-pub(super) enum WindowRepresentation<K, A> {
+pub(super) enum WindowRepresentation<K, A, T> {
     /// Windows are in the general table, and timers in the queue.
     General,
-    Panes(Box<PaneWindowState<K, A>>),
+    Panes(Box<PaneWindowState<K, A, T>>),
     Sessions(Box<SessionWindowState<K, A>>),
 }
 
-impl<K: Key, A: Data> WindowRepresentation<K, A> {
+impl<K: Key, A: Data, T: Data> WindowRepresentation<K, A, T> {
     /// Moves the windows of an in-memory table to the fastest applicable path. `by_pane`: the function allows panes.
     #[cold]
-    fn choose<T>(
+    pub(super) fn choose(
         windowing: &WindowDefinition<T>,
         by_pane: bool,
         table: &mut KeyedTable<K, KeyWindows<A>>,
         KeyedOperatorServices { watermark, task, .. }: &KeyedOperatorServices<K>,
     ) -> Self {
         let fast = match windowing.panes().filter(|_| by_pane) {
-            Some(layout) => PaneWindowState::take_over(layout, table, *watermark, task).map(Box::new).map(Self::Panes),
+            Some(layout) => {
+                let mut panes = Box::new(PaneWindowState::new(layout, *watermark, task));
+                // Only spilling can fail.
+                panes.take_in(table).is_ok_and(|fits| fits).then_some(Self::Panes(panes))
+            }
             None if windowing.has_plain_sessions() => {
                 SessionWindowState::take_over(table, *watermark, task).map(Box::new).map(Self::Sessions)
             }
@@ -84,32 +103,26 @@ impl<K: Key, A: Data> WindowRepresentation<K, A> {
     }
 }
 
-impl<K: Key, A: Data> WindowState<K, A> {
+impl<K: Key, A: Data, T: Data> WindowState<K, A, T> {
     /// Restores the subtask's windows, and returns them with their definition. If `merge` is `None`, the state is only
     /// checked.
-    pub(super) fn open<T, S, G, F>(
+    pub(super) fn open<S, G, F>(
         window: &Window<T, S, G, F>,
         setup: &TaskSetup,
-        merge: Option<Merge<'_, A>>,
+        mut merge: Option<Merge<'_, A>>,
     ) -> Result<(Self, WindowDefinition<T>), Failure>
     where
-        T: Data,
+        S: KeySelector<T, Key = K>,
         F: WindowFunction<K, T, Contents = A>,
     {
         let mut runtime = KeyedOperatorServices::new(window.operator, setup)?;
         let state = runtime.state(WINDOWS);
-        let (table, parked_path) = match setup.unpark::<ParkedWindows<K, A>>(&state) {
+        let (table, parked_path) = match setup.unpark::<ParkedWindows<K, A, T>>(&state) {
             Some(ParkedWindows { table, path, services }) => {
                 runtime.unpark(services, setup)?;
                 (table, Some(path))
             }
-            None => {
-                let mut table = setup.empty_table(&state)?;
-                typed::<K, T, F, _>(&window.windowing, |of| {
-                    setup.restore_keyed(&state, of, |section| restore_windows(&mut table, section))
-                })?;
-                (table, None)
-            }
+            None => (setup.empty_table(&state)?, None),
         };
         let kept = setup.restored_values::<u64>(&runtime.state(RECORDS_KEPT))?.into_iter().min();
         if let Some((kept, wanted)) = kept.zip(window.function.records_kept()).filter(|(kept, wanted)| kept < wanted) {
@@ -127,17 +140,21 @@ impl<K: Key, A: Data> WindowState<K, A> {
             discarded = discarded.max(runtime.watermark.saturating_sub(before.lateness()));
         }
         let windowing = window.windowing.clone().with_discarded(discarded);
-        let chooses_path = (merge.is_some() || setup.is_preloading()) && !table.is_on_disk();
+        // The new program would add the spilled records. Only a savepoint has them added by the old one.
+        if setup.tries_upgrade() && !setup.restored_values::<bool>(&runtime.state(HAS_SPILLED))?.is_empty() {
+            setup.note_change(&state);
+        }
+        let logs = spilled_types::<K, A, T, _>(|of| setup.spilled_logs(&state, of))?;
         let mut opened = Self { table, state, runtime, path: WindowRepresentation::General };
         if let Some(path) = parked_path {
             opened.path = path;
-            typed::<K, T, F, _>(&windowing, |of| opened.apply_layers(&windowing, of, setup))?;
+            typed::<K, T, F, _>(&windowing, |of| opened.apply_layers(&windowing, of, &logs, setup))?;
         } else {
-            opened.go_on(&windowing, merge, !chooses_path, setup)?;
-            if chooses_path {
-                opened.path = WindowRepresentation::choose(&windowing, F::BY_PANE, &mut opened.table, &opened.runtime);
-                arm(&windowing, &mut opened.table, &mut opened.runtime);
-            }
+            let operator = setup.context().operator_name(window.operator);
+            let folder =
+                WindowFolder { selector: window.selector.clone(), function: window.function.clone(), operator };
+            let loading = WindowLoading { windowing: &windowing, by_pane: F::BY_PANE, folder: &folder, setup };
+            typed::<K, T, F, _>(&windowing, |of| loading.load(&mut opened, of, logs, &mut merge))?;
         }
         if let Some(time) = opened.runtime.queue(TimeDomain::Processing).next_time() {
             setup.context().wake_at(time);
@@ -156,10 +173,11 @@ impl<K: Key, A: Data> WindowState<K, A> {
     }
 
     /// Applies the missing layers to preloaded windows and their timers.
-    fn apply_layers<T: Data>(
+    fn apply_layers(
         &mut self,
         windowing: &WindowDefinition<T>,
         of: ExpectedStateType<'_>,
+        logs: &[RestoredLog<'_>],
         setup: &TaskSetup,
     ) -> Result<(), Failure> {
         let Self { table, state, runtime, path } = self;
@@ -186,56 +204,17 @@ impl<K: Key, A: Data> WindowState<K, A> {
             };
             Ok(())
         })?;
-        if fits { Ok(()) } else { Err(setup.obstacle(state, "the running job keeps its windows in another form")) }
-    }
-
-    /// Adapts each key's restored windows to the current window settings. Sets their timers if `has_timers` is true.
-    fn go_on<T: Data>(
-        &mut self,
-        windowing: &WindowDefinition<T>,
-        mut merge: Option<Merge<'_, A>>,
-        has_timers: bool,
-        setup: &TaskSetup,
-    ) -> Result<(), Failure> {
-        let Self { table, state, runtime, .. } = self;
-        let task = setup.context();
-        let before = setup.stored_shape(state).and_then(|shape| shape.windows);
-        let layout = windowing.layout();
-        let other = before.as_ref().filter(|before| **before != layout);
-        let reached = runtime.stored_watermark(setup)?;
-        let begins_anew = setup.discards_time(reached);
-        let now = WatermarkAndProcessingTime { watermark: reached, processing_time: task.processing_time() };
-        let mut ended = Vec::new();
-        let gone_on = table.revise(|hash, key, windows| {
-            if before.is_none() && !windowing.fits(windows) {
-                return Err(());
-            }
-            if let Some(merge) = &mut merge {
-                other.into_iter().for_each(|other| windowing.take_over(windows, other, now, merge));
-                if begins_anew {
-                    windowing.begin_anew(windows, reached, merge);
-                }
-            }
-            if windows.is_empty() {
-                ended.push((hash, key.clone()));
-            }
-            for (domain, time) in windowing.armed(windows).into_iter().filter(|_| has_timers) {
-                runtime.queue(domain).set(time, hash, key.clone());
-            }
-            Ok(merge.is_some() && (other.is_some() || begins_anew))
-        });
-        let failed = |reason| task.restore_failure(&Error::Content { state: StateName(state.clone()), reason });
-        gone_on.map_err(|()| {
-            failed(format!(
-                "the savepoint stores no window definition, and its state matches none of: {}; start the program with \
-                 the previous windows, take a savepoint, and then change them",
-                layout
-            ))
-        })?;
-        for (hash, key) in ended {
-            table.remove(hash, |other| *other == key);
+        let has_same_progress = |log: &RestoredLog<'_>| log.location.passed == watermark;
+        if let WindowRepresentation::Panes(panes) = path
+            && fits
+            && logs.iter().all(has_same_progress)
+        {
+            panes.skip_to(watermark);
+            fits = panes.adopt(logs, state, setup)?;
+        } else {
+            fits &= logs.is_empty();
         }
-        table.settle().map_err(|error| failed(error.to_string()))
+        if fits { Ok(()) } else { Err(setup.obstacle(state, OTHER_FORM)) }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering;
 
-use tidemill_model::checkpoint::{CheckpointOutcome, CheckpointReport, CheckpointingMode, SubtaskState};
+use tidemill_model::checkpoint::{CheckpointOutcome, CheckpointReport, CheckpointingMode, StateHandle, SubtaskState};
 use tidemill_model::execution::Failure;
 use tidemill_model::id::CheckpointId;
 
@@ -16,7 +16,7 @@ use crate::engine::snapshot::{ExpectedStateType, StateId, ValueType};
 use crate::id::OperatorIndex;
 use crate::push::TaskStopped;
 use crate::record::{Data, Timestamp};
-use crate::state::{ClonedValueSnapshot, KeyedStateSnapshot, StateBackend};
+use crate::state::{ClonedValueSnapshot, KeyedStateSnapshot, SpilledPaneLogs, StateBackend};
 
 /// Name of the state that holds a subtask's counters, in its chain's first operator. A job started from a savepoint
 /// does not restore it.
@@ -154,6 +154,11 @@ impl TaskContext {
         self.keep(StateSnapshotEntry::new(id, of, SnapshotContent::Keyed(frozen)));
     }
 
+    /// Adds the logs of a keyed state's spilled key groups to the current barrier's snapshot.
+    pub(crate) fn keep_spilled(&self, id: &StateId, of: ExpectedStateType<'_>, logs: SpilledPaneLogs) {
+        self.keep(StateSnapshotEntry::new(id.spilled(), of, SnapshotContent::Spilled(logs)));
+    }
+
     /// Adds a non-keyed value to the current barrier's snapshot, or to the final snapshot.
     pub(crate) fn keep_value<T: Data>(&self, id: StateId, value: T) {
         let content = SnapshotContent::Value(Box::new(ClonedValueSnapshot(value)));
@@ -240,8 +245,7 @@ impl TaskContext {
     }
 
     /// Tells the writer which files of the restored checkpoint the subtask continues with.
-    #[cfg(feature = "rocksdb")]
-    pub(in crate::task) fn reuse_files(&self, files: Vec<(String, tidemill_model::checkpoint::StateHandle)>) {
+    pub(in crate::task) fn reuse_files(&self, files: Vec<(String, StateHandle)>) {
         if let Some(checkpoints) = self.checkpoints() {
             checkpoints.writer.tell_waiting(WriterCommand::Restored { attempt: self.attempt(), files });
         }

@@ -120,7 +120,8 @@ impl TaskSetup {
             return Ok(());
         }
         let Some((old, new)) = self.stored_shape(id).zip(wanted.shape) else { return Ok(()) };
-        let is_in_store = self.backend.is_on_disk() && new.kind != StateKind::Timers;
+        // Only their operator knows whether windows are in the store.
+        let is_in_store = self.backend.is_on_disk() && new.kind != StateKind::Timers && new.windows.is_none();
         let reason = if old.windows != new.windows {
             "the windows have changed"
         } else if old.time_to_live.is_some() != new.time_to_live.is_some() {

@@ -40,6 +40,8 @@ impl Generation {
 pub(super) struct Leader {
     pub(super) program: Program,
     pub(super) backend: StateBackend,
+    /// The memory of a slot beyond which state spills; `None` for the default.
+    pub(super) state_bytes: Option<u64>,
     pub(super) surroundings: Surroundings,
     /// The latest triggered checkpoint.
     pub(super) checkpoint: u64,
@@ -63,6 +65,7 @@ impl Leader {
         Self {
             program,
             backend,
+            state_bytes: None,
             surroundings,
             checkpoint: 0,
             states: BTreeMap::new(),
@@ -74,7 +77,7 @@ impl Leader {
     }
 
     pub(super) fn standby(&mut self, parallelism: u32) -> Generation {
-        let flow = self.surroundings.flow(self.program, parallelism);
+        let flow = self.surroundings.flow(self.program, parallelism).with_state_memory(self.state_bytes);
         let deployment = deployment(&flow, AttemptNumber(self.attempts));
         self.attempts += 1;
         let (executor, events) = executor(flow);

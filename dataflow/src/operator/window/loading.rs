@@ -1,0 +1,225 @@
+//! Loads restored windows into their running form. Panes are filled one key group at a time, and spill meanwhile.
+
+use std::collections::BTreeSet;
+
+use tidemill_model::execution::Failure;
+use tidemill_model::key::Key;
+
+use super::by_pane::PaneWindowState;
+use super::spilling::PaneSpilling;
+use super::state::{Merge, WindowRepresentation, WindowState, arm};
+use crate::checkpoint::{Error, RestoredLog, StateName};
+use crate::engine::snapshot::{ExpectedStateType, StateId};
+use crate::engine::window::{KeyWindows, WatermarkAndProcessingTime, WindowDefinition};
+use crate::function::KeyedOperatorServices;
+use crate::operator::deferral::can_defer;
+use crate::record::Data;
+use crate::state::spill::{self, RecordFolder};
+use crate::state::{EncodedKeyGroup, KeyedTable, PaneProgress, SpilledPaneLogs, SpilledPanes, restore_windows};
+use crate::task::TaskSetup;
+
+pub(super) const OTHER_FORM: &str = "the running job keeps its windows in another form";
+
+type WindowTable<K, A> = KeyedTable<K, KeyWindows<A>>;
+
+impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
+    /// Continues with restored logs of the same panes. Returns false if there are some, and the panes cannot spill.
+    pub(super) fn adopt(&mut self, logs: &[RestoredLog<'_>], id: &StateId, setup: &TaskSetup) -> Result<bool, Failure> {
+        let Some(spilling) = &mut self.spilling else { return Ok(logs.is_empty()) };
+        setup.copy_logs(id, logs, &mut spilling.spilled)?;
+        self.join_spilled().map(|()| true).map_err(|error| failed(setup, error))
+    }
+}
+
+fn failed(setup: &TaskSetup, error: spill::Error) -> Failure {
+    setup.context().restore_failure(&error.into())
+}
+
+/// Restored logs that the running panes cannot continue. Their contents join those in the general form.
+struct ConvertedLogs<K, A, T> {
+    reader: SpilledPanes<K, A, T>,
+    logs: Vec<SpilledPaneLogs>,
+}
+
+impl<K: Key, A: Data, T: Data> ConvertedLogs<K, A, T> {
+    fn add_to(&mut self, table: &mut WindowTable<K, A>, group: u32, setup: &TaskSetup) -> Result<(), Failure> {
+        let added = self.logs.iter().try_for_each(|logs| self.reader.add_to_table(logs, group, table));
+        added.map_err(|error| failed(setup, error))
+    }
+}
+
+pub(super) struct WindowLoading<'a, K, A, T> {
+    pub(super) windowing: &'a WindowDefinition<T>,
+    /// Whether the function allows panes.
+    pub(super) by_pane: bool,
+    pub(super) folder: &'a dyn RecordFolder<K, A, T>,
+    pub(super) setup: &'a TaskSetup,
+}
+
+impl<K: Key, A: Data, T: Data> WindowLoading<'_, K, A, T> {
+    /// Restores all windows and their timers. If `merge` is `None`, the state is only checked or preloaded.
+    pub(super) fn load(
+        &self,
+        opened: &mut WindowState<K, A, T>,
+        of: ExpectedStateType<'_>,
+        logs: Vec<RestoredLog<'_>>,
+        merge: &mut Option<Merge<'_, A>>,
+    ) -> Result<(), Failure> {
+        let Self { windowing, setup, .. } = *self;
+        let WindowState { table, state, runtime, path } = opened;
+        let (task, runs) = (setup.context(), merge.is_some() || setup.is_preloading());
+        let mut panes = self.spilling_panes(state, runtime).filter(|_| runs);
+        let is_continued = |log: &RestoredLog<'_>| {
+            panes.as_ref().is_some_and(|panes| panes.progress() == progress_of(log))
+                && setup.stored_shape(state).and_then(|shape| shape.windows) == Some(windowing.layout())
+        };
+        let (continued, converted): (Vec<_>, Vec<_>) = logs.into_iter().partition(is_continued);
+        if setup.is_preloading() && !converted.is_empty() {
+            return Err(setup.obstacle(state, OTHER_FORM));
+        }
+        let mut converted = self.converted(converted, state)?;
+        let mut left: BTreeSet<u32> = task.key_groups().0.filter(|_| !converted.logs.is_empty()).collect();
+        let mut is_by_pane = panes.is_some();
+        let mut load_group = |group: u32, section: Option<&EncodedKeyGroup>| {
+            let mut fill = |table: &mut WindowTable<K, A>| {
+                section.map(|section| restore_windows(table, section)).transpose().map_err(GroupError::Section)?;
+                converted.add_to(table, group, setup).map_err(GroupError::Other)
+            };
+            if let Some(panes) = panes.as_mut().filter(|_| is_by_pane) {
+                let mut staged = KeyedTable::of(&task.key_groups(), task.max_parallelism());
+                fill(&mut staged)?;
+                self.adapt(&mut staged, state, runtime, merge).map_err(GroupError::Other)?;
+                is_by_pane = panes.take_in(&mut staged).map_err(|error| GroupError::Other(failed(setup, error)))?;
+            }
+            if is_by_pane { Ok(()) } else { fill(table) }
+        };
+        let mut failure = None;
+        setup.restore_keyed(state, of, |section| {
+            left.remove(&section.group.0);
+            match failure.is_none().then(|| load_group(section.group.0, Some(section))) {
+                Some(Err(GroupError::Section(error))) => return Err(error),
+                Some(Err(GroupError::Other(other))) => failure = Some(other),
+                Some(Ok(())) | None => {}
+            }
+            Ok(())
+        })?;
+        failure.map_or(Ok(()), Err)?;
+        for group in left {
+            if let Err(GroupError::Other(failure)) = load_group(group, None) {
+                return Err(failure);
+            }
+        }
+        self.adapt(table, state, runtime, merge)?;
+        if let Some(mut panes) = panes {
+            panes.adopt(&continued, state, setup)?;
+            let moved = if is_by_pane { panes.take_in(table) } else { Ok(false) };
+            if moved.and_then(|fits| panes.join_spilled().map(|()| fits)).map_err(|error| failed(setup, error))? {
+                *path = WindowRepresentation::Panes(Box::new(panes));
+            } else if setup.is_preloading() && !continued.is_empty() {
+                return Err(setup.obstacle(state, OTHER_FORM));
+            } else {
+                self.leave(panes, table)?;
+            }
+        } else if runs && !table.is_on_disk() {
+            *path = WindowRepresentation::choose(windowing, self.by_pane, table, runtime);
+        }
+        let is_in_store = table.is_on_disk() && matches!(path, WindowRepresentation::General);
+        if setup.is_preloading() && is_in_store && setup.restored().is_some_and(|it| it.has_sections(state)) {
+            return Err(setup.obstacle(state, "the state moves to RocksDB"));
+        }
+        arm(windowing, table, runtime);
+        table.settle().map_err(|error| self.unfit(state, error.to_string()))
+    }
+
+    /// Returns empty panes, or `None` unless these windows spill by pane.
+    fn spilling_panes(&self, id: &StateId, runtime: &KeyedOperatorServices<K>) -> Option<PaneWindowState<K, A, T>> {
+        let Self { windowing, setup, .. } = *self;
+        // A late record needs its key's contents at once. A standby must follow the journals of a store.
+        let follows_store = setup.is_preloading() && setup.restored().is_some_and(|it| it.has_stored(id));
+        let spills = self.by_pane && !can_defer(setup) && !follows_store;
+        let layout = windowing.panes().filter(|layout| spills && layout.lateness == 0)?;
+        let mut panes = PaneWindowState::new(layout, runtime.watermark, setup.context());
+        panes.spilling = Some(self.spilling());
+        Some(panes)
+    }
+
+    fn spilling(&self) -> PaneSpilling<K, A, T> {
+        PaneSpilling::new(self.setup.spill_budget(), self.folder.duplicate(), self.setup.context())
+    }
+
+    fn converted(&self, mut restored: Vec<RestoredLog<'_>>, id: &StateId) -> Result<ConvertedLogs<K, A, T>, Failure> {
+        let mut logs = Vec::new();
+        while let Some(progress) = restored.first().map(progress_of) {
+            let same: Vec<_> = restored.extract_if(.., |log| progress_of(log) == progress).collect();
+            let mut panes = self.spilling().spilled;
+            self.setup.copy_logs(id, &same, &mut panes)?;
+            logs.push(panes.logs(progress).map_err(|error| failed(self.setup, error))?);
+        }
+        Ok(ConvertedLogs { reader: self.spilling().spilled, logs })
+    }
+
+    fn leave(&self, panes: PaneWindowState<K, A, T>, table: &mut WindowTable<K, A>) -> Result<(), Failure> {
+        panes.leave(table).map_err(|error| failed(self.setup, error))
+    }
+
+    /// Adapts each key's restored windows to the current window settings.
+    fn adapt(
+        &self,
+        table: &mut WindowTable<K, A>,
+        id: &StateId,
+        runtime: &KeyedOperatorServices<K>,
+        merge: &mut Option<Merge<'_, A>>,
+    ) -> Result<(), Failure> {
+        let Self { windowing, setup, .. } = *self;
+        let before = setup.stored_shape(id).and_then(|shape| shape.windows);
+        let layout = windowing.layout();
+        let other = before.as_ref().filter(|before| **before != layout);
+        let reached = runtime.stored_watermark(setup)?;
+        let begins_anew = setup.discards_time(reached);
+        if before.is_some() && (merge.is_none() || other.is_none() && !begins_anew) {
+            return Ok(());
+        }
+        let now = WatermarkAndProcessingTime { watermark: reached, processing_time: setup.context().processing_time() };
+        let mut ended = Vec::new();
+        let adapted = table.revise(|hash, key, windows| {
+            if before.is_none() && !windowing.fits(windows) {
+                return Err(());
+            }
+            if let Some(merge) = merge {
+                other.into_iter().for_each(|other| windowing.take_over(windows, other, now, merge));
+                if begins_anew {
+                    windowing.begin_anew(windows, reached, merge);
+                }
+            }
+            if windows.is_empty() {
+                ended.push((hash, key.clone()));
+            }
+            Ok(merge.is_some() && (other.is_some() || begins_anew))
+        });
+        adapted.map_err(|()| {
+            let reason = format!(
+                "the savepoint stores no window definition, and its state matches none of: {layout}; start the program \
+                 with the previous windows, take a savepoint, and then change them"
+            );
+            self.unfit(id, reason)
+        })?;
+        for (hash, key) in ended {
+            table.remove(hash, |other| *other == key);
+        }
+        Ok(())
+    }
+
+    fn unfit(&self, id: &StateId, reason: String) -> Failure {
+        self.setup.context().restore_failure(&Error::Content { state: StateName(id.clone()), reason })
+    }
+}
+
+/// The restore explains a section's error by its types.
+enum GroupError {
+    Section(crate::record::Error),
+    Other(Failure),
+}
+
+fn progress_of(log: &RestoredLog<'_>) -> PaneProgress {
+    PaneProgress { layout: log.location.layout, passed: log.location.passed }
+}

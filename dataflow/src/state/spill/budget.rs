@@ -1,0 +1,63 @@
+//! The memory of one subtask's spillable state, and its division.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::engine::memory_gauge::MemoryGauge;
+use crate::figures::resident_bytes;
+use crate::support::counter::Counters;
+
+/// Name of the counter of the bytes that a job has spilled to local disks.
+pub(super) const SPILLED_BYTES: &str = "spilled-bytes";
+
+/// Larger buffers would leave the CPU's cache, and lengthen the pause at a barrier.
+const BUFFER_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Smaller parts are not worth a further pass.
+const PART_BYTES_MIN: usize = 64 * 1024;
+
+/// A third of the memory is for tables. They double when they grow, and a snapshot may copy them.
+#[derive(Clone)]
+pub(crate) struct SpillBudget {
+    pub(crate) folder: Arc<Path>,
+    pub(crate) memory_bytes: usize,
+    pub(crate) counters: Counters,
+}
+
+impl SpillBudget {
+    pub(crate) fn table_limit(&self) -> TableLimit {
+        TableLimit(MemoryGauge::new(self.memory_bytes / 3))
+    }
+
+    /// Returns the memory for records that are not written yet.
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        (self.memory_bytes / 8).min(BUFFER_BYTES_MAX)
+    }
+
+    /// Returns into how many parts to divide spilled state that needs `bytes`, so that one part fits beside the tables.
+    pub(crate) fn parts(&self, bytes: usize) -> u32 {
+        const PARTS_MAX: u32 = 4096;
+        let parts = bytes.div_ceil((self.memory_bytes / 3).max(PART_BYTES_MIN));
+        u32::try_from(parts).unwrap_or(PARTS_MAX).clamp(1, PARTS_MAX)
+    }
+}
+
+/// Watches the memory of an operator's tables.
+pub(crate) struct TableLimit(MemoryGauge);
+
+impl TableLimit {
+    /// Counts added records, and measures at times. Returns by how many bytes the tables exceed their limit, or 0.
+    #[inline]
+    pub(crate) fn excess(&mut self, records: usize, measure: &dyn Fn() -> usize) -> usize {
+        if self.0.is_due(records) { self.measure(measure) } else { 0 }
+    }
+
+    #[cold]
+    fn measure(&mut self, measure: &dyn Fn() -> usize) -> usize {
+        let limit = self.0.limit_bytes();
+        // While the whole process is smaller, no value needs to be walked.
+        let bytes = resident_bytes().filter(|bytes| *bytes <= limit).unwrap_or_else(measure);
+        self.0.measured(bytes.min(limit));
+        bytes.saturating_sub(limit)
+    }
+}

@@ -1,0 +1,137 @@
+//! Reads a spilled partition, and divides it if it is too large for the memory.
+
+use std::fs::File;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tidemill_model::key::{Key, KeyHash};
+
+use super::log::{Segment, SegmentKind};
+use super::{Error, Spill, SpillBudget, SpillLog};
+use crate::engine::snapshot::ValueEncoding;
+use crate::record::{Batch, Data, decode_batch};
+use crate::state::frozen::decode_chunks;
+use crate::state::table::Table;
+
+/// Adds spilled records to entries, as their operator would have.
+pub(crate) trait RecordFolder<K, V, T>: Send {
+    fn hash(&mut self, record: &T) -> KeyHash;
+
+    fn fold(&mut self, table: &mut Table<K, V>, batch: Batch<T>);
+
+    /// Returns a folder for another thread.
+    fn duplicate(&self) -> Box<dyn RecordFolder<K, V, T>>;
+}
+
+pub(crate) enum SpilledChunk<T> {
+    /// A snapshot's section in the wire form.
+    Entries(Bytes),
+    Records(Batch<T>),
+}
+
+/// Returns the part of a hash. Mixing makes it independent of the key group and of the place in a table.
+#[inline]
+pub(crate) fn part_of(hash: KeyHash, parts: u32) -> u32 {
+    let mixed = (hash.0 ^ hash.0 >> 29).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
+    u32::try_from((mixed * u64::from(parts)) >> 32).unwrap_or(0)
+}
+
+/// The segments of one partition, in their order. It keeps their files open.
+#[derive(Default)]
+pub(crate) struct SpilledPartition(Vec<(Arc<File>, Segment)>);
+
+impl SpilledPartition {
+    pub(crate) fn of(logs: &[SpillLog], partition: u32) -> Self {
+        let of_log = |log: &SpillLog| log.segments(partition).iter().map(|it| (Arc::clone(&log.file), *it)).collect();
+        Self(logs.iter().flat_map::<Vec<_>, _>(of_log).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Estimates the size of the partition's table, if each record has a new key.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.0.iter().map(|(_, segment)| segment.memory_bytes).sum()
+    }
+
+    pub(crate) fn chunks<T: Data>(&self) -> impl Iterator<Item = Result<SpilledChunk<T>, Error>> {
+        self.0.iter().map(|(file, segment)| {
+            let bytes = segment.read(file)?;
+            Ok(match segment.kind {
+                SegmentKind::Entries => SpilledChunk::Entries(bytes),
+                SegmentKind::Records => SpilledChunk::Records(decode_batch(&bytes)?),
+            })
+        })
+    }
+
+    /// Reads the entries into an empty table, and adds the records to them. Reusing the table saves its growth.
+    pub(crate) fn load<K: Key, V: Data, T: Data>(
+        &self,
+        table: &mut Table<K, V>,
+        folder: &mut dyn RecordFolder<K, V, T>,
+    ) -> Result<(), Error> {
+        for chunk in self.chunks() {
+            match chunk? {
+                SpilledChunk::Entries(section) => decode_chunks(ValueEncoding::Wire, &section, |entries| {
+                    entries.into_iter().for_each(|(key, value): (K, V)| table.put(key.key_hash(), key, value));
+                    Ok(())
+                })?,
+                SpilledChunk::Records(batch) => folder.fold(table, batch),
+            }
+        }
+        Ok(())
+    }
+
+    /// Divides the partition by [`part_of`], through a further log.
+    pub(crate) fn divide<K: Key, V: Data, T: Data>(
+        self,
+        parts: u32,
+        budget: &SpillBudget,
+        hash: &mut dyn FnMut(&T) -> KeyHash,
+    ) -> Result<Vec<Self>, Error> {
+        if parts == 1 {
+            return Ok(vec![self]);
+        }
+        let mut divided = Spill::<K, V, T>::new(budget.clone(), 0..parts);
+        let (mut entries, mut entry_bytes) = (Vec::new(), 0);
+        for ((_, segment), chunk) in self.0.iter().zip(self.chunks()) {
+            match chunk? {
+                SpilledChunk::Entries(section) => {
+                    decode_chunks(ValueEncoding::Wire, &section, |chunk: Vec<(K, V)>| {
+                        entries.extend(chunk.into_iter().map(|entry| (part_of(entry.0.key_hash(), parts), entry)));
+                        Ok(())
+                    })?;
+                    entry_bytes += segment.memory_bytes;
+                    if entry_bytes > budget.buffer_bytes() {
+                        entry_bytes = 0;
+                        append_by_part(&mut divided, &mut entries)?;
+                    }
+                }
+                SpilledChunk::Records(batch) => {
+                    append_by_part(&mut divided, &mut entries)?;
+                    for (record, time) in batch.records.into_iter().zip(batch.times) {
+                        divided.push(part_of(hash(&record), parts), record, time);
+                    }
+                    divided.flush_if_full()?;
+                }
+            }
+        }
+        append_by_part(&mut divided, &mut entries)?;
+        divided.flush()?;
+        Ok((0..parts).map(|part| divided.partition(part)).collect())
+    }
+}
+
+fn append_by_part<K: Key, V: Data, T: Data>(
+    divided: &mut Spill<K, V, T>,
+    entries: &mut Vec<(u32, (K, V))>,
+) -> Result<(), Error> {
+    // The sort is stable, so a later entry still replaces an earlier one.
+    entries.sort_by_key(|(part, _)| *part);
+    for of_part in entries.chunk_by(|one, other| one.0 == other.0) {
+        divided.append_entries(of_part[0].0, of_part.iter().map(|(_, (key, value))| (key, value)))?;
+    }
+    entries.clear();
+    Ok(())
+}

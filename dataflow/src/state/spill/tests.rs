@@ -1,0 +1,135 @@
+//! Tests of spilled logs.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use expect_test::expect;
+use tidemill_model::key::{Key, KeyHash};
+
+use super::*;
+use crate::record::Batch;
+use crate::state::Table;
+use crate::support::counter::Counters;
+
+type Lists = Spill<u64, Vec<u64>, (u64, u64)>;
+
+/// Appends each record's number to its key's list.
+struct ListFolder;
+
+impl RecordFolder<u64, Vec<u64>, (u64, u64)> for ListFolder {
+    fn hash(&mut self, (key, _): &(u64, u64)) -> KeyHash {
+        key.key_hash()
+    }
+
+    fn fold(&mut self, table: &mut Table<u64, Vec<u64>>, batch: Batch<(u64, u64)>) {
+        for (key, number) in batch.records {
+            match table.get_mut(key.key_hash(), |other| *other == key) {
+                Some(list) => list.push(number),
+                None => table.put(key.key_hash(), key, vec![number]),
+            }
+        }
+    }
+
+    fn duplicate(&self) -> Box<dyn RecordFolder<u64, Vec<u64>, (u64, u64)>> {
+        Box::new(Self)
+    }
+}
+
+fn budget(folder: &Path) -> SpillBudget {
+    SpillBudget { folder: folder.into(), memory_bytes: 1 << 18, counters: Counters::default() }
+}
+
+/// Spills entries for half of 1,000 keys, and then records for all. Returns the lists that they lead to.
+fn filled(folder: &Path, records: u64) -> (Lists, BTreeMap<u64, Vec<u64>>) {
+    let mut spill = Lists::new(budget(folder), 0..2);
+    let mut lists: BTreeMap<u64, Vec<u64>> = (0..500).map(|key| (key, vec![key; 3])).collect();
+    for partition in [0, 1] {
+        spill.append_entries(partition, lists.iter().filter(|(key, _)| **key % 2 == u64::from(partition))).unwrap();
+    }
+    let mut random = fastrand::Rng::with_seed(1);
+    for (key, number) in (0..records).map(|_| (random.u64(..1_000), random.u64(..))) {
+        lists.entry(key).or_default().push(number);
+        spill.push(u32::from(key % 2 == 1), (key, number), 0);
+        spill.flush_if_full().unwrap();
+    }
+    spill.flush().unwrap();
+    (spill, lists)
+}
+
+fn loaded(parts: impl IntoIterator<Item = SpilledPartition>) -> Result<BTreeMap<u64, Vec<u64>>, Error> {
+    let (mut table, mut lists) = (Table::new(), BTreeMap::new());
+    for part in parts {
+        part.load(&mut table, &mut ListFolder)?;
+        lists.extend(table.drain().map(|(_, key, list)| (key, list)));
+    }
+    Ok(lists)
+}
+
+#[test]
+fn records_follow_their_entries_in_order_in_any_number_of_parts() {
+    let folder = tempfile::tempdir().unwrap();
+    let (spill, lists) = filled(folder.path(), 20_000);
+    for parts in [1, 2, 37] {
+        let divide = |partition| {
+            let mut hash = |record: &_| ListFolder.hash(record);
+            spill.partition(partition).divide::<u64, Vec<u64>, _>(parts, &budget(folder.path()), &mut hash).unwrap()
+        };
+        let divided: Vec<_> = [0, 1].into_iter().flat_map(divide).collect();
+        assert!(divided.iter().all(|part| !part.is_empty()));
+        assert_eq!(loaded(divided).unwrap(), lists);
+    }
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "no file has a name");
+}
+
+#[test]
+fn copy_has_its_own_partitions_and_retains_the_id_only_if_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let (spill, mut lists) = filled(folder.path(), 150_000);
+    let log = &spill.logs()[0];
+    assert!(log.pieces().count() > 2);
+    for partitions in [0..2, 1..2] {
+        let mut copy = Lists::new(budget(folder.path()), partitions.clone());
+        for piece in log.pieces() {
+            copy.copy_of(log.id).unwrap().copy(&piece.read().unwrap(), &budget(folder.path())).unwrap();
+        }
+        lists.retain(|key, _| partitions.contains(&u32::from(key % 2 == 1)));
+        assert_eq!(loaded(partitions.clone().map(|partition| copy.partition(partition))).unwrap(), lists);
+        let has_same_pieces = copy.logs()[0].pieces().map(|it| it.name()).eq(log.pieces().map(|it| it.name()));
+        assert_eq!((copy.logs()[0].id == log.id, has_same_pieces), (partitions.len() == 2, partitions.len() == 2));
+    }
+}
+
+#[test]
+fn each_damaged_byte_is_an_error_for_readers_and_checkpoints() {
+    let folder = tempfile::tempdir().unwrap();
+    let (spill, _) = filled(folder.path(), 10);
+    let log = &spill.logs()[0];
+    let bytes = log.pieces().next().unwrap().read().unwrap();
+    for (offset, byte) in (0..).zip(bytes).filter(|(offset, _)| *offset < 40 || offset % 97 == 0) {
+        log.file.write_all_at(&[byte ^ 4], offset).unwrap();
+        assert!(matches!(loaded([spill.partition(0), spill.partition(1)]), Err(Error::Damaged)), "{offset}");
+        assert!(matches!(log.pieces().next().unwrap().read(), Err(Error::Damaged)), "{offset}");
+        log.file.write_all_at(&[byte], offset).unwrap();
+    }
+}
+
+#[test]
+fn unusable_folder_is_named_with_a_remedy() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let error = Lists::new(budget(file.path()), 0..1).append_entries(0, [(&1, &vec![1])].into_iter()).unwrap_err();
+    let (message, folder) = (error.to_string(), file.path().display().to_string());
+    assert!(error.kind().recoverable() && message.contains(&folder) && message.contains("make room"), "{message}");
+}
+
+/// Durable bytes: a change here is a new version of the snapshot's format.
+#[test]
+fn encoding_of_segments_is_stable() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut spill = Lists::new(budget(folder.path()), 5..6);
+    spill.append_entries(5, [(&1, &vec![2])].into_iter()).unwrap();
+    spill.push(5, (1, 3), 4);
+    spill.flush().unwrap();
+    let bytes = spill.logs()[0].pieces().next().unwrap().read().unwrap();
+    expect!["e0dc3d750a00000000000000050000000084000000000000000600000001060101060253d55eaa0800000000000000050000000178000000000000000106010603010604"].assert_eq(&bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+}

@@ -1,0 +1,177 @@
+//! Appends the entries and records of spilled partitions to a log. A partition is a key group, or a part of one.
+
+use std::marker::PhantomData;
+use std::mem::needs_drop;
+use std::ops::Range;
+
+use tidemill_model::key::Key;
+
+use super::log::SegmentKind;
+use super::{Error, SpillBudget, SpillLog, SpilledPartition};
+use crate::codec::{EncodingPurpose, carrier, encode_list, heap_bytes};
+use crate::engine::snapshot::ValueEncoding;
+use crate::record::{Data, Timestamp, not_encoded};
+use crate::state::frozen::encode_entries;
+use crate::state::table::Table;
+
+/// A segment of entries ends at about this much memory. A reader holds one segment at a time.
+const SEGMENT_MEMORY_BYTES: usize = 256 * 1024;
+
+/// Records are aggregated early once they take this many times the bytes of the entries.
+const RECORDS_PER_ENTRY_MAX: usize = 4;
+
+/// The least that a segment of records counts as. Each takes memory and a read, however short it is.
+const SEGMENT_BYTES_MIN: usize = 8 * 1024;
+
+/// Each restore adds a log.
+const LOGS_MAX: usize = 16;
+
+struct RecordBuffer<T> {
+    records: Vec<T>,
+    times: Vec<Timestamp>,
+    bytes: usize,
+}
+
+impl<T> Default for RecordBuffer<T> {
+    fn default() -> Self {
+        Self { records: Vec::new(), times: Vec::new(), bytes: 0 }
+    }
+}
+
+/// Entries with a `V` for each `K`, and the records `T` that are still to be added to them.
+///
+/// Invariant: a key's entries precede its records. A later entry replaces an earlier one.
+pub(crate) struct Spill<K, V, T> {
+    budget: SpillBudget,
+    partitions: Range<u32>,
+    /// Oldest first.
+    logs: Vec<SpillLog>,
+    buffers: Vec<RecordBuffer<T>>,
+    buffered_bytes: usize,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K: Key, V: Data, T: Data> Spill<K, V, T> {
+    /// A table has up to twice as many slots as entries, and its former slots while it grows.
+    const ENTRY_BYTES: usize = 2 * Table::<K, V>::slot_bytes();
+
+    pub(crate) fn new(budget: SpillBudget, partitions: Range<u32>) -> Self {
+        let buffers = partitions.clone().map(|_| RecordBuffer::default()).collect();
+        Self { budget, partitions, logs: Vec::new(), buffers, buffered_bytes: 0, types: PhantomData }
+    }
+
+    /// Returns whether the partition has written segments.
+    #[inline]
+    pub(crate) fn has(&self, partition: u32) -> bool {
+        self.logs.iter().any(|log| !log.segments(partition).is_empty())
+    }
+
+    #[inline]
+    pub(crate) fn push(&mut self, partition: u32, record: T, time: Timestamp) {
+        let bytes = size_of::<(T, Timestamp)>() + heap_bytes(&record);
+        let buffer = &mut self.buffers[(partition - self.partitions.start) as usize];
+        buffer.records.push(record);
+        buffer.times.push(time);
+        buffer.bytes += bytes;
+        self.buffered_bytes += bytes;
+    }
+
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
+    }
+
+    /// Writes the buffered records if they fill their memory.
+    pub(crate) fn flush_if_full(&mut self) -> Result<(), Error> {
+        if self.buffered_bytes > self.budget.buffer_bytes() { self.flush() } else { Ok(()) }
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<(), Error> {
+        for (index, partition) in self.partitions.clone().enumerate() {
+            let RecordBuffer { records, times, bytes } = std::mem::take(&mut self.buffers[index]);
+            if records.is_empty() {
+                continue;
+            }
+            let batch = (&records[..], &times[..]);
+            let encoded =
+                encode_list::<(Vec<T>, Vec<Timestamp>)>(&batch, carrier(records.iter())?, EncodingPurpose::Kept);
+            let encoded = encoded.map_err(|error| not_encoded::<T>(&error))?;
+            // Each record may bring a new key, and an entry may retain its records.
+            let memory_bytes = records.len() * Self::ENTRY_BYTES + if needs_drop::<(K, V)>() { bytes } else { 0 };
+            self.append(partition, (SegmentKind::Records, memory_bytes), &encoded)?;
+        }
+        self.buffered_bytes = 0;
+        Ok(())
+    }
+
+    pub(crate) fn append_entries<'a>(
+        &mut self,
+        partition: u32,
+        entries: impl Iterator<Item = (&'a K, &'a V)>,
+    ) -> Result<(), Error> {
+        let (mut entries, mut segment, mut memory_bytes) = (entries.peekable(), Vec::new(), 0);
+        while let Some((key, value)) = entries.next() {
+            segment.push((key, value));
+            memory_bytes += Self::ENTRY_BYTES + heap_bytes(key) + heap_bytes(value);
+            if memory_bytes >= SEGMENT_MEMORY_BYTES || entries.peek().is_none() {
+                let mut section = Vec::new();
+                encode_entries(segment.drain(..), ValueEncoding::Wire, &mut section)?;
+                self.append(partition, (SegmentKind::Entries, std::mem::take(&mut memory_bytes)), &section)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends a snapshot's section in the wire form, whose entries take about `memory_bytes`.
+    pub(crate) fn append_section(&mut self, partition: u32, section: &[u8], memory_bytes: usize) -> Result<(), Error> {
+        if section.is_empty() { Ok(()) } else { self.append(partition, (SegmentKind::Entries, memory_bytes), section) }
+    }
+
+    fn append(&mut self, partition: u32, kind: (SegmentKind, usize), contents: &[u8]) -> Result<(), Error> {
+        if self.logs.last().is_none_or(|log| log.origin.is_some()) {
+            self.logs.push(SpillLog::create(&self.budget, &self.partitions)?);
+        }
+        self.logs.last_mut().map_or(Ok(()), |log| log.append(partition, kind, contents, &self.budget))
+    }
+
+    /// Returns the written segments of a partition.
+    pub(crate) fn partition(&self, partition: u32) -> SpilledPartition {
+        SpilledPartition::of(&self.logs, partition)
+    }
+
+    pub(crate) fn logs(&self) -> &[SpillLog] {
+        &self.logs
+    }
+
+    /// Returns the log that copies the restored log `origin`, which is empty at the first call.
+    pub(crate) fn copy_of(&mut self, origin: u64) -> Result<&mut SpillLog, Error> {
+        let known = self.logs.iter().position(|log| log.origin.is_some_and(|(id, _)| id == origin));
+        if known.is_none() {
+            let log = SpillLog::create(&self.budget, &self.partitions)?;
+            self.logs.push(log);
+            self.logs.last_mut().into_iter().for_each(|log| (log.id, log.origin) = (origin, Some((origin, 0))));
+        }
+        let index = known.unwrap_or(self.logs.len() - 1);
+        Ok(&mut self.logs[index])
+    }
+
+    /// Discards the copies of restored logs that `is_wanted` rejects by their origin.
+    pub(crate) fn retain_copies(&mut self, is_wanted: impl Fn(u64) -> bool) {
+        self.logs.retain(|log| log.origin.is_none_or(|(origin, _)| is_wanted(origin)));
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        self.logs.iter().flat_map(SpillLog::all_segments).any(|segment| segment.kind == SegmentKind::Records)
+    }
+
+    /// Returns whether to aggregate the records now, so that the use of the disk follows the keys and not the records.
+    pub(crate) fn has_too_many_records(&self) -> bool {
+        let (mut entries, mut records) = (0, 0);
+        for segment in self.logs.iter().flat_map(SpillLog::all_segments) {
+            match segment.kind {
+                SegmentKind::Entries => entries += segment.length,
+                SegmentKind::Records => records += segment.length.max(SEGMENT_BYTES_MIN),
+            }
+        }
+        records / RECORDS_PER_ENTRY_MAX > entries.max(self.budget.memory_bytes) || self.logs.len() > LOGS_MAX
+    }
+}
