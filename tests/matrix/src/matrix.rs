@@ -153,8 +153,9 @@ impl MatrixCase<'_> {
         let oldest =
             details.checkpoints.iter().flat_map(|checkpoints| &checkpoints.retained).map(|retained| retained.id).min();
         let has_other_chains = details.graph.vertices.len() != chains_before;
+        // Only a savepoint has spilled records added by the program that took them.
         ensure!(
-            has_other_chains || oldest < details.restored_checkpoint,
+            has_other_chains || self.setting.spills || oldest < details.restored_checkpoint,
             "the unchanged program seemed to have other state"
         );
         Ok(fs::write(folder.join(HANDED_OVER[1]), "")?)

@@ -55,6 +55,7 @@ impl LaunchOptions<'_> {
             Backend::Heap => "state.backend.type=heap".to_owned(),
             Backend::RocksDb => "state.backend.type=rocksdb".to_owned(),
         });
+        settings.extend(self.setting.spills.then(|| "state.memory.fixed-per-slot=1 b".to_owned()));
         if self.middle == MidInputAction::Nothing && self.savepoint.is_none() {
             settings.push("restart-strategy.type=none".to_owned());
         } else {

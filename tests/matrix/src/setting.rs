@@ -1,4 +1,4 @@
-//! The columns: deployment, execution scenario, state backend and parallelism.
+//! The columns: deployment, execution scenario, state backend, memory and parallelism.
 
 use std::fmt;
 
@@ -37,6 +37,8 @@ pub(crate) struct RunConfiguration {
     pub(crate) place: Deployment,
     pub(crate) course: ExecutionScenario,
     pub(crate) backend: Backend,
+    /// Whether the state's memory is so small that all state spills that can.
+    pub(crate) spills: bool,
     pub(crate) parallelism: u32,
 }
 
@@ -52,7 +54,9 @@ impl RunConfiguration {
         ] {
             for place in [Deployment::Embedded, Deployment::Cluster] {
                 for backend in [Backend::Heap, Backend::RocksDb] {
-                    all.extend([1, 3].map(|parallelism| Self { place, course, backend, parallelism }));
+                    for spills in [false, true] {
+                        all.extend([1, 3].map(|parallelism| Self { place, course, backend, spills, parallelism }));
+                    }
                 }
             }
         }
@@ -95,6 +99,7 @@ impl fmt::Display for RunConfiguration {
             Backend::Heap => "heap",
             Backend::RocksDb => "rocksdb",
         };
-        write!(f, "{place} {} {backend} p{}", self.course, self.parallelism)
+        let memory = if self.spills { "spilled" } else { "resident" };
+        write!(f, "{place} {} {backend} {memory} p{}", self.course, self.parallelism)
     }
 }
