@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help chaos chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-reshape \
+.PHONY: help chaos chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-large-state bench-reshape \
   package test-install test-chart soak bench-sizing fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories
 
 # Build output folder. Set it to share one folder between checkouts.
@@ -180,6 +180,11 @@ bench-control: build-release ## Measure idle load, leader failover, submissions 
 
 bench-checkpoints: build-release ## Measure checkpoint overhead (W2 and W6) and recovery time; REPETITIONS=5.
 	scripts/bench_checkpoints.sh
+
+bench-large-state: setup ## Measure windows, joins and sums whose state is ten times their memory; FILTER='join sliding'.
+	$(ENVIRONMENT)
+	cargo build --release --example workloads
+	scripts/bench_large_state.sh $(FILTER)
 
 bench-reshape: setup ## Measure the gap in output of rescales, drains and upgrades; REPETITIONS=3, STATES=none,heap:1gb, ARGS=--help.
 	$(ENVIRONMENT)

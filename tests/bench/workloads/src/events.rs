@@ -51,8 +51,8 @@ pub fn skewed(number: u64) -> u64 {
 
 /// Returns a random string key, and a value.
 #[inline]
-pub fn named(number: u64) -> (String, u64) {
-    let (key, value) = keyed(number, SOME_KEYS);
+pub fn named(number: u64, keys: u64) -> (String, u64) {
+    let (key, value) = keyed(number, keys);
     (format!("customer-{key}"), value)
 }
 

@@ -1,6 +1,6 @@
 //! The command line that the benchmark's programs share: `WORKLOAD [EVENTS] [--OPTION VALUE]...`.
 
-use crate::events::{FEW_KEYS, KEYS, WITHIN_MS};
+use crate::events::{FEW_KEYS, JOIN_WINDOW_MS, KEYS, SLIDE_MS, SOME_KEYS, WINDOW_MS, WITHIN_MS};
 
 /// The settings of one run.
 #[derive(Debug, Clone)]
@@ -9,8 +9,10 @@ pub struct Options {
     pub workload: String,
     /// `--n`, or the second argument: the number of events.
     pub n: u64,
-    /// `--keys`: the number of keys, for W4 and the workloads that have a million.
+    /// `--keys`: the number of keys, for W4, W9 and the workloads that have a million.
     pub keys: u64,
+    /// `--window`: the length of the windows of Tidemill's W3, W4, W9 and W11, in milliseconds.
+    pub window: u64,
     /// `--within`: the greatest distance between partners of the interval join, in milliseconds.
     pub within: u64,
     /// `--watermarks early`: whether Tidemill's jobs ask for early watermarks.
@@ -34,7 +36,12 @@ impl Options {
         let mut options = Self {
             workload: workload.clone(),
             n: 50_000_000,
-            keys: if workload == "w4" { FEW_KEYS } else { KEYS },
+            keys: match workload.as_str() {
+                "w4" => FEW_KEYS,
+                "w9" => SOME_KEYS,
+                _ => KEYS,
+            },
+            window: if workload == "w11" { JOIN_WINDOW_MS } else { WINDOW_MS },
             within: WITHIN_MS,
             has_early_watermarks: false,
             is_batch: false,
@@ -56,6 +63,7 @@ impl Options {
             match name.as_str() {
                 "--n" => options.n = at_least(0)?,
                 "--keys" => options.keys = at_least(1)?,
+                "--window" => options.window = at_least(WINDOW_MS / SLIDE_MS)?,
                 "--within" => options.within = at_least(0)?,
                 "--watermarks" if value == "early" => options.has_early_watermarks = true,
                 "--mode" if value == "batch" => options.is_batch = true,
@@ -64,7 +72,7 @@ impl Options {
                 "--input" => options.input = Some(value.clone()),
                 "--output" => options.output = Some(value.clone()),
                 _ => {
-                    let known = "--n, --keys, --within, --watermarks early, --mode batch, --seconds, --workers, --input or --output";
+                    let known = "--n, --keys, --window, --within, --watermarks early, --mode batch, --seconds, --workers, --input or --output";
                     return Err(format!("{name} is no option: use {known}"));
                 }
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidemill::{DataStream, Environment, Pipe, WatermarkStrategy, Windows};
 use tidemill_workloads::digest::{DigestSink, text_field};
-use tidemill_workloads::events::{self, GAP_MS, JOIN_WINDOW_MS, SLIDE_MS, SOME_KEYS, TOP, WINDOW_MS};
+use tidemill_workloads::events::{self, GAP_MS, SLIDE_MS, SOME_KEYS, TOP, WINDOW_MS};
 use tidemill_workloads::options::Options;
 
 const WINDOW: Duration = Duration::from_millis(WINDOW_MS);
@@ -15,14 +15,15 @@ type Sums = (u64, u64);
 pub(crate) fn tumbling(env: &Environment, options: &Options) {
     let keys = options.keys;
     let events = numbers(env, options).map(move |number| events::keyed(number, keys)).uid("events");
-    let windows = events.key_by(|event| event.0).window(Windows::tumbling(WINDOW));
+    let windows = events.key_by(|event| event.0).window(Windows::tumbling(length(options)));
     digest(env, windows.fold_merging((0, 0), count, merge).uid("sums"));
 }
 
 pub(crate) fn sliding(env: &Environment, options: &Options) {
     let keys = options.keys;
     let events = numbers(env, options).map(move |number| events::keyed(number, keys)).uid("events");
-    let windows = events.key_by(|event| event.0).window(Windows::sliding(WINDOW, Duration::from_millis(SLIDE_MS)));
+    let slide = Duration::from_millis(options.window * SLIDE_MS / WINDOW_MS);
+    let windows = events.key_by(|event| event.0).window(Windows::sliding(length(options), slide));
     digest(env, windows.fold_merging((0, 0), count, merge).uid("sums"));
 }
 
@@ -34,11 +35,12 @@ pub(crate) fn sessions(env: &Environment, options: &Options) {
 }
 
 pub(crate) fn string_keys(env: &Environment, options: &Options) {
+    let keys = options.keys;
     numbers(env, options)
-        .map(events::named)
+        .map(move |number| events::named(number, keys))
         .uid("events")
         .key_by_ref(|event| &event.0)
-        .window(Windows::tumbling(WINDOW))
+        .window(Windows::tumbling(length(options)))
         .fold((0, 0), count)
         .uid("sums")
         .sink_to(DigestSink::new(env, |(key, (count, sum)): (String, Sums)| [text_field(&key), count, sum]))
@@ -94,13 +96,17 @@ pub(crate) fn interval_join(env: &Environment, options: &Options) {
 
 pub(crate) fn window_join(env: &Environment, options: &Options) {
     let [left, right] = [0, 1].map(|side| half(env, options, side).key_by(|event| event.0));
-    let windows = Windows::tumbling(Duration::from_millis(JOIN_WINDOW_MS));
+    let windows = Windows::tumbling(length(options));
     left.join(right)
         .window(windows)
         .apply(pair)
         .uid("pairs")
         .sink_to(DigestSink::new(env, |pair: [u64; 3]| pair))
         .uid("digest");
+}
+
+fn length(options: &Options) -> Duration {
+    Duration::from_millis(options.window)
 }
 
 fn numbers(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = u64> + use<>> {

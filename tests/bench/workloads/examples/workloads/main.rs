@@ -1,7 +1,7 @@
 //! The benchmark's workloads, as a user would write them; each run prints one line of JSON.
 //!
 //! usage: workloads w1 --input TEXT --output FOLDER
-//!        workloads w2|w3|w4|w5|w7|w8|w9|w10|w11|w12|w13|wide [--n EVENTS] [--keys KEYS]
+//!        workloads w2|w3|w4|w5|w7|w8|w9|w10|w11|w12|w13|wide [--n EVENTS] [--keys KEYS] [--window MS]
 //!        workloads w6|w6-windows|w6-sessions|widest [--seconds SECONDS] [--keys KEYS]
 //!
 //! Tidemill's own arguments, such as `--parallelism 2` or `--coordinators host:port,...`, may stand anywhere.
@@ -63,6 +63,9 @@ fn run() -> Result<(), Error> {
         widest::add_figures(&mut report);
     } else if let Some(total) = result.counter("total") {
         report.add("total", total);
+    }
+    if let Some(bytes) = result.counter("spilled-bytes") {
+        report.add("spilled_mb", bytes / 1_000_000);
     }
     report.print_job(&env, events, &result);
     Ok(())

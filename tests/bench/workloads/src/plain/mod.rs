@@ -90,7 +90,11 @@ pub fn run(options: &Options, driver: impl OperatorDriver) -> Result<Digest, Str
         "w8" => driver.drive(joins::sided, |event: &SidedEvent| event.0, IntervalJoin::new(options.within)),
         "w9" => {
             let sums = WindowSums::new(WINDOW_MS, windows::emit_named);
-            driver.drive(events::named, |event: &(String, u64)| text_field(&event.0), sums)
+            driver.drive(
+                |number| events::named(number, events::SOME_KEYS),
+                |event: &(String, u64)| text_field(&event.0),
+                sums,
+            )
         }
         "w10" => {
             let sums = WindowSums::new(WINDOW_MS, windows::emit_best);
