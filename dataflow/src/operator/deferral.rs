@@ -17,6 +17,8 @@ pub(super) fn can_defer(setup: &TaskSetup) -> bool {
     context.mode() == RuntimeMode::Batch && !context.takes_checkpoints() && !setup.backend().is_on_disk()
 }
 
+pub(super) type OptionalDeferral<K, V, T> = Option<Box<Deferral<K, V, T>>>;
+
 /// The deferred entries and records of one subtask.
 pub(super) struct Deferral<K, V, T> {
     pub(super) limit: TableLimit,
@@ -32,7 +34,7 @@ pub(super) struct Deferral<K, V, T> {
 
 impl<K: Key, V: Data, T: Data> Deferral<K, V, T> {
     /// Returns `None` unless the subtask [can defer](can_defer).
-    pub(super) fn of(setup: &TaskSetup) -> Option<Box<Self>> {
+    pub(super) fn of(setup: &TaskSetup) -> OptionalDeferral<K, V, T> {
         can_defer(setup).then(|| {
             let (context, budget) = (setup.context(), setup.spill_budget());
             let (groups, max_parallelism) = (context.key_groups(), context.max_parallelism());

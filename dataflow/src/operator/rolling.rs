@@ -13,7 +13,7 @@ use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
-use crate::operator::deferral::Deferral;
+use crate::operator::deferral::{Deferral, OptionalDeferral};
 use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
 use crate::pipe::{Input, OperatorPlacement, Pipe};
@@ -227,7 +227,7 @@ fn value_types<K, V>() -> [&'static str; 2] {
 struct RollingOperator<T, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N> {
     table: KeyedTable<S::Key, R::Value>,
     /// `None` unless the table can spill.
-    deferral: Option<Box<Deferral<S::Key, R::Value, T>>>,
+    deferral: OptionalDeferral<S::Key, R::Value, T>,
     state: StateId,
     selector: S,
     function: R,

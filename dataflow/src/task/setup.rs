@@ -52,7 +52,6 @@ pub struct TaskSetup {
     restored: Option<RestoredSnapshots>,
     parked: RefCell<ParkedOperators>,
     /// Whether the subtask's predecessor still runs.
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only stores load more gently then"))]
     is_standby: bool,
     is_preloading: bool,
     /// Whether keyed operators get only the layers that their parked state lacks.

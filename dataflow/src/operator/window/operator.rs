@@ -14,7 +14,7 @@ use crate::engine::snapshot::StateId;
 use crate::engine::window::{AddRecordOutcome, KeyWindows, TimeDomain, WatermarkAndProcessingTime, WindowDefinition};
 use crate::function::{Collector, OutputTag};
 use crate::key_selector::KeySelector;
-use crate::operator::deferral::Deferral;
+use crate::operator::deferral::{Deferral, OptionalDeferral};
 use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, TaskStopped, blame};
@@ -23,14 +23,14 @@ use crate::sink::Subtask;
 use crate::state::{KeyedStateSnapshot, KeyedTable, PREFETCH_DISTANCE, SnapshotScope};
 use crate::task::TaskSetup;
 
-type WindowDeferral<K, A, T> = Deferral<K, KeyWindows<A>, T>;
+type WindowDeferral<K, A, T> = OptionalDeferral<K, KeyWindows<A>, T>;
 
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>, N> {
     /// Empty unless the path is general.
     pub(super) table: KeyedTable<S::Key, KeyWindows<F::Contents>>,
     pub(super) path: WindowRepresentation<S::Key, F::Contents, T>,
     /// `None` unless the windows can spill in batch mode.
-    pub(super) deferral: Option<Box<WindowDeferral<S::Key, F::Contents, T>>>,
+    pub(super) deferral: WindowDeferral<S::Key, F::Contents, T>,
     /// The watermarks that have arrived since the deferral began.
     pub(super) withheld: Vec<Timestamp>,
     state: StateId,
