@@ -60,7 +60,8 @@ fn standby_copies_each_spilled_piece_once() {
 
 #[test]
 fn checkpoints_after_a_restore_refer_to_the_spilled_pieces() {
-    let mut leader = spilling(WINDOWS[0], StateBackend::Heap, 2, (4_000, 1 << 17));
+    // With less memory, the records would be aggregated into a new log meanwhile.
+    let mut leader = spilling(WINDOWS[0], StateBackend::Heap, 2, (20_000, 1 << 21));
     let mut running = leader.start(1);
     (0..4).for_each(|_| leader.step(&mut running, TRIGGER));
     let before = spilled_files(&leader);
