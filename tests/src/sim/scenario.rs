@@ -181,7 +181,11 @@ impl SimulationPlan {
             ReshapeTarget::PreviousProgram,
         ];
         self.change_every(4 * SECOND, flawed.into_iter().chain(others));
-        self.jobs[0].changes.iter_mut().for_each(|change| change.request.timeout = Duration::from_secs(3));
+        for (index, change) in self.jobs[0].changes.iter_mut().enumerate() {
+            // A restart loop must show before the timeout, however many rounds precede the hand-over.
+            let loops = Flaw::ALL.get(index) == Some(&Flaw::RestartsInLoop);
+            change.request.timeout = Duration::from_secs(if loops { 6 } else { 3 });
+        }
     }
 
     fn change_for_each_step(&mut self, strike: Strike) {
