@@ -63,7 +63,6 @@ for _ in $(seq "$repetitions"); do
     run w2-rocksdb w2 --n 5000000 "${rocksdb[@]}"
 done
 run w2-rocksdb-half w2 --n 5000000 --keys 1600000 "${rocksdb[@]}"
-run w3-rocksdb w3 --n 3000000 "${rocksdb[@]}"
 for _ in $(seq "$repetitions"); do
     latencies 1000000 w6
     latencies windows w6-windows
@@ -95,7 +94,6 @@ echo "summary: w2 events per CPU second (median of $repetitions) $none without, 
     "in rocksdb $(median w2-rocksdb events_per_s) events per second, $(median w2-rocksdb events_per_cpu_s) per CPU second," \
     "resident $(median w2-rocksdb rss_mb) MB;" \
     "with half of the keys on disk $(median w2-rocksdb-half events_per_cpu_s) per CPU second;" \
-    "w3 in rocksdb $(median w3-rocksdb events_per_cpu_s) per CPU second;" \
     "w6 p99/max ms at 10^6 keys $(latency w6-none-1000000) without," \
     "$(latency w6-checkpoints-1000000) with;" \
     "at 10^7 keys $(latency w6-none-10000000) without," \

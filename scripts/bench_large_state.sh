@@ -16,8 +16,10 @@ checkpoints=(-Dexecution.checkpointing.interval=1s -Dexecution.checkpointing.dir
 little=(-Dstate.memory.fixed-per-slot=64mb)
 rocksdb=(-Dstate.backend.type=rocksdb -Dstate.backend.rocksdb.memory.fixed-per-slot=64mb)
 
+# LIMIT_KB sets a limit of the process.
 run() {
     rm -rf "$folder" && mkdir -p "$folder"
+    if [ -n "${LIMIT_KB:-}" ]; then ulimit -d "$LIMIT_KB"; fi
     TMPDIR=$folder "$workloads" "$@" -p 2
 }
 
@@ -35,7 +37,7 @@ compare() { # name, the workload's arguments, options...
     [ ${#names[@]} = 0 ] || [[ " ${names[*]} " = *" $name "* ]] || return 0
     read -r -a arguments <<<"$2"
     limited=$(run "${arguments[@]}" "${@:3}")
-    ample=$(run "${arguments[@]}")
+    ample=$(LIMIT_KB='' run "${arguments[@]}")
     if [ "$(field digest "$limited")" != "$(field digest "$ample")" ]; then
         printf '%s has other results with little memory:\n%s\n%s\n' "$name" "$limited" "$ample" >&2
         exit 1
@@ -53,4 +55,5 @@ compare strings 'w9 --n 20000000 --keys 20000000 --window 100000' "${checkpoints
 compare join 'w11 --n 30000000 --window 150000' "${checkpoints[@]}" "${little[@]}"
 compare batch-sums 'w2 --n 60000000 --keys 40000000 --mode batch' "${little[@]}"
 compare batch-windows 'w3 --n 40000000 --mode batch' "${little[@]}"
+LIMIT_KB=$((128 * 1024)) compare batch-limited 'w2 --n 170000000 --keys 60000000 --mode batch'
 compare cold-sums 'w2 --n 6000000 --keys 5000000' "${checkpoints[@]}" "${rocksdb[@]}"
