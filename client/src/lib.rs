@@ -95,8 +95,8 @@ pub use tidemill_dataflow::engine::window::{
 };
 pub use tidemill_dataflow::files::source::{BadRecords, RecordStream, TextInput, folder, watching};
 pub use tidemill_dataflow::format::{
-    BadLine, BadRecord, CsvFields, Decode, DecodeError, Encode, Format as TextOutput, Json, LeadingLineKind,
-    LineDecoder, LineFormat, QuotingRules, Raw, Text,
+    BadLine, BadRecord, CsvFields, Decode, DecodeError, Encode, Format as TextOutput, Json, JsonScanner,
+    LeadingLineKind, LineDecoder, LineFormat, QuotingRules, Raw, Text,
 };
 pub use tidemill_dataflow::function::{
     Aggregate, AsyncOptions, BroadcastProcessFunction, CoProcessFunction, Collector, KeyedBroadcastProcessFunction,

@@ -5,6 +5,7 @@ pub mod csv;
 mod exact_json;
 pub(crate) mod flatten;
 mod json_lines;
+mod json_scanner;
 mod message;
 mod output;
 mod quick_json;
@@ -13,6 +14,7 @@ mod shape;
 pub use bad_record::{BadLine, BadRecord};
 pub use csv::{CsvDecoder, CsvFields, CsvLines, QuotingRules, RecordExtent, ValueFormat};
 pub use json_lines::JsonLines;
+pub use json_scanner::JsonScanner;
 pub use message::{Decode, DecodeError, Encode, Json, Raw, Text};
 pub use output::{Format, TextFormat};
 

@@ -7,18 +7,17 @@ use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Error, Result};
 
+use super::JsonScanner;
+
 /// Deeper records are left to serde_json, which limits the recursion.
 const DEPTH_MAX: u8 = 16;
-
-/// The most digits that always fit an `i64`.
-const DIGITS_MAX: usize = 18;
 
 /// Has the same result as `serde_json::from_str`.
 #[inline]
 pub(super) fn from_str<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T> {
-    let mut reader = Reader { json, at: 0, depth: 0, has_failed: false };
+    let mut reader = Reader { scanner: JsonScanner::new(json), depth: 0, has_failed: false };
     match T::deserialize(&mut reader) {
-        Ok(record) if !reader.has_failed && reader.peek().is_none() => Ok(record),
+        Ok(record) if !reader.has_failed && reader.scanner.peek().is_none() => Ok(record),
         Ok(_) | Err(_) => again(json),
     }
 }
@@ -29,49 +28,13 @@ fn again<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T> {
 }
 
 struct Reader<'a> {
-    json: &'a str,
-    at: usize,
+    scanner: JsonScanner<'a>,
     depth: u8,
     /// Set by each error, because a type may swallow one.
     has_failed: bool,
 }
 
 impl<'a> Reader<'a> {
-    #[inline(always)]
-    fn byte(&self) -> Option<u8> {
-        self.json.as_bytes().get(self.at).copied()
-    }
-
-    /// Skips white space, and returns the next byte.
-    #[inline(always)]
-    fn peek(&mut self) -> Option<u8> {
-        loop {
-            match self.byte()? {
-                b' ' | b'\t' | b'\r' | b'\n' => self.at += 1,
-                byte => return Some(byte),
-            }
-        }
-    }
-
-    #[inline(always)]
-    fn takes(&mut self, byte: u8) -> bool {
-        let is_next = self.byte() == Some(byte) || self.peek() == Some(byte);
-        if is_next {
-            self.at += 1;
-        }
-        is_next
-    }
-
-    #[inline(always)]
-    fn takes_word(&mut self, word: &str) -> bool {
-        let is_next =
-            self.peek() == word.bytes().next() && self.json.as_bytes()[self.at..].starts_with(word.as_bytes());
-        if is_next {
-            self.at += word.len();
-        }
-        is_next
-    }
-
     #[cold]
     fn fail(&mut self) -> Error {
         self.has_failed = true;
@@ -86,71 +49,14 @@ impl<'a> Reader<'a> {
         result
     }
 
-    /// Takes a string, unless it has escapes.
-    #[inline(always)]
-    fn string(&mut self) -> Option<&'a str> {
-        let before = self.at;
-        if !self.takes(b'"') {
-            return None;
-        }
-        let (start, end) = (self.at, special_from(self.json.as_bytes(), self.at));
-        let is_plain = self.json.as_bytes().get(end) == Some(&b'"');
-        self.at = if is_plain { end + 1 } else { before };
-        if is_plain { self.json.get(start..end) } else { None }
-    }
-
-    /// Takes an integer, unless it is long or `-0`.
-    #[inline(always)]
-    fn integer(&mut self) -> Option<i64> {
-        let is_negative = self.peek()? == b'-';
-        let (bytes, start) = (self.json.as_bytes(), self.at + usize::from(is_negative));
-        let (mut end, mut value) = (start, 0_i64);
-        while let Some(digit @ 0..=9) = bytes.get(end).map(|byte| byte.wrapping_sub(b'0')) {
-            (end, value) = (end + 1, value.wrapping_mul(10).wrapping_add(digit.into()));
-        }
-        let is_plain = (1..=DIGITS_MAX).contains(&(end - start))
-            && (bytes[start] != b'0' || end == self.at + 1)
-            && !matches!(bytes.get(end), Some(b'.' | b'e' | b'E'));
-        is_plain.then(|| {
-            self.at = end;
-            if is_negative { -value } else { value }
-        })
-    }
-
-    /// Takes any value, and returns its text. Only serde_json's reading of the text checks it.
-    fn cut(&mut self) -> Option<&'a str> {
-        self.peek()?;
-        let (bytes, start, mut open) = (self.json.as_bytes(), self.at, 0_usize);
-        if self.depth == 0 {
-            self.at = bytes.len();
-        }
-        while let Some(byte) = self.byte() {
-            match byte {
-                b',' | b':' | b'}' | b']' if open == 0 => break,
-                b'{' | b'[' => open += 1,
-                b'}' | b']' => open -= 1,
-                b'"' => loop {
-                    self.at = special_from(bytes, self.at + 1);
-                    match self.byte()? {
-                        b'"' => break,
-                        b'\\' => self.at += 1,
-                        _ => return None,
-                    }
-                },
-                _ => {}
-            }
-            self.at += 1;
-        }
-        self.json.get(start..self.at)
-    }
-
     /// Lets serde_json read the next value.
     #[inline(never)]
     fn pass<V>(
         &mut self,
         read: impl FnOnce(&mut serde_json::Deserializer<serde_json::de::StrRead<'a>>) -> Result<V>,
     ) -> Result<V> {
-        let Some(value) = self.cut() else { return Err(self.fail()) };
+        let value = if self.depth == 0 { Some(self.scanner.take_rest()) } else { self.scanner.cut() };
+        let Some(value) = value else { return Err(self.fail()) };
         let mut reader = serde_json::Deserializer::from_str(value);
         let result = read(&mut reader).and_then(|value| reader.end().map(|()| value));
         self.noting(result)
@@ -165,33 +71,15 @@ impl<'a> Reader<'a> {
         self.depth += 1;
         let result = read(JsonMemberAccess { reader: self, closing, is_first: true });
         self.depth -= 1;
-        if result.is_err() || self.takes(closing) { self.noting(result) } else { Err(self.fail()) }
+        if result.is_err() || self.scanner.takes(closing) { self.noting(result) } else { Err(self.fail()) }
     }
-}
-
-/// Returns the place of the next quote, backslash or control character, or the text's length.
-#[inline(always)]
-fn special_from(bytes: &[u8], mut at: usize) -> usize {
-    const EACH: u64 = u64::MAX / 255;
-    while let Some(word) = bytes.get(at..).and_then(|rest| rest.first_chunk()) {
-        let word = u64::from_le_bytes(*word);
-        // Subtracting sets a byte's high bit if the byte is smaller. Flipping bit 1 puts the quote below the space.
-        let below = |word: u64, limit: u8| word.wrapping_sub(EACH * u64::from(limit));
-        let found = (below(word ^ (EACH * 2), b'!') | below(word ^ (EACH * u64::from(b'\\')), 1)) & !word & (EACH << 7);
-        if found != 0 {
-            return at + found.trailing_zeros() as usize / 8;
-        }
-        at += 8;
-    }
-    let rest = bytes.get(at..).unwrap_or_default();
-    rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' ')).map_or(bytes.len(), |offset| at + offset)
 }
 
 macro_rules! integers {
     ($($method:ident)*) => {
         $(#[inline]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-            match self.integer() {
+            match self.scanner.integer() {
                 Some(value @ 0..) => self.noting(visitor.visit_u64(value.cast_unsigned())),
                 Some(value) => self.noting(visitor.visit_i64(value)),
                 None => self.pass(|reader| reader.$method(visitor)),
@@ -204,7 +92,7 @@ macro_rules! strings {
     ($($method:ident)*) => {
         $(#[inline]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-            match self.string() {
+            match self.scanner.string() {
                 Some(text) => self.noting(visitor.visit_borrowed_str(text)),
                 None => self.pass(|reader| reader.$method(visitor)),
             }
@@ -237,13 +125,18 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let truth = self.takes_word("true");
-        if truth || self.takes_word("false") { self.noting(visitor.visit_bool(truth)) } else { Err(self.fail()) }
+        let truth = self.scanner.takes_word("true");
+        if truth || self.scanner.takes_word("false") {
+            self.noting(visitor.visit_bool(truth))
+        } else {
+            Err(self.fail())
+        }
     }
 
     #[inline]
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let result = if self.takes_word("null") { visitor.visit_none() } else { visitor.visit_some(&mut *self) };
+        let result =
+            if self.scanner.takes_word("null") { visitor.visit_none() } else { visitor.visit_some(&mut *self) };
         self.noting(result)
     }
 
@@ -259,7 +152,11 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.takes(b'[') { self.nested(b']', |members| visitor.visit_seq(members)) } else { Err(self.fail()) }
+        if self.scanner.takes(b'[') {
+            self.nested(b']', |members| visitor.visit_seq(members))
+        } else {
+            Err(self.fail())
+        }
     }
 
     #[inline]
@@ -269,7 +166,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        if self.takes(b'{') {
+        if self.scanner.takes(b'{') {
             self.nested(b'}', |members| visitor.visit_map(members))
         } else {
             self.pass(|reader| reader.deserialize_struct(name, fields, visitor))
@@ -278,7 +175,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.string().is_none() && self.integer().is_none() {
+        if self.scanner.string().is_none() && self.scanner.integer().is_none() {
             self.pass(|reader| IgnoredAny::deserialize(reader))?;
         }
         self.noting(visitor.visit_unit())
@@ -296,9 +193,9 @@ impl JsonMemberAccess<'_, '_> {
     #[inline(always)]
     fn has_next(&mut self) -> bool {
         if std::mem::take(&mut self.is_first) {
-            self.reader.peek() != Some(self.closing)
+            self.reader.scanner.peek() != Some(self.closing)
         } else {
-            self.reader.takes(b',')
+            self.reader.scanner.takes(b',')
         }
     }
 }
@@ -320,16 +217,18 @@ impl<'de> MapAccess<'de> for JsonMemberAccess<'_, 'de> {
         if !self.has_next() {
             return Ok(None);
         }
-        match self.reader.string() {
+        match self.reader.scanner.string() {
             Some(key) => self.reader.noting(seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)),
-            None if self.reader.peek() == Some(b'"') => self.reader.pass(|reader| seed.deserialize(reader).map(Some)),
+            None if self.reader.scanner.peek() == Some(b'"') => {
+                self.reader.pass(|reader| seed.deserialize(reader).map(Some))
+            }
             None => Err(self.reader.fail()),
         }
     }
 
     #[inline(always)]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        if self.reader.takes(b':') { seed.deserialize(&mut *self.reader) } else { Err(self.reader.fail()) }
+        if self.reader.scanner.takes(b':') { seed.deserialize(&mut *self.reader) } else { Err(self.reader.fail()) }
     }
 }
 

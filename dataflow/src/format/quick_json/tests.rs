@@ -61,9 +61,9 @@ fn compare<T: DeserializeOwned + PartialEq + Debug>(json: &str) -> bool {
 #[test]
 fn valid_records_need_no_fallback_to_serde_json() {
     for json in RECORDS {
-        let mut reader = Reader { json, at: 0, depth: 0, has_failed: false };
+        let mut reader = Reader { scanner: JsonScanner::new(json), depth: 0, has_failed: false };
         assert_eq!(Record::deserialize(&mut reader).unwrap(), serde_json::from_str(json).unwrap());
-        assert!(!reader.has_failed && reader.peek().is_none(), "{json}");
+        assert!(!reader.has_failed && reader.scanner.peek().is_none(), "{json}");
     }
 }
 
