@@ -1,5 +1,5 @@
-//! Writes without waiting inside a stopped RocksDB. On a full disk, such a write and RocksDB's recovery would wait for
-//! each other.
+//! Writes without waiting inside a slowed or stopped RocksDB. On a full disk, such a write and RocksDB's recovery would
+//! wait for each other.
 
 use std::time::Duration;
 
@@ -9,24 +9,16 @@ use super::error::{Error, database};
 
 const PAUSE: Duration = Duration::from_millis(1);
 
-fn unlogged(may_wait: bool) -> WriteOptions {
+pub(super) fn write(db: &DB, batch: WriteBatch) -> Result<(), Error> {
     let mut options = WriteOptions::default();
     options.disable_wal(true);
-    options.set_no_slowdown(!may_wait);
-    options
-}
-
-pub(super) fn write(db: &DB, batch: WriteBatch) -> Result<(), Error> {
-    let is = |property| db.property_int_value(property).map(|value| value > Some(0)).map_err(database("write"));
+    options.set_no_slowdown(true);
     loop {
-        match db.write_opt(WriteBatch::from_data(batch.data()), &unlogged(false)) {
+        match db.write_opt(WriteBatch::from_data(batch.data()), &options) {
             Err(error) if error.kind() == ErrorKind::Incomplete => {}
             written => return written.map_err(database("write")),
         }
-        // A mere slowdown ends by itself.
-        if !is(properties::IS_WRITE_STOPPED)? {
-            return db.write_opt(batch, &unlogged(true)).map_err(database("write"));
-        } else if is(properties::BACKGROUND_ERRORS)? {
+        if db.property_int_value(properties::BACKGROUND_ERRORS).map_err(database("write"))? > Some(0) {
             return Err(Error::Stopped);
         }
         std::thread::sleep(PAUSE);
