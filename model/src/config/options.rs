@@ -202,7 +202,7 @@ options! {
     /// Whether another task manager keeps a copy of each subtask's checkpointed state, so that a restart needs no download.
     STATE_MIRROR: bool = "state.mirror", JOB, flag("false");
     /// Memory per slot for windows, `distinct`, and keyed operators in batch mode. Beyond it, they spill to the local disk.
-    STATE_MEMORY_FIXED_PER_SLOT: Option<u64> = "state.memory.fixed-per-slot", JOB, optional_memory_size(1, "60 % of the memory limit; with `rocksdb`, that backend's memory");
+    STATE_MEMORY_FIXED_PER_SLOT: Option<u64> = "state.memory.fixed-per-slot", JOB, optional_memory_size(1, "60 % of the memory limit beyond 32 MiB; with `rocksdb`, that backend's memory");
     /// Policy for restarting a job or failover region after a recoverable failure.
     RESTART_STRATEGY_TYPE: RestartStrategyKind = "restart-strategy.type", JOB, restart_strategy("exponential-delay");
     /// Initial delay before a restart.
