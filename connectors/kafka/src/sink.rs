@@ -105,6 +105,13 @@ impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
         Self { has_timestamps: false, ..self }
     }
 
+    /// Refuses a record whose event time is too far ahead, or so old that the topic would delete the record at once. By
+    /// default, such a message gets the time of sending.
+    pub fn exact_timestamps(mut self) -> Self {
+        self.output.topics.has_exact_times = true;
+        self
+    }
+
     /// Skips and counts records that their topic refuses. By default, they fail the job.
     pub fn skip_refused(mut self, counter: Counter) -> Self {
         self.output.refused = RefusalPolicy::Skip(counter);

@@ -150,6 +150,8 @@ pub(super) struct TopicLimitsCache {
     /// `None` before the first look-up.
     admin: Option<Arc<AdminClient<ClientCallbacks>>>,
     has_warned: bool,
+    /// Whether a timestamp that is out of reach is refused, and not replaced.
+    pub(super) has_exact_times: bool,
 }
 
 impl TopicLimitsCache {
@@ -160,7 +162,7 @@ impl TopicLimitsCache {
 
     /// Returns why a message's topic would refuse it. Checks nothing until a clone has connected.
     ///
-    /// Gives the message the time of sending if its own is out of the topic's reach.
+    /// Gives the message the time of sending if its own is out of the topic's reach, unless times are exact.
     #[inline]
     pub(super) fn refusal(
         &mut self,
@@ -179,6 +181,13 @@ impl TopicLimitsCache {
         let Some(rules) = rules else { return Ok(None) };
         if message.time != 0 && rules.is_out_of_reach(message.time) {
             // The end of time is no timestamp.
+            if message.time <= TIME_MAX && self.has_exact_times {
+                return Ok(Some(format!(
+                    "the timestamp {} is older than the topic's retention, or too far ahead; raise retention.ms or \
+                     message.timestamp.after.max.ms",
+                    message.time
+                )));
+            }
             if message.time <= TIME_MAX && !std::mem::replace(&mut self.has_warned, true) {
                 let reason = "is older than its retention, or too far ahead; such records get the time of sending";
                 // A closed log must not fail the job.
