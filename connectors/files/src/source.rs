@@ -219,7 +219,7 @@ impl<T> SplitReader for PartReader<T> {
                 (Ok(record), _) => out.emit(record),
                 (Err(bad), BadRecords::Fail) => {
                     return Err(permanent(format!(
-                        "{bad}; FolderSource::skip_bad_records or divert_bad_records lets the job go on"
+                        "{bad}; in Rust, FolderSource::skip_bad_records or divert_bad_records lets the job go on"
                     )));
                 }
                 (Err(_), BadRecords::Skip(counter)) => counter.add(1),

@@ -74,7 +74,7 @@ impl OutputConfig {
 
     #[cold]
     pub(super) fn failure(message: &StagedMessage<'_>, reason: &str) -> UserError {
-        let advice = "KafkaSink::skip_refused or divert_refused lets the job go on";
+        let advice = "in Rust, KafkaSink::skip_refused or divert_refused lets the job go on";
         permanent(format!("topic {:?} refuses a record: {reason}; {advice}", message.topic))
     }
 

@@ -159,7 +159,7 @@ impl<U: MessageDecoder> PartitionReader<U> {
         let bad = || BadMessage { message: place.with_value(message, message.value().map(Vec::from)), reason };
         match &self.bad {
             BadRecords::Fail => {
-                let advice = "KafkaSource::skip_bad_records or divert_bad_records lets the job go on";
+                let advice = "in Rust, KafkaSource::skip_bad_records or divert_bad_records lets the job go on";
                 return Err(permanent(format!("{}; {advice}", bad())));
             }
             BadRecords::Skip(counter) => counter.add(1),
