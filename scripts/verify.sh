@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The gate: runs every check, also after a failure, and prints each step's time.
+# The gate: runs every check, also after a failure other than the build's, and prints each step's time.
 #
 # usage: scripts/verify.sh CARGO_ARGUMENT...    (`make verify` prepares the machine first)
 #   TIDEMILL_RELEASES_DIR   a folder with COMMIT/bin.tar.xz for each release, and `try.sh COMMIT BIN_DIR`
@@ -41,6 +41,8 @@ step "Python lints and types" scripts/check_python.sh
 step "JavaScript lints and types" scripts/operations.sh lint
 step "licences and sources" cargo deny --workspace --locked check licenses bans sources
 wait
+# The later steps would wait for programs that do not exist.
+if grep -q -x "FAILED: build" "$steps/failed"; then finish; fi
 
 # These steps mostly wait, so the compiler runs beside them.
 {
