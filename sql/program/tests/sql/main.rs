@@ -9,5 +9,6 @@ mod program;
 mod random;
 mod savepoints;
 mod scripts;
+mod shell;
 mod tables;
 mod time_to_live;
