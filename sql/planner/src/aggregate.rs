@@ -122,11 +122,28 @@ impl AggregateCall {
         format!("{}({}{argument}){filter}", self.function.name(), if self.is_distinct { "DISTINCT " } else { "" })
     }
 
-    /// Returns the value that a row contributes. `None`: the value is NULL, or the filter rejects the row.
-    #[inline]
-    pub fn value<'a>(&self, cells: &'a Cells) -> Option<Value<'a>> {
-        let value = self.argument.map_or(Value::Bool(true), |column| cells.get(column));
-        Some(value).filter(|value| !value.is_null() && self.filter.is_none_or(|column| cells.get(column).is_true()))
+    /// Returns whether a row's value is not NULL, and the filter accepts the row.
+    #[inline(always)]
+    pub fn takes(&self, cells: &Cells) -> bool {
+        let cells = cells.view();
+        !matches!(self.filter, Some(column) if !cells.is_true(column))
+            && !matches!(self.argument, Some(column) if cells.is_null(column))
+    }
+
+    /// Returns the value of a row that the call [takes](Self::takes).
+    #[inline(always)]
+    pub fn value<'a>(&self, cells: &'a Cells) -> Value<'a> {
+        if let Some(column) = self.argument { cells.get(column) } else { Value::Bool(true) }
+    }
+
+    /// Adds a row for the sign 1, and retracts it for -1, if the call takes it.
+    #[inline(always)]
+    pub fn add_row(&self, accumulator: &mut Accumulator, cells: &Cells, sign: i64) {
+        match accumulator {
+            _ if !self.takes(cells) => {}
+            Accumulator::Count(count) => *count += sign,
+            _ => self.add(accumulator, self.value(cells), sign),
+        }
     }
 
     /// Creates an accumulator, whose caller discards repeated values for `DISTINCT`. If rows are retracted, the caller
@@ -147,9 +164,8 @@ impl AggregateCall {
         }
     }
 
-    /// Adds a value for the sign 1, and retracts it for -1.
     #[inline]
-    pub fn add(&self, accumulator: &mut Accumulator, value: Value<'_>, sign: i64) {
+    fn add(&self, accumulator: &mut Accumulator, value: Value<'_>, sign: i64) {
         match accumulator {
             Accumulator::Count(count) => *count += sign,
             Accumulator::Exact { count, sum } => {
@@ -184,7 +200,7 @@ impl AggregateCall {
                     values.remove(at);
                 }
             }
-            Accumulator::Set(values) => drop(values.insert(Cells::single(value.normalized()))),
+            Accumulator::Set(values) => drop(values.insert(Cells::single_key(value))),
         }
     }
 

@@ -1,13 +1,17 @@
 //! Compiles expressions, and evaluates them for rows.
 
+use std::cell::Cell;
+use std::cmp::Ordering;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bumpalo::Bump;
 
 use crate::Result;
-use crate::data::{Cells, CellsRef, Type, Value, Zone, cast, time};
+use crate::data::{Cells, CellsRef, CellsWriter, Type, Value, Zone, cast, time, with_arena};
 use crate::expr::{Expr, Op};
 use crate::functions::{self, Body};
+use crate::plan::Calc;
 
 /// The columns of a row, or of two rows side by side.
 #[derive(Debug, Clone, Copy)]
@@ -17,32 +21,44 @@ pub struct Input<'a> {
     left_width: usize,
     /// In milliseconds.
     time: i64,
+    /// The values of repeated parts, once they are computed.
+    known: &'a [Cell<Option<Value<'a>>>],
 }
 
 impl<'a> Input<'a> {
+    #[inline]
     pub fn of(cells: &'a Cells) -> Self {
-        Self { left: cells.view(), right: CellsRef::default(), left_width: usize::MAX, time: 0 }
+        Self { left: cells.view(), right: CellsRef::default(), left_width: usize::MAX, time: 0, known: &[] }
     }
 
+    #[inline]
     pub fn pair(left: &'a Cells, left_width: usize, right: &'a Cells) -> Self {
-        Self { left: left.view(), right: right.view(), left_width, time: 0 }
+        Self { right: right.view(), left_width, ..Self::of(left) }
     }
 
-    /// Sets the event time, in milliseconds.
-    #[must_use]
-    pub fn at(self, time: i64) -> Self {
-        Self { time, ..self }
+    /// Returns the row that has a column, and the column's index there.
+    #[inline(always)]
+    fn column(&self, index: usize) -> (CellsRef<'a>, usize) {
+        if index < self.left_width { (self.left, index) } else { (self.right, index - self.left_width) }
     }
 }
 
 enum Step {
     Column(usize),
+    /// A field of a column.
+    ColumnField(usize, usize),
     Literal(Cells),
     EventTime,
+    /// The argument's value, with its place among the known values.
+    Repeated(usize),
     Field(usize),
     Nest,
     /// `AND` ends at false, and `OR` at true.
     Until(bool),
+    /// With the results for a less, an equal and a greater value.
+    Compare([bool; 3]),
+    /// The same for a value and a constant integer.
+    CompareWith(i64, [bool; 3]),
     Case,
     Coalesce,
     Cast {
@@ -68,7 +84,7 @@ pub struct Evaluator(Arc<Node>);
 
 impl Evaluator {
     pub fn new(expr: &Expr, zone: &Zone) -> Result<Self> {
-        Node::new(expr, zone).map(|node| Self(node.into()))
+        Node::new(expr, zone, &Places::new()).map(|node| Self(node.into()))
     }
 
     /// Returns the value. New strings lie in `arena`.
@@ -78,26 +94,83 @@ impl Evaluator {
     }
 
     /// Returns whether a condition is true. Its conjuncts are tried in order, until one is not true.
-    #[inline]
     pub fn holds<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<bool> {
-        let conjuncts =
-            if let Step::Until(false) = self.0.step { &self.0.args } else { std::slice::from_ref(&*self.0) };
-        for conjunct in conjuncts {
-            if !conjunct.value(input, arena)?.is_true() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        self.0.holds(input, arena)
     }
 }
 
+/// A compiled filter and projection. A part that they repeat is computed at most once for a row.
+pub struct Projection {
+    filter: Option<Node>,
+    outputs: Vec<Node>,
+    repeated: usize,
+}
+
+/// The repeated parts of expressions, each with its place among the known values.
+type Places<'a> = HashMap<&'a Expr, usize>;
+
+fn repeated_parts(calc: &Calc) -> Places<'_> {
+    let (mut seen, mut places) = (HashSet::new(), Places::new());
+    let mut waiting: Vec<_> = calc.exprs().collect();
+    while let Some(part) = waiting.pop() {
+        let is_cheap = part.args.is_empty() || matches!(part.op, Op::Field(_) | Op::And | Op::Or);
+        if is_cheap || functions::as_plain_comparison(part).is_some() || seen.insert(part) || part.is_volatile() {
+            waiting.extend(&part.args);
+        } else {
+            let next = places.len();
+            places.entry(part).or_insert(next);
+        }
+    }
+    places
+}
+
+impl Projection {
+    pub fn new(calc: &Calc, zone: &Zone) -> Result<Self> {
+        let places = repeated_parts(calc);
+        let compile = |expr| Node::new(expr, zone, &places);
+        Ok(Self {
+            filter: calc.filter.as_ref().map(compile).transpose()?,
+            outputs: calc.outputs.iter().map(compile).collect::<Result<_>>()?,
+            repeated: places.len(),
+        })
+    }
+
+    /// Takes a row with its event time in milliseconds. Returns `None` if the filter rejects the row.
+    pub fn apply(&self, cells: &Cells, time: i64) -> Result<Option<Cells>> {
+        with_arena(|arena| {
+            let known = arena.alloc_slice_fill_default(self.repeated);
+            let input = Input { time, known, ..Input::of(cells) };
+            if let Some(filter) = &self.filter
+                && !filter.holds(&input, arena)?
+            {
+                return Ok(None);
+            }
+            let mut writer = CellsWriter::new(self.outputs.len(), arena);
+            for (index, output) in self.outputs.iter().enumerate() {
+                match output.cell(&input) {
+                    Some((cells, at)) => writer.copy(index, cells, at),
+                    None => writer.set(index, output.computed(&input, arena)?),
+                }
+            }
+            Ok(Some(writer.finish().into()))
+        })
+    }
+}
+
+#[inline(always)]
+fn result(results: &[bool; 3], order: Ordering) -> bool {
+    results[usize::from((order as i8 + 1).cast_unsigned())]
+}
+
 impl Node {
-    fn new(expr: &Expr, zone: &Zone) -> Result<Self> {
+    fn new(expr: &Expr, zone: &Zone, places: &Places<'_>) -> Result<Self> {
         let step = match &expr.op {
             Op::Column(index) => Step::Column(*index),
             Op::Literal(cells) => Step::Literal(cells.clone()),
             Op::EventTime => Step::EventTime,
-            Op::Field(index) => Step::Field(*index),
+            Op::Field(index) => {
+                expr.args[0].as_column().map_or(Step::Field(*index), |at| Step::ColumnField(at, *index))
+            }
             Op::Nest => Step::Nest,
             Op::And | Op::Or => Step::Until(expr.op == Op::Or),
             Op::Case => Step::Case,
@@ -108,51 +181,134 @@ impl Node {
             }
             Op::Call(name) => {
                 let function = functions::resolve(name, &mut expr.args.clone(), zone)?;
-                Step::Call { body: function.body, takes_null: function.takes_null }
+                match (functions::as_plain_comparison(expr), expr.args.last().and_then(Expr::as_literal)) {
+                    (Some(results), Some(Value::Int(number))) => Step::CompareWith(number, results),
+                    (Some(results), _) => Step::Compare(results),
+                    (None, _) => Step::Call { body: function.body, takes_null: function.takes_null },
+                }
             }
         };
-        Ok(Self { step, args: expr.args.iter().map(|arg| Self::new(arg, zone)).collect::<Result<_>>()? })
+        let args = expr.args.iter().map(|arg| Self::new(arg, zone, places)).collect::<Result<_>>()?;
+        let node = Self { step, args };
+        Ok(match places.get(expr) {
+            Some(place) => Self { step: Step::Repeated(*place), args: vec![node] },
+            None => node,
+        })
     }
 
-    #[inline]
-    fn value<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
+    /// Returns the cell that has the value, unless it must be computed. Reading a cell costs less than a call.
+    #[inline(always)]
+    fn cell<'a>(&'a self, input: &Input<'a>) -> Option<(CellsRef<'a>, usize)> {
         match &self.step {
-            Step::Column(index) if *index < input.left_width => Ok(input.left.get(*index)),
-            Step::Literal(cells) => Ok(cells.get(0)),
-            _ => self.computed(input, arena),
+            Step::Column(index) => Some(input.column(*index)),
+            Step::Literal(cells) => Some((cells.view(), 0)),
+            Step::ColumnField(column, index) => {
+                let (cells, column) = input.column(*column);
+                Some((cells.parts(column), *index))
+            }
+            _ => None,
         }
     }
 
-    fn computed<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
-        let value = |node: &'a Self| node.value(input, arena);
-        match &self.step {
-            Step::Column(index) => Ok(input.right.get(index - input.left_width)),
-            Step::Literal(cells) => Ok(cells.get(0)),
-            Step::EventTime => Ok(Value::Int(input.time * time::MILLISECOND)),
-            Step::Field(index) => {
-                value(&self.args[0]).map(|row| if row.is_null() { row } else { row.nested().get(*index) })
+    #[inline(always)]
+    fn value<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
+        match self.cell(input) {
+            Some((cells, index)) => Ok(cells.get(index)),
+            None => self.computed(input, arena),
+        }
+    }
+
+    #[inline]
+    fn holds<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<bool> {
+        let conjuncts = if let Step::Until(false) = self.step { &self.args } else { std::slice::from_ref(self) };
+        for conjunct in conjuncts {
+            if conjunct.truth(input, arena)? != Some(true) {
+                return Ok(false);
             }
-            Step::Nest => Ok(Value::nest(arena.alloc_slice_try_fill_iter(self.args.iter().map(value))?, arena)),
+        }
+        Ok(true)
+    }
+
+    /// Returns the value of a condition.
+    #[inline(always)]
+    fn truth<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Option<bool>> {
+        if let Step::CompareWith(constant, results) = &self.step
+            && let Some((cells, index)) = self.args[0].cell(input)
+        {
+            return Ok(cells.int(index).map(|number| result(results, number.cmp(constant))));
+        }
+        self.computed_truth(input, arena)
+    }
+
+    fn computed_truth<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Option<bool>> {
+        match &self.step {
+            Step::Compare(results) | Step::CompareWith(_, results) => {
+                let (one, other) = (self.args[0].value(input, arena)?, self.args[1].value(input, arena)?);
+                Ok((!one.is_null() && !other.is_null()).then(|| result(results, one.compare(other))))
+            }
             Step::Until(decisive) => {
-                let mut result = Value::Bool(!decisive);
+                let mut result = Some(!decisive);
                 for arg in &self.args {
-                    match value(arg)? {
-                        Value::Bool(flag) if flag == *decisive => return Ok(flag.into()),
-                        Value::Null => result = Value::Null,
-                        _ => {}
+                    match arg.truth(input, arena)? {
+                        Some(flag) if flag == *decisive => return Ok(Some(flag)),
+                        None => result = None,
+                        Some(_) => {}
                     }
                 }
                 Ok(result)
             }
+            _ => self.computed(input, arena).map(|value| (!value.is_null()).then(|| value.is_true())),
+        }
+    }
+
+    fn computed<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
+        match &self.step {
+            Step::EventTime => Ok(Value::Int(input.time * time::MILLISECOND)),
+            Step::Until(_) | Step::Compare(_) | Step::CompareWith(..) => self.truth(input, arena).map(Value::from),
             Step::Case => {
                 let (branches, default) = self.args.as_chunks();
-                for [condition, result] in branches {
-                    if value(condition)?.is_true() {
-                        return value(result);
+                for [condition, branch] in branches {
+                    if condition.truth(input, arena)? == Some(true) {
+                        return branch.part(input, arena);
                     }
                 }
-                value(&default[0])
+                default[0].part(input, arena)
             }
+            Step::Repeated(place) => match input.known[*place].get() {
+                Some(value) => Ok(value),
+                None => self.args[0].computed(input, arena).inspect(|value| input.known[*place].set(Some(*value))),
+            },
+            Step::Call { body, takes_null } => self.call(body, *takes_null, input, arena),
+            _ => self.rare(input, arena),
+        }
+    }
+
+    #[inline(never)]
+    fn part<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
+        self.value(input, arena)
+    }
+
+    #[inline(never)]
+    fn call<'a>(&'a self, body: &Body, takes_null: bool, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
+        let mut few = [Value::Null; 3];
+        let args = few.get_mut(..self.args.len());
+        let args = args.unwrap_or_else(|| arena.alloc_slice_fill_copy(self.args.len(), Value::Null));
+        let mut has_null = false;
+        for (value, arg) in args.iter_mut().zip(&self.args) {
+            *value = arg.value(input, arena)?;
+            has_null |= value.is_null();
+        }
+        if has_null && !takes_null { Ok(Value::Null) } else { body(args, arena) }
+    }
+
+    #[inline(never)]
+    fn rare<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
+        let value = |node: &'a Self| node.part(input, arena);
+        match &self.step {
+            Step::Field(index) => {
+                value(&self.args[0]).map(|row| if row.is_null() { row } else { row.nested().get(*index) })
+            }
+            Step::Nest => Ok(Value::nest(arena.alloc_slice_try_fill_iter(self.args.iter().map(value))?, arena)),
             Step::Coalesce => {
                 self.args.iter().map(value).find(|value| !matches!(value, Ok(Value::Null))).unwrap_or(Ok(Value::Null))
             }
@@ -160,14 +316,7 @@ impl Node {
                 let converted = cast::cast(value(&self.args[0])?, from, to, zone, arena);
                 if *is_lenient { Ok(converted.unwrap_or(Value::Null)) } else { converted }
             }
-            Step::Call { body, takes_null } => {
-                let args: &[Value<'a>] = match &self.args[..] {
-                    [only] => &[value(only)?],
-                    [first, second] => &[value(first)?, value(second)?],
-                    many => arena.alloc_slice_try_fill_iter(many.iter().map(value))?,
-                };
-                if !takes_null && args.iter().any(Value::is_null) { Ok(Value::Null) } else { body(args, arena) }
-            }
+            _ => value(self),
         }
     }
 }

@@ -12,7 +12,7 @@ pub(crate) const SIZE_MAX: usize = 20_000;
 /// Functions whose result differs between calls.
 const VOLATILE: [&str; 5] = ["NOW", "PROCTIME", "RAND", "RAND_INTEGER", "UUID"];
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Op {
     Column(usize),
     /// One cell.
@@ -34,7 +34,7 @@ pub enum Op {
     Call(String),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "Vec<Step>", try_from = "Vec<Step>")]
 pub struct Expr {
     pub op: Op,

@@ -1,8 +1,9 @@
 //! Builds a job's streams from its plan.
 
+use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use tidemill::{BoxedStream, Environment, RuntimeMode, Shared};
+use tidemill::{BoxedStream, Environment, RuntimeMode};
 use tidemill_sql_planner::Result;
 use tidemill_sql_planner::aggregate::AggregateFunction;
 use tidemill_sql_planner::data::{Row, Zone};
@@ -14,21 +15,6 @@ use crate::operators::{self, Label, Runtime};
 
 /// The rows of a `SELECT` that may wait for their reader.
 const WAITING_ROWS: usize = 4096;
-
-/// A node's output, until its readers have taken it.
-enum Output {
-    Single(Option<BoxedStream<Row>>),
-    Shared(Shared<Row>),
-}
-
-impl Output {
-    fn take(&mut self) -> BoxedStream<Row> {
-        match self {
-            Self::Single(stream) => stream.take().expect("the node has one reader"),
-            Self::Shared(shared) => shared.stream().boxed(),
-        }
-    }
-}
 
 fn needs_order(operator: &Operator) -> bool {
     use AggregateFunction::{FirstValue, LastValue, ListAgg};
@@ -55,10 +41,13 @@ impl Job {
             mini_batch: self.mini_batch,
             idle_timeout: self.idle_timeout,
         };
-        let (nodes, mut outputs, mut results) = (&self.plan.nodes, Vec::<Output>::new(), None);
+        let (nodes, mut results) = (&self.plan.nodes, None);
+        // Each node's streams, in the order of its readers, until those have taken them.
+        let mut outputs = Vec::<VecDeque<BoxedStream<Row>>>::new();
         for (index, node) in nodes.iter().enumerate() {
             let label = Label::new(&node.uid, &describe(nodes, index));
-            let mut inputs: Vec<_> = node.inputs.iter().map(|input| outputs[*input].take()).collect();
+            let take = |input: &usize| outputs[*input].pop_front().expect("each reader has a stream");
+            let mut inputs: Vec<_> = node.inputs.iter().map(take).collect();
             let stream = match &node.operator {
                 Operator::Sink(name) => {
                     let table = &self.tables[name];
@@ -75,13 +64,21 @@ impl Job {
                 }
                 _ => Some(self.stream(node, inputs, &runtime, &label)?),
             };
-            let readers = nodes.iter().flat_map(|node| &node.inputs).filter(|input| **input == index).count();
+            let readers = self.readers(index);
             outputs.push(match stream {
-                Some(stream) if readers > 1 => Output::Shared(stream.share()),
-                stream => Output::Single(stream),
+                Some(rows) if readers.len() > 1 => {
+                    operators::branch(operators::Input { rows, node }, &readers, &runtime, &label)?.into()
+                }
+                stream => stream.into_iter().collect(),
             });
         }
         Ok(results)
+    }
+
+    /// Returns a reader for each use of a node.
+    fn readers(&self, index: usize) -> Vec<&Node> {
+        let uses = |node: &Node| node.inputs.iter().filter(|input| **input == index).count();
+        self.plan.nodes.iter().flat_map(|node| std::iter::repeat_n(node, uses(node))).collect()
     }
 
     fn stream(
@@ -104,6 +101,8 @@ impl Job {
             |index: usize| operators::Input { rows: streams.remove(0), node: &self.plan.nodes[node.inputs[index]] };
         let first = input(0);
         match &node.operator {
+            // The branch has computed the rows. This step gives them their name and figures.
+            Operator::Calc(_) if self.readers(node.inputs[0]).len() > 1 => Ok(label.finish(first.rows.map(|row| row))),
             Operator::Calc(calc) => operators::calc(first, calc, runtime, label),
             Operator::Normalize(key) => Ok(operators::normalize(first, key, runtime, label)),
             Operator::AssignWindows(windowing) => Ok(operators::assign_windows(first, windowing, runtime, label)),

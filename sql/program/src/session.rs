@@ -233,10 +233,35 @@ impl Session {
                 .any(|start| key.starts_with(start))
         };
         let given = self.planner.settings.job_options().filter(|(key, _)| !(is_query && is_recovery(key)));
-        let options = given
+        let options: Vec<_> = given
             .map(|(key, value)| format!("{key}={value}"))
-            .chain(is_query.then(|| "restart-strategy.type=none".to_owned()));
-        actions.push(Action::Run { job: job.into(), options: options.collect(), passwords });
+            .chain(is_query.then(|| "restart-strategy.type=none".to_owned()))
+            .collect();
+        // A cluster's defaults may enable checkpoints.
+        if !self.is_on_cluster && !job.is_bounded {
+            check_checkpoints(&job, &options)?;
+        }
+        actions.push(Action::Run { job: job.into(), options, passwords });
         Ok(())
     }
+}
+
+/// Refuses an endless embedded job whose sink would never write.
+fn check_checkpoints(job: &Job, options: &[String]) -> Result<()> {
+    const INTERVAL: &str = "execution.checkpointing.interval";
+    if options.iter().any(|option| option.split('=').next() == Some(INTERVAL)) {
+        return Ok(());
+    }
+    for node in &job.plan.nodes {
+        if let Operator::Sink(name) = &node.operator
+            && job.tables[name].sink()?.needs_checkpoints()
+        {
+            refuse!(
+                "cannot write to {} exactly once: the job neither ends nor takes checkpoints; SET '{INTERVAL}' and \
+                 'execution.checkpointing.dir'",
+                job.tables[name].stored.name
+            );
+        }
+    }
+    Ok(())
 }

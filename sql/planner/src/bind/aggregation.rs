@@ -190,7 +190,7 @@ impl Gathered {
         }
         let mut input = input.project(outputs);
         if needs_row {
-            let nulls = Operator::Values(vec![Cells::of(input.columns.iter().map(|_| Value::Null))]);
+            let nulls = Operator::Values(vec![Cells::nulls(input.columns.len())]);
             let (row, columns) = (Rel::leaf(nulls, input.columns.clone(), input.place), input.columns.clone());
             input = input.then(Operator::Union, columns);
             input.inputs.push(row);

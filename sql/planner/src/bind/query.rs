@@ -8,7 +8,7 @@ use super::from::aliased;
 use super::scope::Scope;
 use super::select::{Unsorted, distinct, named_output};
 use crate::data::{Cells, Field, SortColumn, Type, Value};
-use crate::expr::Expr;
+use crate::expr::{Expr, Op};
 use crate::functions::unify;
 use crate::plan::{Operator, Results, Top};
 use crate::relation::Rel;
@@ -178,11 +178,19 @@ impl Binder<'_> {
             return Ok(Rel::leaf(Operator::Values(rows), columns, here));
         }
         self.count_relations(rows.len())?;
-        let one_row = || Rel::leaf(Operator::Values(vec![Cells::default()]), Vec::new(), here);
-        union(
-            rows.into_iter()
-                .map(|row| one_row().project(columns.iter().map(|it| it.name.clone()).zip(row).collect()))
-                .collect(),
-        )
+        // One source of row numbers keeps the rows in their order.
+        let (numbers, number) = (1..=rows.len().try_into().unwrap_or(i64::MAX), [Field::new("row", Type::BigInt)]);
+        let choice = |(column, field): (usize, &Field)| {
+            let branch = |(at, row): (i64, &Vec<Expr>)| {
+                let sides = vec![Expr::column(0, &number), Expr::literal(at.into(), Type::BigInt)];
+                [Expr::new(Op::Call("=".to_owned()), sides, Type::Boolean), row[column].clone()]
+            };
+            let default = Expr::literal(Value::Null, field.ty.clone());
+            let branches = numbers.clone().zip(&rows).flat_map(branch).chain([default]).collect();
+            (field.name.clone(), Expr::new(Op::Case, branches, field.ty.clone()))
+        };
+        let outputs = columns.iter().enumerate().map(choice).collect();
+        let source = Operator::Values(numbers.map(|at| Cells::single(at.into())).collect());
+        Ok(Rel::leaf(source, number.into(), here).project(outputs))
     }
 }

@@ -18,22 +18,16 @@ pub(super) enum SharedBytes {
 }
 
 impl SharedBytes {
-    /// Lets `fill` write into `length` zeros.
     #[inline]
-    pub(super) fn build(length: usize, fill: impl FnOnce(&mut [u8])) -> Self {
-        let mut bytes = match u8::try_from(length) {
-            Ok(short) if length <= INLINE_BYTES => Self::Inline(short, [0; INLINE_BYTES]),
-            _ => Self::Heap(std::iter::repeat_n(0, length).collect()),
-        };
-        fill(match &mut bytes {
-            Self::Inline(_, bytes) => &mut bytes[..length],
-            Self::Heap(bytes) => Arc::get_mut(bytes).expect("a new allocation has one owner"),
-        });
-        bytes
-    }
-
     pub(super) fn copy(bytes: &[u8]) -> Self {
-        Self::build(bytes.len(), |target| target.copy_from_slice(bytes))
+        match u8::try_from(bytes.len()) {
+            Ok(length) if bytes.len() <= INLINE_BYTES => {
+                let mut inline = [0; INLINE_BYTES];
+                inline[..bytes.len()].copy_from_slice(bytes);
+                Self::Inline(length, inline)
+            }
+            _ => Self::Heap(bytes.into()),
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tidemill::{Key, KeyBytes};
 
 use super::bytes::SharedBytes;
+use super::with_arena;
 
 const HEAD_BYTES: usize = 4;
 
@@ -50,10 +51,7 @@ impl<'a> Value<'a> {
 
     /// Encodes the parts of a row, an array or a map.
     pub fn nest(parts: &[Value<'_>], arena: &'a Bump) -> Self {
-        let (count, length) = measure(parts.iter().copied());
-        let bytes = arena.alloc_slice_fill_copy(length, 0);
-        write(parts.iter().copied(), count, bytes);
-        Self::Nested(CellsRef(bytes))
+        Self::Nested(CellsWriter::write(parts.iter().copied(), arena))
     }
 
     #[inline]
@@ -104,7 +102,7 @@ impl<'a> Value<'a> {
 
     /// Gives NaN and zero one form each, so that they group.
     #[inline]
-    pub fn normalized(self) -> Self {
+    pub(super) fn normalized(self) -> Self {
         match self {
             Self::Float(number) if number.is_nan() => Self::Float(f64::NAN),
             Self::Float(number) => Self::Float(number + 0.0),
@@ -112,12 +110,26 @@ impl<'a> Value<'a> {
         }
     }
 
+    /// Normalizes the value and all its parts.
+    fn as_key(self, arena: &'a Bump) -> Self {
+        match self {
+            Self::Nested(cells) => Self::Nested(CellsWriter::write(cells.values().map(|it| it.as_key(arena)), arena)),
+            other => other.normalized(),
+        }
+    }
+
     /// Orders values of one type. NULL is least, and NaN greatest.
-    #[inline]
+    #[inline(always)]
     pub fn compare(self, other: Value<'_>) -> Ordering {
         match (self, other) {
             (Self::Int(one), Value::Int(other)) => one.cmp(&other),
             (Self::Bytes(one), Value::Bytes(other)) => one.cmp(other),
+            _ => self.compare_rare(other),
+        }
+    }
+
+    fn compare_rare(self, other: Value<'_>) -> Ordering {
+        match (self, other) {
             (Self::Decimal(one), Value::Decimal(other)) => one.cmp(&other),
             (Self::Bool(one), Value::Bool(other)) => one.cmp(&other),
             (Self::Float(_), Value::Float(_)) => self.normalized().float().total_cmp(&other.normalized().float()),
@@ -151,31 +163,39 @@ impl<'a> From<&'a str> for Value<'a> {
     }
 }
 
-/// Returns the number of values, and the length of their encoding.
-#[inline]
-fn measure<'a>(values: impl Iterator<Item = Value<'a>>) -> (usize, usize) {
-    values.fold((0, HEAD_BYTES), |(count, length), value| {
-        let tail = match value {
-            Value::Bytes(bytes) | Value::Nested(CellsRef(bytes)) => bytes.len(),
-            Value::Decimal(number) if i64::try_from(number).is_err() => size_of::<i128>(),
-            _ => 0,
-        };
-        (count + 1, length + 9 + tail)
-    })
+/// Encodes values in an arena. A cell is NULL until it is set.
+pub struct CellsWriter<'a> {
+    arena: &'a Bump,
+    bytes: &'a mut [u8],
+    count: usize,
+    /// The end of the tail.
+    end: usize,
+    /// The cell behind the last one that has bytes in the tail.
+    next: usize,
+    /// Whether the tail has the order of the cells, and no unused bytes.
+    is_ordered: bool,
 }
 
-#[inline]
-fn write<'a>(values: impl Iterator<Item = Value<'a>>, count: usize, target: &mut [u8]) {
-    let short = |number: usize| u32::try_from(number).expect("a row is shorter than 4 GiB");
-    target[..HEAD_BYTES].copy_from_slice(&short(count).to_le_bytes());
-    let (slots, mut end) = (HEAD_BYTES + count, HEAD_BYTES + 9 * count);
-    values.enumerate().for_each(|(index, value)| {
-        let mut append = |bytes: &[u8]| {
-            target[end..end + bytes.len()].copy_from_slice(bytes);
-            let slot = u64::from(short(end)) | u64::from(short(bytes.len())) << 32;
-            end += bytes.len();
-            slot
-        };
+impl<'a> CellsWriter<'a> {
+    #[inline(always)]
+    pub fn new(count: usize, arena: &'a Bump) -> Self {
+        const TAIL_BYTES: usize = 384;
+        let end = HEAD_BYTES + 9 * count;
+        let bytes = arena.alloc_slice_fill_copy(end + TAIL_BYTES, 0);
+        bytes[..HEAD_BYTES].copy_from_slice(&short(count).to_le_bytes());
+        Self { arena, bytes, count, end, next: 0, is_ordered: true }
+    }
+
+    #[inline]
+    fn write<'b>(values: impl ExactSizeIterator<Item = Value<'b>>, arena: &'a Bump) -> CellsRef<'a> {
+        let mut writer = Self::new(values.len(), arena);
+        values.enumerate().for_each(|(index, value)| writer.set(index, value));
+        writer.finish()
+    }
+
+    #[inline(always)]
+    pub fn set(&mut self, index: usize, value: Value<'_>) {
+        self.begin(index);
         let (tag, slot) = match value {
             Value::Null => (NULL, 0),
             Value::Bool(flag) => (BOOL, flag.into()),
@@ -183,14 +203,75 @@ fn write<'a>(values: impl Iterator<Item = Value<'a>>, count: usize, target: &mut
             Value::Float(number) => (FLOAT, number.to_bits()),
             Value::Decimal(number) => match i64::try_from(number) {
                 Ok(number) => (SHORT_DECIMAL, number.cast_unsigned()),
-                Err(_) => (LONG_DECIMAL, append(&number.to_le_bytes())),
+                Err(_) => (LONG_DECIMAL, self.append(index, &number.to_le_bytes())),
             },
-            Value::Bytes(bytes) => (BYTES, append(bytes)),
-            Value::Nested(cells) => (NESTED, append(cells.0)),
+            Value::Bytes(bytes) => (BYTES, self.append(index, bytes)),
+            Value::Nested(cells) => (NESTED, self.append(index, cells.0)),
         };
-        target[HEAD_BYTES + index] = tag;
-        target[slots + 8 * index..][..8].copy_from_slice(&slot.to_le_bytes());
-    });
+        self.put(index, tag, slot);
+    }
+
+    /// Sets a cell to a cell of `from`, without decoding it.
+    #[inline(always)]
+    pub fn copy(&mut self, index: usize, from: CellsRef<'_>, at: usize) {
+        self.begin(index);
+        let (tag, slot) = from.cell(at);
+        let slot =
+            if matches!(tag, LONG_DECIMAL | BYTES | NESTED) { self.append(index, from.tail(slot)) } else { slot };
+        self.put(index, tag, slot);
+    }
+
+    /// Copies all cells of `from`, the first to `start`.
+    #[inline]
+    pub fn copy_all(&mut self, start: usize, from: CellsRef<'_>) {
+        (0..from.count()).for_each(|at| self.copy(start + at, from, at));
+    }
+
+    #[inline(always)]
+    fn begin(&mut self, index: usize) {
+        assert!(index < self.count, "a row has no cell beyond its count");
+        self.is_ordered &= index >= self.next;
+    }
+
+    #[inline(always)]
+    fn put(&mut self, index: usize, tag: u8, slot: u64) {
+        self.bytes[HEAD_BYTES + index] = tag;
+        self.bytes[HEAD_BYTES + self.count + 8 * index..][..8].copy_from_slice(&slot.to_le_bytes());
+    }
+
+    /// Returns the slot.
+    #[inline]
+    fn append(&mut self, index: usize, bytes: &[u8]) -> u64 {
+        let (start, end) = (self.end, self.end + bytes.len());
+        if end > self.bytes.len() {
+            self.grow(end);
+        }
+        self.bytes[start..end].copy_from_slice(bytes);
+        (self.end, self.next) = (end, index + 1);
+        u64::from(short(start)) | u64::from(short(bytes.len())) << 32
+    }
+
+    #[cold]
+    fn grow(&mut self, least: usize) {
+        let bytes = self.arena.alloc_slice_fill_copy(least + least / 2, 0);
+        bytes[..self.end].copy_from_slice(&self.bytes[..self.end]);
+        self.bytes = bytes;
+    }
+
+    #[inline(always)]
+    pub fn finish(self) -> CellsRef<'a> {
+        #[inline(never)]
+        fn ordered<'a>(cells: CellsRef<'_>, arena: &'a Bump) -> CellsRef<'a> {
+            CellsWriter::write(cells.values(), arena)
+        }
+        let cells = CellsRef(&self.bytes[..self.end]);
+        if self.is_ordered { cells } else { ordered(cells, self.arena) }
+    }
+}
+
+#[inline(always)]
+fn short(number: usize) -> u32 {
+    u32::try_from(number).expect("a row is shorter than 4 GiB")
 }
 
 /// Borrowed [`Cells`].
@@ -203,16 +284,52 @@ impl<'a> CellsRef<'a> {
         self.0.first_chunk().map_or(0, |count| u32::from_le_bytes(*count) as usize)
     }
 
-    /// Returns NULL beyond the last cell, so that a later plan can add columns to stored rows.
-    #[inline]
-    pub fn get(self, index: usize) -> Value<'a> {
+    /// Returns a cell's tag and slot.
+    #[inline(always)]
+    fn cell(self, index: usize) -> (u8, u64) {
         let count = self.count();
         if index >= count {
-            return Value::Null;
+            return (NULL, 0);
         }
-        let slot = u64::from_le_bytes(*self.0[HEAD_BYTES + count + 8 * index..].first_chunk().expect("a whole slot"));
-        let tail = || &self.0[(slot & 0xffff_ffff) as usize..][..(slot >> 32) as usize];
-        match self.0[HEAD_BYTES + index] {
+        let slot = self.0[HEAD_BYTES + count + 8 * index..].first_chunk().expect("a whole slot");
+        (self.0[HEAD_BYTES + index], u64::from_le_bytes(*slot))
+    }
+
+    #[inline(always)]
+    fn tail(self, slot: u64) -> &'a [u8] {
+        &self.0[(slot & 0xffff_ffff) as usize..][..(slot >> 32) as usize]
+    }
+
+    /// Returns the parts of a nested cell. NULL has none, so each part reads as NULL.
+    #[inline(always)]
+    pub fn parts(self, index: usize) -> Self {
+        let (tag, slot) = self.cell(index);
+        Self(if tag == NESTED { self.tail(slot) } else { &[] })
+    }
+
+    /// Returns `None` unless the cell is a [`Value::Int`].
+    #[inline(always)]
+    pub fn int(self, index: usize) -> Option<i64> {
+        let (tag, slot) = self.cell(index);
+        (tag == INT).then_some(slot.cast_signed())
+    }
+
+    #[inline(always)]
+    pub fn is_null(self, index: usize) -> bool {
+        self.cell(index).0 == NULL
+    }
+
+    #[inline(always)]
+    pub fn is_true(self, index: usize) -> bool {
+        self.cell(index) == (BOOL, 1)
+    }
+
+    /// Returns NULL beyond the last cell, so that a later plan can add columns to stored rows.
+    #[inline(always)]
+    pub fn get(self, index: usize) -> Value<'a> {
+        let (tag, slot) = self.cell(index);
+        let tail = || self.tail(slot);
+        match tag {
             INT => Value::Int(slot.cast_signed()),
             BYTES => Value::Bytes(tail()),
             NESTED => Value::Nested(CellsRef(tail())),
@@ -250,18 +367,31 @@ impl fmt::Debug for CellsRef<'_> {
 pub struct Cells(SharedBytes);
 
 impl Cells {
-    #[inline]
-    pub fn of<'a>(values: impl Iterator<Item = Value<'a>> + Clone) -> Self {
-        let (count, length) = measure(values.clone());
-        Self(SharedBytes::build(length, |target| write(values, count, target)))
+    /// Lets `fill` set some of `count` cells. The others are NULL.
+    #[inline(always)]
+    pub fn write(count: usize, fill: impl FnOnce(&mut CellsWriter<'_>)) -> Self {
+        with_arena(|arena| {
+            let mut writer = CellsWriter::new(count, arena);
+            fill(&mut writer);
+            writer.finish().into()
+        })
+    }
+
+    pub fn nulls(count: usize) -> Self {
+        Self::write(count, |_| ())
     }
 
     pub fn from_values(values: &[Value<'_>]) -> Self {
-        Self::of(values.iter().copied())
+        with_arena(|arena| CellsWriter::write(values.iter().copied(), arena).into())
     }
 
     pub fn single(value: Value<'_>) -> Self {
         Self::from_values(&[value])
+    }
+
+    /// Returns one value as a key.
+    pub fn single_key(value: Value<'_>) -> Self {
+        Self::write(1, |key| key.set(0, value.as_key(key.arena)))
     }
 
     #[inline]
@@ -269,7 +399,7 @@ impl Cells {
         CellsRef(&self.0)
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, index: usize) -> Value<'_> {
         self.view().get(index)
     }
@@ -282,22 +412,41 @@ impl Cells {
     /// Returns some columns as a key.
     pub fn key(&self, columns: &[usize]) -> Self {
         let cells = self.view();
-        Self::of(columns.iter().map(|column| cells.get(*column).normalized()))
+        Self::write(columns.len(), |key| {
+            for (index, column) in columns.iter().enumerate() {
+                match cells.cell(*column) {
+                    (FLOAT | NESTED, _) => key.set(index, cells.get(*column).as_key(key.arena)),
+                    _ => key.copy(index, cells, *column),
+                }
+            }
+        })
     }
 
     #[must_use]
     pub fn extended(&self, further: &[Value<'_>]) -> Self {
-        Self::of(self.values().chain(further.iter().copied()))
+        let start = self.view().count();
+        Self::write(start + further.len(), |cells| {
+            cells.copy_all(0, self.view());
+            (start..).zip(further).for_each(|(index, value)| cells.set(index, *value));
+        })
+    }
+}
+
+impl From<CellsRef<'_>> for Cells {
+    #[inline]
+    fn from(cells: CellsRef<'_>) -> Self {
+        Self(SharedBytes::copy(cells.0))
     }
 }
 
 impl Default for Cells {
     fn default() -> Self {
-        Self::from_values(&[])
+        Self::nulls(0)
     }
 }
 
 impl Key for Cells {
+    #[inline]
     fn write_canonical(&self, bytes: &mut KeyBytes) {
         bytes.write_delimited(&self.0);
     }
@@ -321,8 +470,30 @@ mod tests {
     }
 
     #[test]
+    fn the_order_of_writing_leaves_no_trace() {
+        let (mut random, long) = (fastrand::Rng::with_seed(3), "x".repeat(700));
+        let choices = [Value::Null, 7.into(), "".into(), "ab".into(), long.as_str().into(), Value::Decimal(1 << 70)];
+        for _ in 0..2_000 {
+            let arena = Bump::new();
+            let (mut writer, mut values) = (CellsWriter::new(4, &arena), [Value::Null; 4]);
+            for _ in 0..random.usize(..7) {
+                let index = random.usize(..4);
+                values[index] = choices[random.usize(..choices.len())];
+                match random.bool() {
+                    true => writer.set(index, values[index]),
+                    false => writer.copy(index, Cells::from_values(&values).view(), index),
+                }
+            }
+            let cells = Cells::from(writer.finish());
+            assert!(cells.values().eq(values) && cells == Cells::from_values(&values), "{values:?}");
+        }
+    }
+
+    #[test]
     fn zeros_and_nans_make_one_key_each() {
         let key = |number| Cells::single(Value::Float(number)).key(&[0]);
+        assert_eq!((key(-0.0), key(-f64::NAN)), (key(0.0), key(f64::NAN)));
+        let key = |number| Cells::single(Value::nest(&[Value::Float(number)], &Bump::new())).key(&[0]);
         assert_eq!((key(-0.0), key(-f64::NAN)), (key(0.0), key(f64::NAN)));
     }
 }

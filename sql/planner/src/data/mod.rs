@@ -1,5 +1,6 @@
 //! Types, values and rows, with their conversions.
 
+mod arena;
 mod bytes;
 pub mod cast;
 mod cells;
@@ -11,7 +12,8 @@ pub mod text;
 pub mod time;
 mod types;
 
-pub use self::cells::{Cells, CellsRef, Value};
+pub use self::arena::with_arena;
+pub use self::cells::{Cells, CellsRef, CellsWriter, Value};
 pub use self::row::{Change, Row};
 pub use self::sort_key::{SortColumn, SortKey};
 pub use self::time::Zone;

@@ -1,6 +1,6 @@
 //! Java's patterns of dates and times, such as `yyyy-MM-dd HH:mm`.
 
-use std::fmt::Write;
+use std::fmt::{self, Write};
 
 use super::time::{self, DAY, HOUR, MINUTE, SECOND, Scanner};
 use crate::{Result, refuse};
@@ -87,7 +87,7 @@ impl TimePattern {
                         'm' => civil.minute().into(),
                         _ => civil.second().into(),
                     };
-                    write!(out, "{number:0count$}")
+                    write_padded(number, count, out)
                 }
             };
         }
@@ -122,6 +122,17 @@ impl TimePattern {
         let clock = time::time_of_day(hour, minute, second)? + if hour < 12 { 12 * HOUR * afternoon } else { 0 };
         let local = time::start_of_day(year, month, day)? + further_days * DAY + clock + fraction;
         scanner.0.is_empty().then_some((local, offset))
+    }
+}
+
+/// Spares the usual widths the cost of `write!`.
+#[inline]
+fn write_padded(number: i16, width: usize, out: &mut impl Write) -> fmt::Result {
+    let digit = |number: i16| char::from(b'0' + (number % 10).to_le_bytes()[0]);
+    match (width, number) {
+        (2, 0..100) => [number / 10, number].into_iter().try_for_each(|part| out.write_char(digit(part))),
+        (4, 0..10_000) => write_padded(number / 100, 2, out).and_then(|()| write_padded(number % 100, 2, out)),
+        _ => write!(out, "{number:0width$}"),
     }
 }
 

@@ -5,7 +5,7 @@ use bumpalo::collections::Vec as ScratchVec;
 use serde::{Deserialize, Serialize};
 
 use super::bytes::SharedBytes;
-use super::{Cells, Value};
+use super::{Cells, Value, with_arena};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SortColumn {
@@ -19,17 +19,16 @@ pub struct SortKey(SharedBytes);
 
 impl SortKey {
     pub fn of(cells: &Cells, order: &[SortColumn]) -> Self {
-        Self::with_ending(cells, order, &[])
+        with_arena(|arena| Self::with_ending(cells, order, &[], arena))
     }
 
     /// Returns a key that differs for different rows.
     pub fn unique(cells: &Cells, order: &[SortColumn]) -> Self {
-        Self::with_ending(cells, order, cells.view().encoding())
+        with_arena(|arena| Self::with_ending(cells, order, cells.view().encoding(), arena))
     }
 
-    fn with_ending(cells: &Cells, order: &[SortColumn], ending: &[u8]) -> Self {
-        let arena = Bump::new();
-        let mut bytes = ScratchVec::with_capacity_in(32 + ending.len(), &arena);
+    fn with_ending(cells: &Cells, order: &[SortColumn], ending: &[u8], arena: &Bump) -> Self {
+        let mut bytes = ScratchVec::with_capacity_in(32 + ending.len(), arena);
         for SortColumn { column, descends, nulls_first } in order {
             let value = cells.get(*column);
             bytes.push(if value.is_null() { 2 * u8::from(!nulls_first) } else { 1 });

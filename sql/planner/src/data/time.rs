@@ -46,12 +46,19 @@ pub fn from_civil(time: DateTime) -> i64 {
 }
 
 /// Returns the start of a day, or `None` if the calendar lacks that day.
+#[inline]
 pub fn start_of_day(year: i64, month: i64, day: i64) -> Option<i64> {
-    let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
-    Some(from_civil(date.into()))
+    /// From the first of March of the year 0 to 1970.
+    const DAYS_TO_EPOCH: i64 = 719_468;
+    Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    // A year that begins in March has its leap day last, and 153 days in each five months.
+    let (year, months) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
+    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+    Some((365 * year + leap_days + (153 * months + 2) / 5 + day - 1 - DAYS_TO_EPOCH) * DAY)
 }
 
 /// Returns the time since midnight, or `None` if no clock shows it.
+#[inline]
 pub fn time_of_day(hour: i64, minute: i64, second: i64) -> Option<i64> {
     (hour < 24 && minute < 60 && second < 60).then(|| hour * HOUR + minute * MINUTE + second * SECOND)
 }
@@ -64,39 +71,54 @@ pub fn add_months(micros: i64, months: i64) -> Result<i64> {
 
 #[inline]
 pub fn truncate(micros: i64, digits: u8) -> i64 {
-    micros - micros.rem_euclid(10_i64.pow(DIGITS_MAX.saturating_sub(digits).into()))
+    // A constant divisor needs no division.
+    match digits {
+        3 => micros - micros.rem_euclid(MILLISECOND),
+        DIGITS_MAX.. => micros,
+        _ => micros - micros.rem_euclid(10_i64.pow((DIGITS_MAX - digits).into())),
+    }
 }
 
 /// The unread part of a date or time.
 pub(super) struct Scanner<'a>(pub(super) &'a [u8]);
 
 impl Scanner<'_> {
+    #[inline(always)]
     pub(super) fn eat(&mut self, wanted: &[u8]) -> bool {
         self.0.strip_prefix(wanted).map(|rest| self.0 = rest).is_some()
     }
 
     /// Reads a number of up to `most` digits. Returns it with the count of its digits.
+    #[inline(always)]
     pub(super) fn digits(&mut self, most: usize) -> Option<(i64, usize)> {
-        let count = self.0.iter().take(most).take_while(|byte| byte.is_ascii_digit()).count();
-        let number = self.0[..count].iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0'));
+        let (mut number, mut count) = (0, 0);
+        while count < most
+            && let Some(digit @ b'0'..=b'9') = self.0.get(count)
+        {
+            (number, count) = (number * 10 + i64::from(digit - b'0'), count + 1);
+        }
         self.0 = &self.0[count..];
         (count > 0).then_some((number, count))
     }
 
+    #[inline(always)]
     pub(super) fn number(&mut self, most: usize) -> Option<i64> {
         self.digits(most).map(|(number, _)| number)
     }
 
+    #[inline(always)]
     fn after(&mut self, separator: &[u8]) -> Option<i64> {
         self.eat(separator).then(|| self.number(2))?
     }
 
     /// Reads the digits behind a second's point, as microseconds.
+    #[inline(always)]
     pub(super) fn fraction(&mut self, most: usize) -> Option<i64> {
         let (number, count) = self.digits(most.min(9))?;
-        Some(number * 10_i64.pow(u32::try_from(9 - count).ok()?) / 1_000)
+        Some((count..9).fold(number, |number, _| number * 10) / 1_000)
     }
 
+    #[inline(always)]
     fn time(&mut self) -> Option<i64> {
         let (hour, minute) = (self.number(2)?, self.after(b":")?);
         let second = if self.0.starts_with(b":") { self.after(b":")? } else { 0 };
@@ -224,6 +246,14 @@ mod tests {
     fn the_range_is_that_of_four_digit_years() {
         assert_eq!(parse_timestamp("0000-01-01"), Some((RANGE.start, None)));
         assert_eq!(parse_timestamp("9999-12-31 23:59:59.999999"), Some((RANGE.end - 1, None)));
+    }
+
+    #[test]
+    fn each_month_starts_as_in_the_calendar() {
+        for (year, month) in (-5..=9999).flat_map(|year| (1..=12).map(move |month| (year, month))) {
+            let expected = from_civil(jiff::civil::date(year, month, 1).into());
+            assert_eq!(start_of_day(year.into(), month.into(), 1), Some(expected), "{year}-{month}");
+        }
     }
 
     #[test]

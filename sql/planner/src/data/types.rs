@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::decimal::PRECISION_MAX;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Type {
     /// The type of a bare `NULL`.
     Null,
@@ -40,7 +40,7 @@ pub enum Type {
 }
 
 /// A column, or a field of a `ROW`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Field {
     pub name: String,
     pub ty: Type,
@@ -54,6 +54,7 @@ impl Field {
 
 impl Type {
     /// Returns the least and the greatest value of an integer type.
+    #[inline]
     pub fn integer_range(&self) -> Option<(i64, i64)> {
         match self {
             Self::TinyInt => Some((i8::MIN.into(), i8::MAX.into())),

@@ -4,10 +4,13 @@ use std::cmp::Ordering;
 
 use super::call::{Call, Definition, Function, Param, convert, strict, unify, with_nulls};
 use crate::data::{Type, Value, decimal};
+use crate::expr::Expr;
 use crate::{Result, refuse};
 
+const SIGNS: &str = "= <> < <= > >=";
+
 pub(super) const FUNCTIONS: &[(&str, Definition)] = &[
-    ("= <> < <= > >=", compare),
+    (SIGNS, compare),
     ("is_not_distinct", |call| {
         let order = comparable(call)?;
         with_nulls(Type::Boolean, move |args, _| {
@@ -69,9 +72,20 @@ fn comparable(call: &mut Call<'_>) -> Result<impl Fn(Value<'_>, Value<'_>) -> Op
     })
 }
 
+/// Returns whether a comparison holds for a less, an equal and a greater value.
+fn accepted_orders(sign: &str) -> [bool; 3] {
+    ['<', '=', '>'].map(|letter| sign.contains(letter))
+}
+
+/// Returns the accepted orders of a comparison that needs only [`Value::compare`].
+pub(crate) fn as_plain_comparison(expr: &Expr) -> Option<[bool; 3]> {
+    let sign = expr.as_call().filter(|name| SIGNS.split(' ').any(|sign| sign == *name))?;
+    (expr.args[0].ty == expr.args[1].ty && !expr.args[0].ty.is_approximate()).then(|| accepted_orders(sign))
+}
+
 fn compare(call: &mut Call<'_>) -> Result<Function> {
     let order = comparable(call)?;
-    let [less, equal, greater] = ['<', '=', '>'].map(|sign| call.name.contains(sign));
+    let [less, equal, greater] = accepted_orders(call.name);
     strict(Type::Boolean, move |args, _| {
         Ok(Value::Bool(match order(args[0], args[1]) {
             Some(Ordering::Less) => less,

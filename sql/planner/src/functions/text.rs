@@ -22,8 +22,8 @@ pub(super) const FUNCTIONS: &[(&str, Definition)] = &[
             Ok(if args[0].is_null() { Value::Null } else { join(parts, args[0].bytes(), arena) })
         })
     }),
-    ("UPPER", |call| mapping(call, str::to_uppercase)),
-    ("LOWER", |call| mapping(call, str::to_lowercase)),
+    ("UPPER", |call| letter_case(call, <[u8]>::make_ascii_uppercase, str::to_uppercase)),
+    ("LOWER", |call| letter_case(call, <[u8]>::make_ascii_lowercase, str::to_lowercase)),
     ("REVERSE", |call| mapping(call, |text| text.chars().rev().collect())),
     ("INITCAP", |call| mapping(call, capitalize)),
     ("CHAR_LENGTH CHARACTER_LENGTH", |call| {
@@ -103,11 +103,10 @@ pub(super) const FUNCTIONS: &[(&str, Definition)] = &[
         call.takes(&[Text, Text, Integer], 0)?;
         strict(Type::String, |args, _| {
             let index = usize::try_from(args[2].int()).ok().filter(|_| !args[0].bytes().is_empty());
-            let text = args[0].text();
-            let part = index.and_then(|index| match (args[1].text(), args[1].bytes()) {
-                ("", _) => text.split(char::is_whitespace).nth(index),
-                (_, [letter]) => text.split(char::from(*letter)).nth(index),
-                (separator, _) => text.split(separator).nth(index),
+            let part = index.and_then(|index| match args[1].bytes() {
+                [] => args[0].text().split(char::is_whitespace).nth(index).map(Value::of_text),
+                [letter] => args[0].bytes().split(|byte| byte == letter).nth(index).map(Value::Bytes),
+                _ => args[0].text().split(args[1].text()).nth(index).map(Value::of_text),
             });
             Ok(part.into())
         })
@@ -145,6 +144,18 @@ pub(super) const FUNCTIONS: &[(&str, Definition)] = &[
 fn mapping(call: &mut Call<'_>, function: fn(&str) -> String) -> Result<Function> {
     call.takes(&[Text], 0)?;
     strict(Type::String, move |args, arena| new_text(&function(args[0].text()), arena))
+}
+
+fn letter_case(call: &mut Call<'_>, of_ascii: fn(&mut [u8]), of_any: fn(&str) -> String) -> Result<Function> {
+    call.takes(&[Text], 0)?;
+    strict(Type::String, move |args, arena| {
+        if !args[0].bytes().is_ascii() {
+            return new_text(&of_any(args[0].text()), arena);
+        }
+        let bytes = arena.alloc_slice_copy(args[0].bytes());
+        of_ascii(bytes);
+        Ok(Value::Bytes(bytes))
+    })
 }
 
 pub(super) fn join<'a>(parts: impl Iterator<Item = Value<'a>>, separator: &[u8], arena: &'a Bump) -> Value<'a> {

@@ -180,7 +180,7 @@ fn format(call: &Call<'_>, unit: i64) -> Result<Function> {
         let time = time::checked(args[0].int().checked_mul(unit))?;
         let local = cast::to_local(time, &ty, &zone);
         let offset = if matches!(ty, Type::TimestampLtz(_)) { local - time } else { 0 };
-        let mut text = bumpalo::collections::String::new_in(arena);
+        let mut text = bumpalo::collections::String::with_capacity_in(32, arena);
         pattern.get(args)?.format(local, offset, &mut text)?;
         Ok(text.into_bump_str().into())
     })

@@ -45,6 +45,10 @@ impl TableSink for Console {
         Accepted::AllChanges
     }
 
+    fn needs_checkpoints(&self) -> bool {
+        false
+    }
+
     fn write(self: Box<Self>, rows: BoxedStream<Row>, runtime: &Runtime, label: &Label) {
         let sink = match self.0 {
             Some(printer) => rows.sink_to(Printer { zone: runtime.zone.clone(), ..printer }),

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 use tidemill::BoxedStream;
 use tidemill_sql_planner::data::time::{self, DAY, MILLISECOND};
-use tidemill_sql_planner::data::{Cells, Row, Type, Value, Zone, cast, decimal, text};
+use tidemill_sql_planner::data::{CellsWriter, Row, Type, Value, Zone, cast, decimal, text, with_arena};
 use tidemill_sql_planner::plan::Scan;
 use tidemill_sql_planner::{Bump, Result, refuse};
 
@@ -212,9 +212,13 @@ impl TableSource for Datagen {
         // Two tables must not have the same values.
         let seed = table.stored.name.bytes().fold(0_u64, |seed, byte| random_for(seed ^ u64::from(byte)).u64(..));
         let row = move |number: u64| {
-            let (arena, mut random) = (Bump::new(), random_for(number ^ seed));
-            let values = columns.iter().map(|column| column.value(number, &mut random, &zone, &arena));
-            Row::insert(Cells::from_values(arena.alloc_slice_fill_iter(values)))
+            with_arena(|arena| {
+                let (mut cells, mut random) = (CellsWriter::new(columns.len(), arena), random_for(number ^ seed));
+                for (index, column) in columns.iter().enumerate() {
+                    cells.set(index, column.value(number, &mut random, &zone, arena));
+                }
+                Row::insert(cells.finish().into())
+            })
         };
         let numbers: tidemill::SequenceRange = rows.map_or((0..).into(), |rows| (0..rows).into());
         Ok(read_generated(runtime.env.generate(numbers, row, Some(rate)), times, label))

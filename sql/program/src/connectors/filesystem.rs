@@ -9,20 +9,23 @@ use tidemill::folder::Listing;
 use tidemill::{BadRecords, BoxedStream, Files, TextInput, UserError, permanent};
 use tidemill_files::{FolderSink, FolderSource, TextFiles};
 use tidemill_sql_planner::catalog::Accepted;
-use tidemill_sql_planner::data::{Cells, Row};
+use tidemill_sql_planner::data::{Cells, Row, Value};
 use tidemill_sql_planner::plan::{Reads, Scan};
 use tidemill_sql_planner::settings::parse_size;
 use tidemill_sql_planner::{Error, Result, refuse};
 
 use super::event_time::{EventTimes, read_splits, strategy};
 use super::table::{PARSE_ERRORS, Table, TableSink, TableSource};
-use crate::formats::{Reader, Writer, write_plain};
+use crate::formats::{ChangeWarning, Reader, Writer, write_plain};
 use crate::operators::{Label, LoadRows, Runtime};
 
 pub(super) const OPTIONS: &str = "path format source.monitor-interval source.encoding sink.rolling-policy.file-size sink.rolling-policy.rollover-interval";
 pub(super) const TUNING: &str = "sink.rolling-policy.check-interval sink.rolling-policy.inactivity-interval \
      sink.partition-commit.* partition.time-extractor.* sink.shuffle-by-partition.enable auto-compaction \
      compaction.file-size source.report-statistics";
+
+static EMPTY_PARTITION: ChangeWarning =
+    ChangeWarning::new("an empty partition value is filed as NULL; replace the value to tell them apart");
 
 /// Returns an absolute path, or a URL of S3.
 fn location(table: &Table) -> Result<String> {
@@ -153,7 +156,11 @@ pub(super) fn sink(table: &Table) -> Result<Box<dyn TableSink>> {
         }
         sink = sink.partition_by(&field.name.clone(), move |row: &Row| {
             let (value, mut text) = (row.cells.get(column), String::new());
-            (!value.is_null()).then(|| write_plain(value, &field.ty, ' ', &mut text));
+            match value {
+                Value::Null => {}
+                Value::Bytes([]) => EMPTY_PARTITION.give(),
+                _ => write_plain(value, &field.ty, ' ', &mut text),
+            }
             text
         });
     }

@@ -39,6 +39,11 @@ pub(crate) trait TableSource {
 pub(crate) trait TableSink {
     fn accepted(&self) -> Accepted;
 
+    /// Returns whether a job without an end writes only at checkpoints.
+    fn needs_checkpoints(&self) -> bool {
+        true
+    }
+
     fn write(self: Box<Self>, rows: BoxedStream<Row>, runtime: &Runtime, label: &Label);
 }
 

@@ -2,9 +2,13 @@
 
 use tidemill::{BadLine, Counter, CsvFields, QuotingRules};
 use tidemill_sql_planner::data::{Field, Type, Value};
-use tidemill_sql_planner::{Bump, Result, refuse};
+use tidemill_sql_planner::{Bump, Error, Result};
 
+use super::ChangeWarning;
 use super::scalar::{self, write_plain};
+
+static NULL_STRING: ChangeWarning =
+    ChangeWarning::new("CSV writes a NULL string as an empty one; set 'csv.null-literal' to tell them apart");
 
 #[derive(Debug, Clone)]
 pub(super) struct CsvStyle {
@@ -45,7 +49,7 @@ impl CsvStyle {
         }
         let parts: Vec<&str> = text.split(&self.element_delimiter).collect();
         if matches!(ty, Type::Row(fields) if fields.len() != parts.len()) {
-            refuse!("cannot read {} parts as {ty}", parts.len());
+            return scalar::bad(Error::new(format!("cannot read {} parts as {ty}", parts.len())), ignored);
         }
         let parts = parts.into_iter().enumerate().map(|(index, part)| self.read(part, ty.part(index), arena, ignored));
         Ok(Value::nest(&parts.collect::<Result<Vec<_>>>()?, arena))
@@ -86,6 +90,9 @@ impl CsvStyle {
     fn field(&self, value: Value<'_>, ty: &Type, text: &mut String) -> Result<(), &'static str> {
         let begin = text.len();
         match value {
+            Value::Null if self.null_literal.is_none() && matches!(ty, Type::String | Type::Bytes) => {
+                NULL_STRING.give()
+            }
             Value::Null => *text += self.null_literal.as_deref().unwrap_or_default(),
             Value::Nested(cells) => {
                 for (index, part) in cells.values().enumerate() {

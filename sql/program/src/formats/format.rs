@@ -8,7 +8,7 @@ use tidemill::{
     TextOutput, UserError, permanent,
 };
 use tidemill_files::PartitionedLines;
-use tidemill_sql_planner::data::{Cells, Field, Row, Type, Value};
+use tidemill_sql_planner::data::{Cells, CellsWriter, Field, Row, Type, Value, with_arena};
 use tidemill_sql_planner::plan::Reads;
 use tidemill_sql_planner::settings::parse_flag;
 use tidemill_sql_planner::syntax::Options;
@@ -142,7 +142,7 @@ pub(crate) struct Reader {
     members: Arc<Members>,
     /// The columns that folders name.
     partitions: Arc<[FormatColumn]>,
-    /// The values of the cells that the format does not fill.
+    /// The values of those columns, in a row of the table's width.
     blank: Cells,
     pub(crate) is_lenient: bool,
     pub(crate) keeps_order: bool,
@@ -168,8 +168,10 @@ impl Reader {
         width: usize,
     ) -> Result<Self> {
         let (style, is_lenient) = style(name, prefix, options, &columns)?;
-        let members = Members::new(columns.iter().map(|column| (column.position, &column.field, &column.reads))).into();
-        let (blank, buffer) = (Cells::of(std::iter::repeat_n(Value::Null, width)), CsvFields::default());
+        // A missing field must fail also where the job does not use it.
+        let all = matches!(style, Style::Json { needs_all: true, .. }).then_some(&Reads::All);
+        let members = Members::new(columns.iter().map(|it| (it.position, &it.field, all.unwrap_or(&it.reads)))).into();
+        let (blank, buffer) = (Cells::nulls(width), CsvFields::default());
         Ok(Self {
             style,
             columns: columns.into(),
@@ -190,22 +192,24 @@ impl Reader {
 
     /// Returns `None` for a blank line or a comment.
     fn read(&mut self, bytes: &[u8]) -> Result<Option<Row>, BadLine> {
-        let arena = Bump::with_capacity(1024);
-        let values = arena.alloc_slice_fill_iter(self.blank.values());
+        with_arena(|arena| self.read_in(bytes, arena))
+    }
+
+    fn read_in(&mut self, bytes: &[u8], arena: &Bump) -> Result<Option<Row>, BadLine> {
+        let mut cells = CellsWriter::new(self.blank.view().count(), arena);
         let ignored = self.ignored.as_ref();
         match &self.style {
             Style::Raw if self.columns[0].field.ty == Type::Bytes => {
-                values[self.columns[0].position] = Value::Bytes(bytes)
+                cells.set(self.columns[0].position, Value::Bytes(bytes));
             }
-            Style::Raw => values[self.columns[0].position] = text(bytes)?.into(),
+            Style::Raw => cells.set(self.columns[0].position, text(bytes)?.into()),
             _ if bytes.trim_ascii().is_empty()
                 && !(matches!(&self.style, Style::Csv(style) if bytes.contains(&b'\t') && style.delimiter == '\t')) =>
             {
                 return Ok(None);
             }
             Style::Json { needs_all, .. } => {
-                let reading = Reading { arena: &arena, ignored, needs_all: *needs_all, failed: None.into() };
-                reading.row(text(bytes)?, &self.members, values)?;
+                Reading::new(text(bytes)?, arena, ignored, *needs_all).row(&self.members, &mut cells)?;
             }
             Style::Csv(style) => {
                 let fields = style.split(text(bytes)?, &mut self.buffer)?;
@@ -231,11 +235,12 @@ impl Reader {
                         continue;
                     };
                     let bad = |error: Error| BadLine { field: Some(field.name.clone()), reason: error.to_string() };
-                    values[*position] = style.read(text, &field.ty, &arena, ignored).map_err(bad)?;
+                    cells.set(*position, style.read(text, &field.ty, arena, ignored).map_err(bad)?);
                 }
             }
         }
-        Ok(Some(Row::insert(Cells::from_values(values))))
+        self.partitions.iter().for_each(|column| cells.copy(column.position, self.blank.view(), column.position));
+        Ok(Some(Row::insert(cells.finish().into())))
     }
 }
 

@@ -1,19 +1,31 @@
-//! Reads JSON objects as rows. Fields that the job does not use are only skipped.
+//! Reads JSON objects as rows. Fields that the job does not use are only checked.
+//!
+//! The usual tokens are taken directly. serde_json reads all others, and explains each error of syntax.
 
-use std::cell::Cell;
-use std::fmt;
+use std::collections::HashMap;
 
-use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
-use tidemill::{BadLine, Counter};
-use tidemill_sql_planner::Bump;
-use tidemill_sql_planner::data::{Field, Type, Value};
+use serde::de::IgnoredAny;
+use tidemill::{BadLine, Counter, JsonScanner};
+use tidemill_sql_planner::data::text::quoted;
+use tidemill_sql_planner::data::{CellsWriter, Field, Type, Value};
 use tidemill_sql_planner::plan::Reads;
+use tidemill_sql_planner::{Bump, Error, Result, refuse};
 
 use super::scalar;
 
+/// Deeper unused values are left to serde_json, which skips them without recursion.
+const SKIPPED_DEPTH_MAX: u8 = 16;
+
+const HALF_PAIR: &str = "cannot read a string: an escape is half of a surrogate pair";
+const ONE_OBJECT: &str = "each line or message must hold one whole object";
+
 #[derive(Debug)]
 enum Shape {
+    /// The job does not use the value.
+    Unused,
+    Text,
+    /// With the least and the greatest value.
+    Integer(Type, i64, i64),
     Scalar(Type),
     Array(Box<Shape>),
     Map(Box<Shape>),
@@ -23,10 +35,11 @@ enum Shape {
 #[derive(Debug)]
 struct Member {
     name: String,
+    /// The name as JSON, with its colon.
+    label: String,
     /// The cell that takes the value.
     position: usize,
-    /// `None`: the job does not use the member.
-    shape: Option<Shape>,
+    shape: Shape,
 }
 
 #[derive(Debug)]
@@ -34,188 +47,254 @@ pub(super) struct Members(Vec<Member>);
 
 impl Members {
     pub(super) fn new<'a>(fields: impl Iterator<Item = (usize, &'a Field, &'a Reads)>) -> Self {
-        Self(
-            fields
-                .map(|(position, field, reads)| Member {
-                    name: field.name.clone(),
-                    position,
-                    shape: Shape::new(&field.ty, reads),
-                })
-                .collect(),
-        )
+        let member = |(position, field, reads): (usize, &Field, &Reads)| Member {
+            name: field.name.clone(),
+            label: format!("{}:", serde_json::Value::from(field.name.as_str())),
+            position,
+            shape: Shape::new(&field.ty, reads),
+        };
+        Self(fields.map(member).collect())
     }
 
-    /// Returns a member's index, and whether its name has the same letter case. Members mostly come in order.
-    fn find(&self, name: &str, expected: usize) -> Option<(usize, bool)> {
-        if self.0.get(expected).is_some_and(|member| member.name == name) {
-            return Some((expected, true));
-        }
-        let exact = self.0.iter().position(|member| member.name == name).map(|index| (index, true));
-        exact.or_else(|| Some((self.0.iter().position(|member| member.name.eq_ignore_ascii_case(name))?, false)))
+    fn find(&self, is_wanted: impl Fn(&str) -> bool) -> Option<usize> {
+        self.0.iter().position(|member| is_wanted(&member.name))
     }
 }
 
 impl Shape {
-    fn new(ty: &Type, reads: &Reads) -> Option<Self> {
-        Some(match (ty, reads) {
-            (_, Reads::Nothing) => return None,
+    fn new(ty: &Type, reads: &Reads) -> Self {
+        match (ty, reads) {
+            (_, Reads::Nothing) => Self::Unused,
             (Type::Row(fields), _) => {
                 let reads = |index: usize| if let Reads::Fields(own) = reads { &own[index] } else { &Reads::All };
                 Self::Object(Members::new(fields.iter().enumerate().map(|(index, field)| (index, field, reads(index)))))
             }
-            (Type::Array(element), _) => Self::Array(Self::new(element, reads)?.into()),
-            (Type::Map(_, value), _) => Self::Map(Self::new(value, reads)?.into()),
-            _ => Self::Scalar(ty.clone()),
-        })
+            (Type::Array(element), _) => Self::Array(Self::new(element, reads).into()),
+            (Type::Map(_, value), _) => Self::Map(Self::new(value, reads).into()),
+            (Type::String, _) => Self::Text,
+            _ => match ty.integer_range() {
+                Some((least, most)) => Self::Integer(ty.clone(), least, most),
+                None => Self::Scalar(ty.clone()),
+            },
+        }
     }
 }
 
-/// The means of reading one message.
+/// Reads one message.
 pub(super) struct Reading<'a> {
-    pub(super) arena: &'a Bump,
-    pub(super) ignored: Option<&'a Counter>,
-    pub(super) needs_all: bool,
+    json: &'a str,
+    scanner: JsonScanner<'a>,
+    arena: &'a Bump,
+    ignored: Option<&'a Counter>,
+    needs_all: bool,
     /// The innermost member in which an error arose.
-    pub(super) failed: Cell<Option<&'a str>>,
+    failed: Option<&'a str>,
 }
 
 impl<'a> Reading<'a> {
-    pub(super) fn row(&self, json: &'a str, members: &'a Members, values: &mut [Value<'a>]) -> Result<(), BadLine> {
-        let mut reader = serde_json::Deserializer::from_str(json);
-        reader.deserialize_map(ObjectReader { members, values, reading: self }).and_then(|()| reader.end()).map_err(
-            |error| {
-                let mut reason = error.to_string().replace(" at line 1 column ", " at column ");
-                if error.is_eof() || json.trim_start().starts_with('[') {
-                    reason += "; each line or message must hold one whole object";
-                }
-                BadLine { field: self.failed.get().map(str::to_owned), reason }
-            },
-        )
+    pub(super) fn new(json: &'a str, arena: &'a Bump, ignored: Option<&'a Counter>, needs_all: bool) -> Self {
+        Self { json, scanner: JsonScanner::new(json), arena, ignored, needs_all, failed: None }
     }
 
-    fn scalar<E: de::Error>(&self, json: &'a str, ty: &Type) -> Result<Value<'a>, E> {
-        let text = match json.as_bytes() {
-            [b'n', ..] => return Ok(Value::Null),
-            [b'"', inner @ .., _] if memchr::memchr(b'\\', inner).is_none() => &json[1..json.len() - 1],
-            [b'"', ..] => self.arena.alloc_str(&serde_json::from_str::<String>(json).map_err(E::custom)?),
-            // As in Flink, a string column takes any JSON as its text.
-            _ => json,
+    pub(super) fn row(mut self, members: &'a Members, cells: &mut CellsWriter<'_>) -> Result<(), BadLine> {
+        let read = if self.scanner.takes(b'{') { self.object(members, cells) } else { Err(self.bad_syntax()) };
+        read.and_then(|()| if self.scanner.peek().is_none() { Ok(()) } else { Err(self.bad_syntax()) })
+            .map_err(|error| BadLine { field: self.failed.map(str::to_owned), reason: error.to_string() })
+    }
+
+    #[cold]
+    fn bad_syntax(&self) -> Error {
+        let Err(error) = serde_json::from_str::<IgnoredAny>(self.json) else {
+            return Error::new(format!("the value is no object; {ONE_OBJECT}"));
         };
-        scalar::read(text, ty, self.arena, self.ignored).map_err(E::custom)
-    }
-}
-
-/// Finds the member of a name.
-struct NameReader<'a>(&'a Members, usize);
-
-impl<'de> DeserializeSeed<'de> for NameReader<'_> {
-    type Value = Option<(usize, bool)>;
-
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Self::Value, D::Error> {
-        reader.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for NameReader<'_> {
-    type Value = Option<(usize, bool)>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
+        let reason = error.to_string().replace(" at line 1 column ", " at column ");
+        let is_part = error.is_eof() || self.json.trim_start().starts_with('[');
+        Error::new(if is_part { format!("{reason}; {ONE_OBJECT}") } else { reason })
     }
 
-    fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
-        Ok(self.0.find(name, self.1))
-    }
-}
-
-struct ObjectReader<'a, 'b> {
-    members: &'a Members,
-    values: &'b mut [Value<'a>],
-    reading: &'b Reading<'a>,
-}
-
-impl<'a> Visitor<'a> for ObjectReader<'a, '_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(self, mut object: A) -> Result<(), A::Error> {
-        let Self { members, values, reading } = self;
-        let (mut expected, mut missing) = (0, Vec::from_iter(members.0.iter().filter(|_| reading.needs_all)));
-        while let Some(found) = object.next_key_seed(NameReader(members, expected))? {
-            let found = found.filter(|(index, is_exact)| *is_exact || values[members.0[*index].position].is_null());
-            let member = found.map(|(index, _)| &members.0[index]);
-            expected = found.map_or(expected, |(index, _)| index + 1);
-            missing.retain(|other| member.is_none_or(|member| member.position != other.position));
-            let Some(Member { name, position, shape: Some(shape) }) = member else {
-                object.next_value::<IgnoredAny>()?;
-                continue;
-            };
-            let value = object.next_value_seed(ValueReader { shape, reading });
-            values[*position] = value.inspect_err(|_| reading.failed.set(reading.failed.get().or(Some(name))))?;
-        }
-        missing.first().map_or(Ok(()), |member| Err(de::Error::custom(format!("the field {} is missing", member.name))))
-    }
-}
-
-struct ValueReader<'a, 'b> {
-    shape: &'a Shape,
-    reading: &'b Reading<'a>,
-}
-
-impl<'a> DeserializeSeed<'a> for ValueReader<'a, '_> {
-    type Value = Value<'a>;
-
-    fn deserialize<D: Deserializer<'a>>(self, reader: D) -> Result<Value<'a>, D::Error> {
-        match self.shape {
-            // The text retains a decimal's digits.
-            Shape::Scalar(ty) => self.reading.scalar(<&RawValue>::deserialize(reader)?.get(), ty),
-            _ => reader.deserialize_any(self),
-        }
-    }
-}
-
-impl<'a> Visitor<'a> for ValueReader<'a, '_> {
-    type Value = Value<'a>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if let Shape::Array(_) = self.shape { "an array" } else { "an object" })
-    }
-
-    fn visit_unit<E>(self) -> Result<Value<'a>, E> {
-        Ok(Value::Null)
-    }
-
-    fn visit_seq<A: SeqAccess<'a>>(self, mut array: A) -> Result<Value<'a>, A::Error> {
-        let Shape::Array(shape) = self.shape else { return Err(de::Error::invalid_type(de::Unexpected::Seq, &self)) };
-        let mut elements = Vec::new();
-        while let Some(element) = array.next_element_seed(ValueReader { shape, ..self })? {
-            elements.push(element);
-        }
-        Ok(Value::nest(&elements, self.reading.arena))
-    }
-
-    fn visit_map<A: MapAccess<'a>>(self, mut object: A) -> Result<Value<'a>, A::Error> {
-        let Self { shape, reading } = self;
-        match shape {
-            Shape::Object(members) => {
-                let values = reading.arena.alloc_slice_fill_copy(members.0.len(), Value::Null);
-                ObjectReader { members, values, reading }.visit_map(object)?;
-                Ok(Value::nest(values, reading.arena))
-            }
-            Shape::Map(shape) => {
-                let mut entries = Vec::new();
-                while let Some(key) = object.next_key::<String>()? {
-                    entries.extend([
-                        Value::of_text(reading.arena.alloc_str(&key)),
-                        object.next_value_seed(ValueReader { shape, reading })?,
-                    ]);
+    /// Visits the parts of an object or an array, whose opening bracket was taken.
+    #[inline(always)]
+    fn parts(&mut self, closing: u8, mut visit: impl FnMut(&mut Self) -> Result<()>) -> Result<()> {
+        if self.scanner.peek() != Some(closing) {
+            loop {
+                visit(self)?;
+                if !self.scanner.takes(b',') {
+                    break;
                 }
-                Ok(Value::nest(&entries, reading.arena))
             }
-            _ => Err(de::Error::invalid_type(de::Unexpected::Map, &self)),
+        }
+        if self.scanner.takes(closing) { Ok(()) } else { Err(self.bad_syntax()) }
+    }
+
+    fn object(&mut self, members: &'a Members, cells: &mut CellsWriter<'_>) -> Result<()> {
+        let present = self.arena.alloc_slice_fill_copy(members.0.len(), false);
+        let (mut next, mut respelled) = (0, Vec::new());
+        self.parts(b'}', |this| {
+            // Members mostly come in order.
+            if !members.0.get(next).is_some_and(|member| this.scanner.takes_word(&member.label)) {
+                let Some(name) = this.name()? else { return this.skip(0) };
+                let Some(index) = members.find(|own| own == name) else {
+                    let index = members.find(|own| own.eq_ignore_ascii_case(name));
+                    respelled.extend(index.map(|index| (index, this.scanner.clone())));
+                    return this.skip(0);
+                };
+                next = index;
+            }
+            present[next] = true;
+            next += 1;
+            this.member(&members.0[next - 1], cells)
+        })?;
+        // A name in another letter case counts only if the exact one is missing.
+        for (index, value) in respelled {
+            if !std::mem::replace(&mut present[index], true) {
+                let end = std::mem::replace(&mut self.scanner, value);
+                self.member(&members.0[index], cells)?;
+                self.scanner = end;
+            }
+        }
+        match self.needs_all.then(|| present.iter().position(|is_present| !is_present)).flatten() {
+            Some(index) => refuse!("the field {} is missing", members.0[index].name),
+            None => Ok(()),
+        }
+    }
+
+    #[inline(always)]
+    fn member(&mut self, member: &'a Member, cells: &mut CellsWriter<'_>) -> Result<()> {
+        self.cell(&member.shape, member.position, cells)
+            .inspect_err(|_| self.failed = self.failed.or(Some(&member.name)))
+    }
+
+    #[inline(always)]
+    fn cell(&mut self, shape: &'a Shape, position: usize, cells: &mut CellsWriter<'_>) -> Result<()> {
+        let before = self.scanner.clone();
+        match shape {
+            Shape::Unused => return self.skip(0),
+            Shape::Text => {
+                if let Some(text) = self.scanner.string() {
+                    cells.set(position, text.into());
+                    return Ok(());
+                }
+            }
+            Shape::Integer(_, least, most) => {
+                if let Some(number) = self.scanner.integer().filter(|number| (least..=most).contains(&number)) {
+                    cells.set(position, number.into());
+                    return Ok(());
+                }
+                self.scanner = before;
+            }
+            _ => {}
+        }
+        if self.scanner.takes_word("null") {
+            cells.set(position, Value::Null);
+        } else {
+            cells.set(position, self.value(shape)?);
+        }
+        Ok(())
+    }
+
+    fn value(&mut self, shape: &'a Shape) -> Result<Value<'a>> {
+        match shape {
+            _ if self.scanner.takes_word("null") => Ok(Value::Null),
+            Shape::Unused => self.skip(0).map(|()| Value::Null),
+            Shape::Text => self.scalar(&Type::String),
+            Shape::Integer(ty, ..) | Shape::Scalar(ty) => self.scalar(ty),
+            Shape::Object(members) if self.scanner.takes(b'{') => {
+                let mut cells = CellsWriter::new(members.0.len(), self.arena);
+                self.object(members, &mut cells).map(|()| Value::Nested(cells.finish()))
+            }
+            Shape::Array(shape) if self.scanner.takes(b'[') => {
+                let mut elements = bumpalo::collections::Vec::new_in(self.arena);
+                self.parts(b']', |this| this.value(shape).map(|element| elements.push(element)))?;
+                Ok(Value::nest(&elements, self.arena))
+            }
+            Shape::Map(shape) if self.scanner.takes(b'{') => self.map(shape),
+            _ => {
+                let wanted = if let Shape::Array(_) = shape { "an array" } else { "an object" };
+                let reason = format!("cannot read {} as {wanted}; check the column's type", quoted(self.raw()?));
+                scalar::bad(Error::new(reason), self.ignored)
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn scalar(&mut self, ty: &Type) -> Result<Value<'a>> {
+        match self.text()? {
+            Some(text) => scalar::read(text, ty, self.arena, self.ignored),
+            None => scalar::bad(Error::new(HALF_PAIR), self.ignored),
+        }
+    }
+
+    /// A repeated key keeps its last value.
+    fn map(&mut self, shape: &'a Shape) -> Result<Value<'a>> {
+        let (mut entries, mut places) = (Vec::new(), HashMap::new());
+        self.parts(b'}', |this| {
+            let (key, value) = (this.name()?, this.value(shape)?);
+            match *places.entry(key).or_insert(entries.len()) {
+                place if place < entries.len() => entries[place + 1] = value,
+                _ => entries.extend([key.into(), value]),
+            }
+            Ok(())
+        })?;
+        if places.contains_key(&None) {
+            return scalar::bad(Error::new(HALF_PAIR), self.ignored);
+        }
+        Ok(Value::nest(&entries, self.arena))
+    }
+
+    /// Takes a member's name and its colon.
+    #[inline(always)]
+    fn name(&mut self) -> Result<Option<&'a str>> {
+        let name = if self.scanner.peek() == Some(b'"') { Some(self.text()?) } else { None };
+        name.filter(|_| self.scanner.takes(b':')).ok_or_else(|| self.bad_syntax())
+    }
+
+    /// Takes a string's content, or the JSON of another value. As in Flink, a string column takes either.
+    ///
+    /// Returns `None` if the string has half of a surrogate pair.
+    #[inline(always)]
+    fn text(&mut self) -> Result<Option<&'a str>> {
+        self.scanner.string().map_or_else(|| self.unusual_text(), |text| Ok(Some(text)))
+    }
+
+    fn unusual_text(&mut self) -> Result<Option<&'a str>> {
+        if self.scanner.peek() != Some(b'"') {
+            return self.raw().map(Some);
+        }
+        let json = self.scanner.cut().ok_or_else(|| self.bad_syntax())?;
+        match serde_json::from_str::<String>(json) {
+            Ok(text) => Ok(Some(self.arena.alloc_str(&text))),
+            Err(_) => serde_json::from_str::<IgnoredAny>(json).map(|_| None).map_err(|_| self.bad_syntax()),
+        }
+    }
+
+    /// Takes any value as JSON, which retains a decimal's digits.
+    fn raw(&mut self) -> Result<&'a str> {
+        let json = self.scanner.cut().filter(|json| serde_json::from_str::<IgnoredAny>(json).is_ok());
+        json.map(str::trim_ascii_end).ok_or_else(|| self.bad_syntax())
+    }
+
+    #[inline(always)]
+    fn skip(&mut self, depth: u8) -> Result<()> {
+        let is_taken = match self.scanner.peek() {
+            Some(b'"') => self.scanner.string().is_some(),
+            Some(b'n') => self.scanner.takes_word("null"),
+            _ => self.scanner.integer().is_some(),
+        };
+        if is_taken { Ok(()) } else { self.skip_other(depth) }
+    }
+
+    fn skip_other(&mut self, depth: u8) -> Result<()> {
+        if depth < SKIPPED_DEPTH_MAX && self.scanner.takes(b'{') {
+            self.parts(b'}', |this| this.name().and_then(|_| this.skip(depth + 1)))
+        } else if depth < SKIPPED_DEPTH_MAX && self.scanner.takes(b'[') {
+            self.parts(b']', |this| this.skip(depth + 1))
+        } else if self.scanner.takes_word("true") || self.scanner.takes_word("false") {
+            Ok(())
+        } else {
+            self.raw().map(drop)
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tidemill::Counter;
 use tidemill_sql_planner::data::text::{self, Shown, quoted};
-use tidemill_sql_planner::data::{Type, Value, Zone};
+use tidemill_sql_planner::data::{Type, Value, Zone, cast, decimal};
 use tidemill_sql_planner::{Bump, Error, Result};
 
 /// Reads a value. With `ignored`, a bad value is counted, and becomes NULL.
@@ -22,7 +22,22 @@ pub(super) fn read<'a>(text: &'a str, ty: &Type, arena: &'a Bump, ignored: Optio
         // Formats know no zone but UTC.
         _ => text::parse(text, ty, &Zone::UTC),
     };
-    value.or_else(|error| ignored.map(|counter| counter.add(1)).map(|()| Value::Null).ok_or(error))
+    value.or_else(|error| whole_number(text, ty).map_or_else(|| bad(error, ignored), Ok))
+}
+
+/// With `ignored`, counts a bad value and returns NULL.
+#[cold]
+pub(super) fn bad(error: Error, ignored: Option<&Counter>) -> Result<Value<'static>> {
+    ignored.map(|counter| counter.add(1)).map(|()| Value::Null).ok_or(error)
+}
+
+/// Reads an integer with an exponent, as Java writes a large double.
+fn whole_number(text: &str, ty: &Type) -> Option<Value<'static>> {
+    let (digits, _) = text.split_once(['e', 'E']).filter(|_| ty.is_integer())?;
+    let number = decimal::parse(text.trim_ascii(), (decimal::PRECISION_MAX, 0))??;
+    let significant = |text: &str| text.matches(char::is_numeric).collect::<String>().trim_matches('0').to_owned();
+    // Rounding would have changed the digits.
+    cast::integer(number, ty).filter(|_| significant(digits) == significant(&number.to_string()))
 }
 
 /// Appends a value that is neither NULL nor nested. `separator` stands between a date and its time.

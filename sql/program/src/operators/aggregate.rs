@@ -8,11 +8,11 @@ use tidemill::{
     BoxedStream, Collector, Counter, KeyedProcessFunction, MapState, StateDescriptor, StateRegistry, Timer, UserError,
     ValueState, permanent,
 };
-use tidemill_sql_planner::Bump;
 use tidemill_sql_planner::aggregate::{Accumulator, AggregateCall, AggregateFunction};
-use tidemill_sql_planner::data::{Cells, Row, SortColumn, SortKey, Value};
+use tidemill_sql_planner::data::{Cells, CellsWriter, Row, SortColumn, SortKey, Value, with_arena};
 use tidemill_sql_planner::plan::Aggregate;
 
+use super::distinct::DistinctValues;
 use super::runtime::{Context, DeadlineTimer, Input, Label, Runtime};
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -25,16 +25,6 @@ struct Group {
     is_waiting: bool,
     /// When a timer discards the group. `None` if the state's own time to live does, or nothing.
     sweep: Option<i64>,
-}
-
-/// The values of one column, for all calls with `DISTINCT` over it.
-#[derive(Clone)]
-struct DistinctValues {
-    column: usize,
-    calls: Vec<usize>,
-    descriptor: StateDescriptor,
-    /// How often each call has each value.
-    counts: MapState<Cells, Vec<i64>>,
 }
 
 /// The values of a `MIN` or `MAX` whose rows are retracted, best first.
@@ -69,16 +59,11 @@ struct GroupAggregate {
 
 pub(crate) fn aggregate(input: Input<'_>, aggregate: &Aggregate, runtime: &Runtime, label: &Label) -> BoxedStream<Row> {
     let Aggregate { keys, calls, until } = aggregate;
-    let (retracts, mut distinct, mut ranked) = (input.node.updates, Vec::<DistinctValues>::new(), Vec::new());
+    let retracts = input.node.updates;
+    let (distinct, mut ranked) = (DistinctValues::of_calls(calls, retracts), Vec::new());
     for (index, call) in calls.iter().enumerate() {
         let descends = call.function == AggregateFunction::Max;
-        if let Some(column) = call.argument.filter(|_| call.is_distinct) {
-            if distinct.iter().all(|values| values.column != column) {
-                let descriptor = StateDescriptor::from(format!("distinct {column}").as_str());
-                distinct.push(DistinctValues { column, calls: Vec::new(), descriptor, counts: MapState::default() });
-            }
-            distinct.iter_mut().filter(|values| values.column == column).for_each(|values| values.calls.push(index));
-        } else if retracts && (descends || call.function == AggregateFunction::Min) {
+        if retracts && !call.is_distinct && (descends || call.function == AggregateFunction::Min) {
             let (order, descriptor) = (
                 [SortColumn { column: 0, descends, nulls_first: true }],
                 StateDescriptor::from(format!("values {index}").as_str()),
@@ -114,38 +99,16 @@ pub(super) fn results(
     accumulators: &[Accumulator],
     further: &[Value<'_>],
 ) -> Result<Cells, UserError> {
-    let arena = Bump::new();
-    let values =
-        arena.alloc_slice_try_fill_iter(calls.iter().zip(accumulators).map(|(call, it)| call.result(it, &arena)));
-    Ok(Cells::of(key.values().chain(values.map_err(permanent)?.iter().chain(further).copied())))
-}
-
-impl DistinctValues {
-    /// Counts a row's value. Notes for each call whether the value has appeared or vanished.
-    fn count(&self, cells: &Cells, sign: i64, calls: &[AggregateCall], counts: &mut [bool], context: &mut Context<'_>) {
-        let takes = |call: &usize| calls[*call].value(cells).is_some();
-        if !self.calls.iter().any(takes) {
-            return;
+    with_arena(|arena| {
+        let start = key.view().count();
+        let mut cells = CellsWriter::new(start + calls.len() + further.len(), arena);
+        cells.copy_all(0, key.view());
+        for (index, (call, accumulator)) in (start..).zip(calls.iter().zip(accumulators)) {
+            cells.set(index, call.result(accumulator, arena).map_err(permanent)?);
         }
-        let mut update = |known: &mut [i64]| {
-            for (call, count) in self.calls.iter().zip(&mut *known).filter(|(call, _)| takes(call)) {
-                counts[*call] = *count == i64::from(sign < 0);
-                *count = (*count + sign).max(0);
-            }
-            known.iter().any(|count| *count > 0)
-        };
-        let value = cells.key(&[self.column]);
-        match self.counts.get_mut(context, &value).map(|known| update(known)) {
-            Some(true) => {}
-            Some(false) => drop(self.counts.remove(context, &value)),
-            None => {
-                let mut new = vec![0; self.calls.len()];
-                if update(&mut new) {
-                    self.counts.put(context, value, new);
-                }
-            }
-        }
-    }
+        (start + calls.len()..).zip(further).for_each(|(index, value)| cells.set(index, *value));
+        Ok(cells.finish().into())
+    })
 }
 
 impl RankedValues {
@@ -178,7 +141,7 @@ impl GroupAggregate {
 
     fn discard(&self, context: &mut Context<'_>) {
         self.group.clear(context);
-        self.distinct.iter().for_each(|values| values.counts.clear(context));
+        self.distinct.iter().for_each(|values| values.clear(context));
         self.ranked.iter().for_each(|values| values.counts.clear(context));
     }
 
@@ -196,8 +159,8 @@ impl GroupAggregate {
     /// Adds or retracts a row. Returns the group.
     fn add<'a>(&mut self, cells: &Cells, sign: i64, context: &'a mut Context<'_>) -> &'a mut Group {
         self.distinct.iter().for_each(|values| values.count(cells, sign, &self.calls, &mut self.counts, context));
-        for values in &self.ranked {
-            let Some(value) = self.calls[values.call].value(cells) else { continue };
+        for values in self.ranked.iter().filter(|values| self.calls[values.call].takes(cells)) {
+            let value = self.calls[values.call].value(cells);
             self.counts[values.call] = sign > 0;
             let is_best = |best: &Accumulator| matches!(best, Accumulator::Chosen(Some(best)) if best.get(0).compare(value).is_eq());
             if values.count(value, sign, context) && is_best(&self.group(context).accumulators[values.call]) {
@@ -208,8 +171,8 @@ impl GroupAggregate {
         let group = self.group(context);
         group.rows += sign;
         for ((call, accumulator), counts) in self.calls.iter().zip(&mut group.accumulators).zip(&self.counts) {
-            if let Some(value) = call.value(cells).filter(|_| *counts) {
-                call.add(accumulator, value, sign);
+            if *counts {
+                call.add_row(accumulator, cells, sign);
             }
         }
         group
@@ -238,9 +201,7 @@ impl KeyedProcessFunction<Cells, Row> for GroupAggregate {
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
         self.group = states.value(self.descriptor.clone())?;
-        for values in &mut self.distinct {
-            values.counts = states.map(values.descriptor.clone())?;
-        }
+        self.distinct.iter_mut().try_for_each(|values| values.open(states))?;
         for values in &mut self.ranked {
             values.counts = states.map(values.descriptor.clone())?;
         }

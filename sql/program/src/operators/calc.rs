@@ -3,19 +3,16 @@
 use std::sync::Arc;
 
 use tidemill::{BoxedStream, Collector, ProcessContext, ProcessFunction, UserError};
-use tidemill_sql_planner::data::{Cells, Field, Row, Zone};
-use tidemill_sql_planner::evaluate::{self, Evaluator};
+use tidemill_sql_planner::Result;
+use tidemill_sql_planner::data::{Cells, Change, Field, Row, Zone};
+use tidemill_sql_planner::evaluate::Projection;
 use tidemill_sql_planner::plan::Calc;
-use tidemill_sql_planner::{Bump, Result};
 
 use super::runtime::{Input, Label, Runtime, row_error};
 
 #[derive(Clone)]
 pub(super) struct Calculation {
-    filter: Option<Evaluator>,
-    outputs: Vec<Evaluator>,
-    /// The outputs' columns, if they only copy.
-    copied: Option<Vec<usize>>,
+    projection: Arc<Projection>,
     input: Arc<[Field]>,
     zone: Zone,
     /// Whether an update that changes nothing is passed on, because it renews a time to live.
@@ -24,11 +21,8 @@ pub(super) struct Calculation {
 
 impl Calculation {
     pub(super) fn new(calc: &Calc, input: &[Field], runtime: &Runtime) -> Result<Self> {
-        let compile = |expr| Evaluator::new(expr, &runtime.zone);
         Ok(Self {
-            filter: calc.filter.as_ref().map(compile).transpose()?,
-            outputs: calc.outputs.iter().map(compile).collect::<Result<_>>()?,
-            copied: calc.outputs.iter().map(|output| output.as_column()).collect(),
+            projection: Projection::new(calc, &runtime.zone)?.into(),
             input: input.into(),
             zone: runtime.zone.clone(),
             repeats: runtime.time_to_live.is_some(),
@@ -36,24 +30,22 @@ impl Calculation {
     }
 
     /// Returns `None` if the filter rejects the row.
+    #[inline]
     pub(super) fn apply(&self, cells: &Cells, time: i64) -> Result<Option<Cells>, UserError> {
-        self.compute(cells, time).map_err(|error| row_error(&error, cells, &self.input, &self.zone))
+        self.projection.apply(cells, time).map_err(|error| row_error(&error, cells, &self.input, &self.zone))
     }
 
-    #[inline]
-    fn compute(&self, cells: &Cells, time: i64) -> Result<Option<Cells>> {
-        let (input, arena) = (evaluate::Input::of(cells).at(time), Bump::new());
-        if let Some(filter) = &self.filter
-            && !filter.holds(&input, &arena)?
-        {
-            return Ok(None);
+    /// Returns `None` if the result does not change.
+    #[inline(always)]
+    pub(super) fn change(&self, row: &Row, time: i64) -> Result<Option<Row>, UserError> {
+        if row.change == Change::Insert {
+            return Ok(self.apply(&row.cells, time)?.map(Row::insert));
         }
-        Ok(Some(match &self.copied {
-            Some(columns) => Cells::of(columns.iter().map(|column| cells.get(*column))),
-            None => Cells::from_values(
-                arena.alloc_slice_try_fill_iter(self.outputs.iter().map(|it| it.value(&input, &arena)))?,
-            ),
-        }))
+        let ((before, after), apply) = (row.sides(), |cells| self.apply(cells, time));
+        Ok(match (before.map_or(Ok(None), apply)?, after.map_or(Ok(None), apply)?) {
+            (Some(before), Some(after)) if self.repeats => Some(Row::update(before, after)),
+            (before, after) => Row::between(before, after),
+        })
     }
 }
 
@@ -66,12 +58,7 @@ impl ProcessFunction<Row> for Calculation {
         context: &mut ProcessContext<'_>,
         out: &mut Collector<Row>,
     ) -> Result<(), UserError> {
-        let (time, (before, after)) = (context.timestamp().unwrap_or(0), row.sides());
-        let apply = |cells: Option<&Cells>| cells.map_or(Ok(None), |cells| self.apply(cells, time));
-        match (apply(before)?, apply(after)?) {
-            (Some(before), Some(after)) if self.repeats => out.emit(Row::update(before, after)),
-            (before, after) => Row::between(before, after).into_iter().for_each(|row| out.emit(row)),
-        }
+        self.change(&row, context.timestamp().unwrap_or(0))?.into_iter().for_each(|row| out.emit(row));
         Ok(())
     }
 }

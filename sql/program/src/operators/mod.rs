@@ -1,8 +1,10 @@
 //! The operators of plans, as functions of Tidemill's public API.
 
 mod aggregate;
+mod branch;
 mod buffered_join;
 mod calc;
+mod distinct;
 mod first_row;
 mod join;
 mod lookup;
@@ -14,6 +16,7 @@ mod upserts;
 mod windows;
 
 pub(crate) use self::aggregate::aggregate;
+pub(crate) use self::branch::branch;
 pub(crate) use self::calc::calc;
 pub(crate) use self::first_row::first_row;
 pub(crate) use self::join::join;

@@ -1,7 +1,7 @@
 //! What all joins share: which rows match, and the joined row.
 
 use tidemill::{UserError, permanent};
-use tidemill_sql_planner::data::{Cells, Value, Zone};
+use tidemill_sql_planner::data::{Cells, Zone};
 use tidemill_sql_planner::evaluate::{Evaluator, Input};
 use tidemill_sql_planner::plan::Join;
 use tidemill_sql_planner::{Bump, Result};
@@ -23,7 +23,7 @@ impl Pairing {
 
     /// Returns whether rows with this key can have partners.
     pub(super) fn is_joinable(&self, key: &Cells) -> bool {
-        key.values().zip(&self.joins_null).all(|(value, joins_null)| *joins_null || !value.is_null())
+        self.joins_null.iter().enumerate().all(|(index, joins_null)| *joins_null || !key.view().is_null(index))
     }
 
     /// Joins a row of `side` with a row of the other side and the same key. `None`: they do not match.
@@ -35,12 +35,14 @@ impl Pairing {
         {
             return Ok(None);
         }
-        Ok(Some(Cells::of(left.values().chain(right.values()))))
+        Ok(Some(Cells::write(self.widths[0] + self.widths[1], |cells| {
+            cells.copy_all(0, left.view());
+            cells.copy_all(self.widths[0], right.view());
+        })))
     }
 
     /// Returns a row of `side` without a partner.
     pub(super) fn padded(&self, side: usize, own: &Cells) -> Cells {
-        let nulls = |count: usize| std::iter::repeat_n(Value::Null, count);
-        Cells::of(nulls(side * self.widths[0]).chain(own.values()).chain(nulls((1 - side) * self.widths[1])))
+        Cells::write(self.widths[0] + self.widths[1], |cells| cells.copy_all(side * self.widths[0], own.view()))
     }
 }

@@ -64,6 +64,11 @@ impl ProcessFunction<Row> for BeforeSink {
             return Err(row_error(&Error::new(reason), &row.cells, &self.table.fields(), &Zone::UTC));
         }
         match self.time.map(|column| row.cells.get(column)) {
+            Some(Value::Int(..MILLISECOND)) => {
+                let reason =
+                    "cannot write the timestamp: a message's time must be after 1970-01-01 00:00; filter the row";
+                return Err(row_error(&Error::new(reason), &row.cells, &self.table.fields(), &Zone::UTC));
+            }
             Some(Value::Int(micros)) => out.emit_at(row, micros.div_euclid(MILLISECOND)),
             Some(_) => out.emit_at(row, context.processing_time()),
             None => out.emit(row),

@@ -104,7 +104,7 @@ impl tidemill::Aggregate<Row> for WindowCalls {
 
     fn add(&mut self, accumulators: &mut Vec<Accumulator>, row: Row) {
         for (call, accumulator) in self.calls.iter().zip(accumulators) {
-            call.value(&row.cells).into_iter().for_each(|value| call.add(accumulator, value, 1));
+            call.add_row(accumulator, &row.cells, 1);
         }
     }
 

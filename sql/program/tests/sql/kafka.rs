@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use rdkafka::admin::{NewTopic, TopicReplication};
 use tidemill_test_servers::{Broker, LocalCluster, Postgres, output, until};
 
 use crate::program::{ended, jdbc_options, program, rows, submission};
@@ -27,20 +28,24 @@ fn join_into_postgres_is_exact_through_kills() {
     BROKER.fill("customers", (0..30).map(|id| (id % 3, 0, format!("{id},city {}", id % 3))));
     let script = format!(
         "CREATE TABLE orders (customer INT, cents BIGINT) WITH ({}, 'format' = 'json', {start});
-         CREATE TABLE customers (id INT, city STRING) WITH ({}, 'format' = 'csv', {start});
+         CREATE TABLE customers (id INT, city STRING) WITH ({}, 'format' = 'csv', {start}, 'scan.bounded.mode' = 'latest-offset');
          CREATE TABLE totals (city STRING PRIMARY KEY NOT ENFORCED, orders BIGINT, cents BIGINT) WITH ({});
-         INSERT INTO totals SELECT city, COUNT(*), SUM(cents) FROM orders JOIN customers ON customer = id GROUP BY city",
+         INSERT INTO totals SELECT city, COUNT(*), SUM(cents) FROM orders JOIN customers ON customer = id
+         WHERE city <> '{long}' GROUP BY city",
         options("kafka", "orders"),
         options("kafka", "customers"),
         jdbc_options(&cluster, &postgres, "totals"),
         start = "'scan.startup.mode' = 'earliest-offset'",
+        // With this, the plan has more than 300 KiB.
+        long = "x".repeat(90_000),
     );
     cluster.job = output(&mut submission(&cluster, &script, &["-p", "3"]));
-    let faults: [fn(&mut LocalCluster); 4] = [
-        |_| (),
-        LocalCluster::kill_leader,
-        |cluster| cluster.kill_task_manager(0),
-        |cluster| drop(output(&mut cluster.command(&["rescale", &cluster.job, "-p", "2"]))),
+    let faults: [&dyn Fn(&mut LocalCluster); 5] = [
+        &|_| (),
+        &LocalCluster::kill_leader,
+        &|cluster| cluster.kill_task_manager(0),
+        &|cluster| drop(output(&mut cluster.command(&["rescale", &cluster.job, "-p", "2"]))),
+        &|cluster| cluster.job = output(&mut submission(cluster, &script, &["-s", &cluster.stop()])),
     ];
     for (step, fault) in (0..).zip(faults) {
         let numbers = step * ORDERS_PER_STEP..(step + 1) * ORDERS_PER_STEP;
@@ -48,7 +53,7 @@ fn join_into_postgres_is_exact_through_kills() {
         fault(&mut cluster);
         cluster.await_checkpoint();
     }
-    let all = 4 * ORDERS_PER_STEP;
+    let all = 5 * ORDERS_PER_STEP;
     let expected = postgres.sql(&format!(
         "SELECT 'city ' || n % 3, COUNT(*), SUM(n) FROM generate_series(0, {all} - 1) n GROUP BY 1 ORDER BY 1"
     ));
@@ -86,6 +91,20 @@ fn keys_and_metadata_pass_through_a_topic() {
         options("kafka", "notes")
     );
     assert_eq!(sorted(&script), ["7 tea 2026-03-01 10:00:02.123 0 Ada"]);
+}
+
+#[test]
+fn timestamp_that_the_topic_cannot_keep_is_refused() {
+    BROKER.create(&NewTopic::new("brief", 1, TopicReplication::Fixed(1)).set("retention.ms", "3600000"));
+    for (millis, reason) in [(1_700_000_000_000_i64, "raise retention.ms"), (0, "after 1970")] {
+        let script = format!(
+            "CREATE TABLE t (a INT, sent TIMESTAMP_LTZ(3) METADATA FROM 'timestamp') WITH ({}, 'format' = 'json');
+             INSERT INTO t VALUES (1, TO_TIMESTAMP_LTZ({millis}, 3))",
+            options("kafka", "brief")
+        );
+        let failure = ended(program("/").args(["-e", &script])).unwrap_err();
+        assert!(failure.contains(reason), "{failure}");
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use expect_test::expect_file;
 use fastrand::Rng;
 use tidemill_sql::Session;
 
-use crate::program::{ended, folder_with, program, with_stack};
+use crate::program::{ended, folder_with, program, rows, with_stack};
 
 const FLINK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/flink");
 
@@ -39,6 +39,29 @@ fn nothing_runs_if_a_later_statement_is_wrong() {
     let refusal = ended(program(&folder.path("")).args(["-e", script])).unwrap_err();
     assert!(refusal.contains("line 2"), "{refusal}");
     assert!(!fs::exists(folder.path("out")).unwrap());
+}
+
+#[test]
+fn computed_values_keep_their_order() {
+    let values: Vec<_> = (0..200).map(|n| format!("({n}, UUID())")).collect();
+    let script =
+        format!("SELECT LAST_VALUE(n) AS a, COUNT(DISTINCT id) AS b FROM (VALUES {}) AS t (n, id)", values.join(", "));
+    assert_eq!(rows(program("/").args(["-p", "4"]), &script).unwrap(), [["199", "200"]]);
+}
+
+#[test]
+fn many_distinct_calls_share_a_column() {
+    let calls: Vec<_> = (0..70).map(|n| format!("COUNT(DISTINCT n) FILTER (WHERE n >= {n}) AS c{n:02}")).collect();
+    let expected: Vec<_> = (0..70).map(|n| (100 - n).to_string()).collect();
+    let table = "CREATE TABLE t (i INT) WITH ('connector' = 'datagen', 'fields.i.kind' = 'sequence',
+                 'fields.i.start' = '0', 'fields.i.end' = '399');";
+    for input in [
+        "SELECT MOD(i, 100) AS n FROM t",
+        "SELECT MAX(i) / 4 AS n FROM t GROUP BY MOD(i, 200) UNION ALL SELECT i / 2 FROM t WHERE i < 100",
+    ] {
+        let script = format!("{table} SELECT {} FROM ({input})", calls.join(", "));
+        assert_eq!(rows(&mut program("/"), &script).unwrap(), std::slice::from_ref(&expected), "{input}");
+    }
 }
 
 #[test]

@@ -164,3 +164,34 @@ fn row_that_leaves_a_key_spares_its_successor() {
     ended(program("/").args(["-p", "3", "-e", &script])).unwrap();
     assert_eq!(postgres.sql("SELECT COUNT(*) FROM seats WHERE seat = (guest + 29) % 100"), "100");
 }
+
+#[test]
+fn values_that_a_file_cannot_tell_apart_draw_a_warning() {
+    let script = "CREATE TABLE t (a STRING, b STRING) PARTITIONED BY (b)
+                  WITH ('connector' = 'filesystem', 'path' = 'out', 'format' = 'csv'); INSERT INTO t VALUES ";
+    let warnings = |values: &str| {
+        let output = program(&folder_with(&[]).path("")).args(["-e", &format!("{script}{values}")]).output().unwrap();
+        assert!(output.status.success());
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert_eq!(warnings("('', NULL), ('a', 'b')"), "");
+    let text = warnings("(NULL, ''), (NULL, '')");
+    assert!(text.contains("null-literal") && text.contains("partition") && text.lines().count() == 2, "{text}");
+}
+
+#[test]
+fn odd_json_values_are_read_whole_or_become_null() {
+    let lines = [
+        (r#"{"n":1.0E7,"m":{"a":1,"b":2,"a":3}}"#, r#"null {"a":3,"b":2} 10000000 null"#),
+        (r#"{"n":null,"N":7,"S":"x"}"#, "null null null x"),
+        (r#"{"N":"text","n":-12e2}"#, "null null -1200 null"),
+        (r#"{"n":15e-1,"a":"no","s":"\ud83d","m":{"\ud83d":1}}"#, "null null null null"),
+        (r#"{"\ud83d":1,"a":[1,[],3],"m":[]}"#, "[1,null,3] null null null"),
+    ];
+    let script =
+        "CREATE TABLE t (a ARRAY<INT>, m MAP<STRING, INT>, n BIGINT, s STRING) WITH ('connector' = 'filesystem',
+                  'path' = 'in', 'format' = 'json', 'json.ignore-parse-errors' = 'true'); SELECT * FROM t";
+    let folder = folder_with(&[("in", lines.map(|(line, _)| line).join("\n").as_bytes())]);
+    let found = rows(program(&folder.path("")).args(["-p", "1"]), script).unwrap();
+    assert_eq!(found.iter().map(|row| row.join(" ")).collect::<Vec<_>>(), lines.map(|(_, row)| row));
+}

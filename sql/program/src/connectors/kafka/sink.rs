@@ -68,15 +68,17 @@ impl TableSink for TopicSink {
         if self.is_upsert { Accepted::Upserts } else { Accepted::Inserts }
     }
 
+    fn needs_checkpoints(&self) -> bool {
+        self.is_exact == Some(true)
+    }
+
     fn write(self: Box<Self>, mut rows: BoxedStream<Row>, runtime: &Runtime, label: &Label) {
         let mut sink = KafkaSink::new(client::brokers(&self.table, &runtime.env), self.topic, self.value);
         sink = self.key.into_iter().fold(sink, |sink, key| sink.key(key, Row::clone));
         sink = self.headers.into_iter().fold(sink, |sink, at| sink.headers(move |row| headers(row.cells.get(at))));
         sink =
             self.table.get("sink.transactional-id-prefix").into_iter().fold(sink, KafkaSink::transactional_id_prefix);
-        if !self.has_time {
-            sink = sink.without_timestamps();
-        }
+        sink = if self.has_time { sink.exact_timestamps() } else { sink.without_timestamps() };
         if self.is_upsert {
             let key = self.table.stored.key.clone();
             rows = rows.flat_map(move |row| row.within_key(&key)).name("Split updates").boxed();

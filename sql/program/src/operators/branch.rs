@@ -1,0 +1,57 @@
+//! Hands a node's rows to several readers. A reader's filter and projection run here, before rows change threads.
+
+use tidemill::{BoxedStream, Collector, OutputTag, ProcessContext, ProcessFunction, UserError};
+use tidemill_sql_planner::Result;
+use tidemill_sql_planner::data::Row;
+use tidemill_sql_planner::plan::{Node, Operator};
+
+use super::calc::Calculation;
+use super::runtime::{Input, Label, Runtime};
+
+#[derive(Clone)]
+struct Branches {
+    /// For each reader. `None`: it takes the rows as they are.
+    calculations: Vec<Option<Calculation>>,
+    /// For each reader but the first, which has the main output.
+    tags: Vec<OutputTag<Row>>,
+}
+
+/// Returns a stream for each reader. That of a [`Operator::Calc`] already has its results.
+pub(crate) fn branch(
+    input: Input<'_>,
+    readers: &[&Node],
+    runtime: &Runtime,
+    label: &Label,
+) -> Result<Vec<BoxedStream<Row>>> {
+    let calculation = |reader: &&Node| match &reader.operator {
+        Operator::Calc(calc) => Calculation::new(calc, &input.node.columns, runtime).map(Some),
+        _ => Ok(None),
+    };
+    let calculations = readers.iter().map(calculation).collect::<Result<_>>()?;
+    let tags: Vec<_> = (2..=readers.len()).map(|number| OutputTag::new(format!("branch {number}"))).collect();
+    let main = input.rows.process(Branches { calculations, tags: tags.clone() });
+    let sides: Vec<_> = tags.iter().map(|tag| main.side_output(tag).boxed()).collect();
+    Ok(std::iter::once(label.part("Branch").finish(main)).chain(sides).collect())
+}
+
+impl ProcessFunction<Row> for Branches {
+    type Out = Row;
+
+    fn process(
+        &mut self,
+        row: Row,
+        context: &mut ProcessContext<'_>,
+        out: &mut Collector<Row>,
+    ) -> Result<(), UserError> {
+        let time = context.timestamp().unwrap_or(0);
+        for (index, calculation) in self.calculations.iter().enumerate() {
+            let result = calculation.as_ref().map_or_else(|| Ok(Some(row.clone())), |it| it.change(&row, time))?;
+            match (result, index.checked_sub(1)) {
+                (Some(row), None) => out.emit(row),
+                (Some(row), Some(side)) => context.output(&self.tags[side], row),
+                (None, _) => {}
+            }
+        }
+        Ok(())
+    }
+}
