@@ -1,4 +1,4 @@
-"""Runs the Nexmark queries in Tidemill and in Flink over one JSON file, and times Tidemill's first row.
+"""Runs the Nexmark queries in Tidemill and in Flink over one JSON file. Times some jobs, and the first row, in Tidemill.
 
 usage: nexmark_sql.py PROGRAM FOLDER EVENTS [QUERY...]    (`make bench-sql`)
 """
@@ -24,6 +24,27 @@ SETTINGS = {
     "table.exec.mini-batch.size": "50000",
     "execution.checkpointing.interval": "10 s",
 }
+ROCKSDB = {"state.backend.type": "rocksdb"}
+# With RocksDB, Flink needs more than four minutes for each of q9 and q20.
+ROCKSDB_QUERIES = ["q4", "q7"]
+GENERATED_EVENTS = 10_000_000
+GENERATED_TABLES = f"""
+SET 'parallelism.default' = '2';
+CREATE TABLE events (n BIGINT, k BIGINT) WITH (
+  'connector' = 'datagen', 'rows-per-second' = '1000000000', 'fields.k.min' = '1', 'fields.k.max' = '1000000',
+  'fields.n.kind' = 'sequence', 'fields.n.start' = '1', 'fields.n.end' = '{GENERATED_EVENTS}');
+CREATE TABLE timed (ts AS TO_TIMESTAMP_LTZ(n / 200, 3), WATERMARK FOR ts AS ts) LIKE events;
+CREATE TABLE nowhere (k BIGINT, a BIGINT, b BIGINT) WITH ('connector' = 'blackhole');
+"""
+GENERATED_JOBS = {
+    "W2": "INSERT INTO nowhere SELECT k, COUNT(*), SUM(n) FROM events GROUP BY k",
+    "W3": """INSERT INTO nowhere SELECT k, COUNT(*), SUM(n)
+             FROM TABLE(TUMBLE(TABLE timed, DESCRIPTOR(ts), INTERVAL '10' SECOND)) GROUP BY k, window_start, window_end""",
+    # The join keeps all events under one key. One partner comes first, and one in the middle.
+    "hot-key": """SET 'state.backend.type' = 'rocksdb';
+                  INSERT INTO nowhere SELECT k, n, label FROM (SELECT SIGN(k) AS k, n FROM events) AS hot
+                  JOIN (SELECT SIGN(k) AS id, n AS label FROM events WHERE MOD(n, 5000000) = 1) AS rare ON k = id""",
+}
 
 
 class Benchmark:
@@ -45,10 +66,10 @@ class Benchmark:
             sys.exit(ended.stderr)
         return ended.stdout
 
-    def script(self, query: str, count: int) -> str:
+    def script(self, query: str, count: int, further: dict[str, str]) -> str:
         described = self.run(f"{self.tables(count)} CREATE VIEW answer AS {query};\nDESCRIBE answer").splitlines()
         columns = ", ".join(f"c{at} {line.split('|')[2]}" for at, line in enumerate(described[3:-1]))
-        settings = SETTINGS | {"execution.checkpointing.dir": (self.folder / "checkpoints").as_uri()}
+        settings = SETTINGS | further | {"execution.checkpointing.dir": (self.folder / "checkpoints").as_uri()}
         sets = "".join(f"SET '{key}' = '{value}';\n" for key, value in settings.items())
         sink = f"CREATE TABLE nowhere ({columns}) WITH ('connector' = 'blackhole');\n"
         return f"{sets}{self.tables(count)}{sink}INSERT INTO nowhere\n{query}"
@@ -66,9 +87,9 @@ class Benchmark:
         print(path, file=self.flink.stdin, flush=True)
         return float(self.flink.stdout.readline())
 
-    def rates(self, query: str) -> tuple[float, float]:
+    def rates(self, query: str, settings: dict[str, str]) -> tuple[float, float]:
         """Returns Tidemill's and Flink's million events per CPU-second."""
-        short, full = (self.script(query, count) for count in self.counts)
+        short, full = (self.script(query, count, settings) for count in self.counts)
         millions = (self.counts[1] - self.counts[0]) / 1e6
         self.flink_seconds(short)
         own = self.own_seconds(full) - self.own_seconds(short)
@@ -82,6 +103,19 @@ class Benchmark:
             return time.monotonic() - start
 
 
+def compare(benchmark: Benchmark, backend: str, queries: dict[str, str], settings: dict[str, str]) -> None:
+    if not queries:
+        return
+    ratios: list[float] = []
+    print(f"query  Tidemill  Flink  ratio    (million events per CPU-second; {backend})")
+    for name, query in queries.items():
+        own, peer = benchmark.rates(query, settings)
+        print(f"{name:5} {own:9.2f} {peer:6.3f} {own / peer:6.1f}", flush=True)
+        ratios += [] if math.isnan(peer) else [own / peer]
+    if ratios:
+        print(f"ratios: geometric mean {statistics.geometric_mean(ratios):.1f}, least {min(ratios):.1f}")
+
+
 def main() -> None:
     program, folder, events, *chosen = sys.argv[1:]
     with (
@@ -89,15 +123,15 @@ def main() -> None:
         subprocess.Popen(f"{folder}/peers/flink-sql", stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as flink,
     ):
         benchmark = Benchmark(program, flink, Path(scratch).resolve(), int(events))
-        ratios: list[float] = []
-        print("query  Tidemill  Flink  ratio    (million events per CPU-second)")
-        for text in (NEXMARK / "queries.sql").read_text().split("\n\n"):
-            name = text.split(":")[0].removeprefix("-- ")
+        texts = (NEXMARK / "queries.sql").read_text().split("\n\n")
+        queries = {text.split(":")[0].removeprefix("-- "): text.split("-- PostgreSQL")[0] for text in texts}
+        queries = {name: query for name, query in queries.items() if not chosen or name in chosen}
+        compare(benchmark, "heap", queries, {})
+        compare(benchmark, "RocksDB", {name: queries[name] for name in ROCKSDB_QUERIES if name in queries}, ROCKSDB)
+        for name, job in GENERATED_JOBS.items():
             if not chosen or name in chosen:
-                own, peer = benchmark.rates(text.split("-- PostgreSQL")[0])
-                print(f"{name:5} {own:9.2f} {peer:6.3f} {own / peer:6.1f}", flush=True)
-                ratios += [] if math.isnan(peer) else [own / peer]
-        print(f"ratios: geometric mean {statistics.geometric_mean(ratios):.1f}, least {min(ratios):.1f}")
+                rate = GENERATED_EVENTS / 1e6 / benchmark.own_seconds(GENERATED_TABLES + job)
+                print(f"{name}: {rate:.2f} million events per CPU-second", flush=True)
         waits = [benchmark.first_row_seconds() for _ in range(9)]
         print(f"start to first row: median {statistics.median(waits):.3f} s, longest {max(waits):.3f} s")
 
