@@ -316,9 +316,9 @@ fn only_completed_rolling_parts_appear_while_the_job_runs() {
         assert!(!first.exists(), "it has appeared");
         number
     });
-    looked.write_as_json(&output).rolling(1 << 30, Duration::from_millis(20));
+    looked.write_as_json(&output).rolling(1 << 30, Duration::from_secs(2));
     assert!(failure(env.execute("age")).message.contains("it has appeared"));
     let text = fs::read_to_string(output.join("part-0-0")).unwrap();
-    assert!(text.starts_with("0\n") && text.ends_with('\n'), "{text}");
+    assert!(text.starts_with("0\n1\n") && text.ends_with('\n'), "{text}");
     assert!(names(&output).iter().all(|name| name.starts_with("part-0-")), "{:?}", names(&output));
 }
