@@ -179,9 +179,9 @@ pub struct CellsWriter<'a> {
 impl<'a> CellsWriter<'a> {
     #[inline(always)]
     pub fn new(count: usize, arena: &'a Bump) -> Self {
-        const TAIL_BYTES: usize = 384;
-        let end = HEAD_BYTES + 9 * count;
-        let bytes = arena.alloc_slice_fill_copy(end + TAIL_BYTES, 0);
+        // The arena keeps unused room, which adds up in an array of many small values.
+        let (end, room) = (HEAD_BYTES + 9 * count, 96 * count.min(4));
+        let bytes = arena.alloc_slice_fill_copy(end + room, 0);
         bytes[..HEAD_BYTES].copy_from_slice(&short(count).to_le_bytes());
         Self { arena, bytes, count, end, next: 0, is_ordered: true }
     }
