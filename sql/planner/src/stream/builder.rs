@@ -141,7 +141,7 @@ impl PlanBuilder {
             return self.lookup(rel, join).map_err(|error| error.at(rel.place));
         }
         let mut inputs = rel.inputs.iter().map(|input| self.add(input)).collect::<Result<Vec<_>>>()?;
-        // Equal rows of `VALUES` and equal sides of a union must each call `UUID()`.
+        // Equal sides of a union must each call `UUID()`.
         for at in (1..inputs.len()).filter(|_| rel.operator == Operator::Union) {
             let input = &self.planned[inputs[at]];
             let varies = matches!(&input.node.operator, Operator::Calc(calc) if calc.exprs().any(Expr::is_volatile));
