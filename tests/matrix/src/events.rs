@@ -17,6 +17,9 @@ pub(crate) const KEYS: u64 = 7;
 /// Maximum out-of-orderness of event times.
 pub(crate) const DISORDER_MS: i64 = 310;
 
+/// Events of a split between two recorded snapshots. Some keys then change, and others do not.
+const STEP_EVENTS: usize = 2;
+
 /// Polling interval of a paused source.
 const POLL: Duration = Duration::from_millis(1);
 
@@ -148,13 +151,18 @@ pub(crate) struct EventSplitReader {
 
 impl EventSplitReader {
     fn is_in_the_middle(&self) -> bool {
-        self.part.next == pauses(self.events.len())[0]
+        let middle = pauses(self.events.len())[0];
+        self.part.next == middle || (self.halt.middle == MidInputAction::Steps && self.part.next > middle)
     }
 
     fn is_paused(&self) -> Result<bool, UserError> {
         if self.halt.middle == MidInputAction::HandOvers {
             let pause = pauses(self.events.len()).iter().position(|pause| *pause == self.part.next);
             return pause.map_or(Ok(false), |pause| self.halt.awaits_hand_over(pause, self.part.index));
+        }
+        if self.halt.middle == MidInputAction::Steps {
+            let limit = pauses(self.events.len())[0] + STEP_EVENTS * self.barriers.get() as usize;
+            return Ok(self.part.next >= limit.min(self.events.len()) && self.halt.holds(self.part.index, 0)?);
         }
         Ok(self.is_in_the_middle() && !self.part.has_waited && self.halt.holds(self.part.index, self.barriers.get())?)
     }

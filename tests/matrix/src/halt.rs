@@ -30,6 +30,8 @@ pub(crate) enum MidInputAction {
     Suspension,
     /// The job waits for a hand-over, and later for another.
     HandOvers,
+    /// The job reads a few more events after each barrier, so that each snapshot has changes. It never ends.
+    Steps,
 }
 
 impl MidInputAction {
@@ -40,11 +42,12 @@ impl MidInputAction {
             Self::Failure => "failure",
             Self::Suspension => "suspension",
             Self::HandOvers => "hand-overs",
+            Self::Steps => "steps",
         }
     }
 
     pub(crate) fn of_name(name: &str) -> Option<Self> {
-        [Self::Nothing, Self::Failure, Self::Suspension, Self::HandOvers]
+        [Self::Nothing, Self::Failure, Self::Suspension, Self::HandOvers, Self::Steps]
             .into_iter()
             .find(|middle| middle.name() == name)
     }
@@ -67,7 +70,7 @@ impl MidInputPause {
             MidInputAction::Nothing => Ok(false),
             MidInputAction::Failure if barriers >= BARRIERS => Err("this failure is on purpose".into()),
             MidInputAction::Failure => Ok(true),
-            MidInputAction::Suspension => self.report_pause(0, part).map(|()| true),
+            MidInputAction::Suspension | MidInputAction::Steps => self.report_pause(0, part).map(|()| true),
             MidInputAction::HandOvers => Ok(self.awaits_hand_over(0, part)? || self.awaits_hand_over(1, part)?),
         }
     }

@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use tidemill::{DataStream, Environment, JobExecutionResult, Pipe, WatermarkStrategy};
+use tidemill::{BoxedStream, DataStream, Environment, JobExecutionResult, Pipe, WatermarkStrategy};
 
 use crate::events::{DISORDER_MS, Event, Events, LaggingWatermarks};
 use crate::halt::{MidInputAction, MidInputPause};
+use crate::held_lines::HeldLines;
 use crate::rows::row;
 use crate::valve::MidInputThrottle;
 
@@ -22,6 +23,10 @@ pub(crate) const OUTPUT: &str = "output";
 
 /// Stage name of the job that resumes from a savepoint, or of the only job.
 pub(crate) const LAST: &str = "last";
+
+/// Stage names of a job whose snapshots are recorded, and of a job that restores one of them.
+pub(crate) const RECORDING: &str = "recording";
+pub(crate) const RESTORING: &str = "restoring";
 
 /// File with the number of splits that will pause.
 pub(crate) const WAITING: &str = "waiting";
@@ -85,8 +90,18 @@ impl Job {
 
     /// Writes records as lines, and runs the job.
     pub(crate) fn write<P: Pipe<Out: Debug>>(&self, results: DataStream<P>) -> Result<()> {
-        let lines = results.map(|record| format!("{record:?}"));
-        lines.write_as_text(self.output()).uid("output");
+        self.write_lines(results.map(|record| format!("{record:?}")).boxed())
+    }
+
+    fn write_lines(&self, mut lines: BoxedStream<String>) -> Result<()> {
+        if [RECORDING, RESTORING].contains(&self.stage.as_str()) {
+            lines = lines.process(HeldLines::default()).uid("held lines").boxed();
+        }
+        if self.stage == RECORDING {
+            lines.discard();
+        } else {
+            lines.write_as_text(self.output()).uid("output");
+        }
         self.run().map(drop)
     }
 

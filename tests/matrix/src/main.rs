@@ -6,6 +6,7 @@
 
 mod events;
 mod halt;
+mod held_lines;
 mod job;
 mod matrix;
 mod program;
@@ -14,8 +15,10 @@ mod report;
 mod row;
 mod rows;
 mod setting;
+mod stored;
 mod valve;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -33,6 +36,12 @@ struct Arguments {
     /// Prints the methods that the rows cover, and exits.
     #[arg(long)]
     methods: bool,
+    /// Records the snapshots of the stateful rows in a new archive instead.
+    #[arg(long, value_name = "ARCHIVE")]
+    record: Option<PathBuf>,
+    /// Restores the snapshots of an archive instead.
+    #[arg(long, value_name = "ARCHIVE", conflicts_with = "record")]
+    restore: Option<PathBuf>,
 }
 
 fn main() -> Result<ExitCode> {
@@ -45,14 +54,25 @@ fn main() -> Result<ExitCode> {
         rows::all().flat_map(|row| row.tries).for_each(|method| println!("{method}"));
         return Ok(ExitCode::SUCCESS);
     }
-    let words = arguments.filter.iter().flat_map(|words| words.split_whitespace()).collect();
     tokio::runtime::Runtime::new()?.block_on(async {
         tokio::select! {
             biased;
             ended = interrupted() => ended.and(Ok(ExitCode::FAILURE)),
-            ended = matrix::run(words, arguments.sample) => ended,
+            ended = run(&arguments) => ended,
         }
     })
+}
+
+async fn run(arguments: &Arguments) -> Result<ExitCode> {
+    let words: Vec<&str> = arguments.filter.iter().flat_map(|words| words.split_whitespace()).collect();
+    if let Some(archive) = &arguments.record {
+        stored::record(archive, &words).await?;
+        Ok(ExitCode::SUCCESS)
+    } else if let Some(archive) = &arguments.restore {
+        stored::restore(archive, &words, arguments.sample).await
+    } else {
+        matrix::run(words, arguments.sample).await
+    }
 }
 
 /// Waits for SIGINT or SIGTERM, so that the runner can stop its cluster before exiting.

@@ -22,7 +22,7 @@ use crate::rows;
 use crate::setting::{Deployment, ExecutionScenario, PARALLELISM_BETWEEN, RunConfiguration};
 
 /// Number of concurrent jobs. Jobs spend most of their time waiting.
-const AT_A_TIME: usize = 4;
+pub(crate) const AT_A_TIME: usize = 4;
 
 /// Number of task managers and slots per task manager, enough for all concurrent jobs.
 const TASK_MANAGERS: (u32, u32) = (2, 6);
@@ -43,7 +43,7 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
     ensure!(!combinations.is_empty(), "no combination has all of the words {words:?}");
     // Outlives the cluster, which may still touch a job's checkpoint folder after the job has ended.
     let folders = tempfile::tempdir()?;
-    let cluster = TestCluster::start(1, TASK_MANAGERS.0, TASK_MANAGERS.1, &[]).await?;
+    let cluster = start_cluster().await?;
     let client = cluster.client();
     let coordinators = cluster.processes.addresses().join(",");
     let mut report = Report::new(&combinations);
@@ -56,6 +56,10 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
         report.add(row, setting, outcome);
     }
     Ok(report.end())
+}
+
+pub(crate) async fn start_cluster() -> Result<TestCluster> {
+    TestCluster::start(1, TASK_MANAGERS.0, TASK_MANAGERS.1, &[]).await
 }
 
 /// Picks up to two settings for a row: an embedded failure, and a setting that varies by row.
@@ -118,7 +122,7 @@ impl MatrixCase<'_> {
         if matches!(self.setting.course, ExecutionScenario::Failure | ExecutionScenario::Savepoint) {
             ensure!(folder.path().join(RESTORED).exists(), "it did not go on from the middle of its input");
         }
-        self.check(folder.path())
+        check_output(folder.path(), self.row, self.setting)
     }
 
     /// Rescales the job at its first pause, and upgrades it to the same program at its second.
@@ -164,7 +168,9 @@ impl MatrixCase<'_> {
     /// Waits for the job to end. Drains an endless cluster job, and cancels a cluster job after an error.
     async fn to_its_end(&self, program: Program, folder: &Path) -> Result<()> {
         if self.row.endless {
-            let complete = || async { (program.has_ended() || self.check(folder).is_ok()).then_some(()) };
+            let complete = || async {
+                (program.has_ended() || check_output(folder, self.row, self.setting).is_ok()).then_some(())
+            };
             // The caller's output check reports missing lines.
             let _ = poll("all has been written", complete).await;
             return match program.job() {
@@ -180,11 +186,6 @@ impl MatrixCase<'_> {
             let _ = self.client.cancel_job(job).await;
         }
         ended
-    }
-
-    /// Compares the output with the reference.
-    fn check(&self, folder: &Path) -> Result<()> {
-        compare(&lines_below(&folder.join(OUTPUT))?, &(self.row.expected)(self.setting), self.row, self.setting)
     }
 
     /// Runs the job to the midpoint, suspends it and returns the savepoint's path.
@@ -214,7 +215,7 @@ impl MatrixCase<'_> {
 }
 
 /// Waits until all splits have paused at the midpoint. Returns the job and their number.
-async fn first_pause(program: &Program, folder: &Path) -> Result<(JobId, usize)> {
+pub(crate) async fn first_pause(program: &Program, folder: &Path) -> Result<(JobId, usize)> {
     let all_paused = || {
         let splits = fs::read_to_string(folder.join(WAITING)).ok()?.parse().ok()?;
         (paused(folder, 0) >= splits).then_some((program.job()?, splits))
@@ -230,6 +231,11 @@ fn paused(folder: &Path, pause: usize) -> usize {
     let prefix = format!("{WAITS}{pause}-");
     let names = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.file_name());
     names.filter(|name| name.as_encoded_bytes().starts_with(prefix.as_bytes())).count()
+}
+
+/// Compares the output with the reference.
+pub(crate) fn check_output(folder: &Path, row: &Row, setting: RunConfiguration) -> Result<()> {
+    compare(&lines_below(&folder.join(OUTPUT))?, &(row.expected)(setting), row, setting)
 }
 
 /// Reads the lines of all non-hidden files, recursively.

@@ -10,7 +10,7 @@ use tidemill_model::id::JobId;
 use tidemill_test_servers::poll;
 
 use crate::halt::MidInputAction;
-use crate::job::JOB;
+use crate::job::{JOB, RECORDING, RESTORING};
 use crate::row::Row;
 use crate::setting::{Backend, RunConfiguration};
 
@@ -21,6 +21,14 @@ const CHECKPOINTS: [&str; 5] = [
     "restart-strategy.type=fixed-delay",
     "restart-strategy.fixed-delay.attempts=100",
     "restart-strategy.fixed-delay.delay=1 ms",
+];
+
+/// Settings under which a job takes checkpoints only at its start, its end and on request, and retains them all.
+const RARE_CHECKPOINTS: [&str; 4] = [
+    "execution.checkpointing.interval=1 h",
+    "execution.checkpointing.num-retained=1000",
+    "execution.checkpointing.externalized-checkpoint-retention=RETAIN_ON_CANCELLATION",
+    "restart-strategy.type=none",
 ];
 
 /// Subfolder used as `TMPDIR`, which must be empty after the process exits.
@@ -59,7 +67,9 @@ impl LaunchOptions<'_> {
         if self.middle == MidInputAction::Nothing && self.savepoint.is_none() {
             settings.push("restart-strategy.type=none".to_owned());
         } else {
-            settings.extend(CHECKPOINTS.map(str::to_owned));
+            let checkpoints: &[&str] =
+                if [RECORDING, RESTORING].contains(&self.stage) { &RARE_CHECKPOINTS } else { &CHECKPOINTS };
+            settings.extend(checkpoints.iter().map(ToString::to_string));
             settings.push(format!("execution.checkpointing.dir=file://{folder}/checkpoints"));
         }
         settings.extend(self.savepoint.map(|path| format!("execution.state-recovery.path={path}")));

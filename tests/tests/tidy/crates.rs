@@ -146,7 +146,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-matrix",
         contents: "every operator in every setting, against plain programs",
-        may_use: "model client tests test-servers",
+        may_use: "model storage client tests test-servers",
     },
 ];
 

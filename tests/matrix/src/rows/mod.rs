@@ -15,23 +15,23 @@ mod windows;
 
 use crate::row::Row;
 
+/// The groups of rows that have operators with state.
+const STATEFUL: [&[Row]; 7] =
+    [keyed::ROWS, windows::ROWS, window_settings::ROWS, connected::ROWS, joins::ROWS, closures::ROWS, in_time::ROWS];
+
+/// The first two cannot pause between snapshots, and other rows have their operators. The rest have no state.
+const UNRECORDED: &[&str] =
+    &["from_iter", "an ordered file in windows", "branches", "try_map", "connect, map", "connect, flat_map"];
+
 /// Returns all rows in report order.
 pub(crate) fn all() -> impl Iterator<Item = &'static Row> {
-    let rows = [
-        records::ROWS,
-        streams::ROWS,
-        keyed::ROWS,
-        windows::ROWS,
-        window_settings::ROWS,
-        connected::ROWS,
-        joins::ROWS,
-        closures::ROWS,
-        in_time::ROWS,
-        sources::ROWS,
-        files::ROWS,
-        sinks::ROWS,
-    ];
-    rows.into_iter().flatten()
+    let connectors = [sources::ROWS, files::ROWS, sinks::ROWS];
+    [records::ROWS, streams::ROWS].into_iter().chain(STATEFUL).chain(connectors).flatten()
+}
+
+/// Returns the rows whose snapshots a release records.
+pub(crate) fn recorded() -> impl Iterator<Item = &'static Row> {
+    STATEFUL.into_iter().flatten().filter(|row| !UNRECORDED.contains(&row.name))
 }
 
 pub(crate) fn row(name: &str) -> Option<&'static Row> {

@@ -1,0 +1,104 @@
+//! Runs each stateful row on a cluster, and packs its snapshots.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use futures::{StreamExt, stream};
+use tidemill_model::id::{CheckpointId, JobId};
+use tidemill_storage::CheckpointStorage;
+use tidemill_test_servers::{http, poll};
+use tidemill_tests::cluster::TestCluster;
+
+use super::{CHECKPOINT, LAYERED, RECORDED_PARALLELISM, SAVEPOINT, SNAPSHOTS, StoredJob, jobs_of, tar};
+use crate::halt::MidInputAction;
+use crate::job::RECORDING;
+use crate::matrix::{AT_A_TIME, first_pause, start_cluster};
+use crate::program::{LaunchOptions, Program};
+use crate::rows;
+
+/// Writes a new archive, and prints how many subtasks' snapshots have each version of the index.
+pub(crate) async fn record(archive: &Path, words: &[&str]) -> Result<()> {
+    ensure!(
+        !archive.exists(),
+        "cannot write {}: the file exists, and recorded snapshots never change",
+        archive.display()
+    );
+    let unpacked = tempfile::tempdir()?;
+    let jobs: Vec<StoredJob> = rows::recorded().flat_map(|row| jobs_of(row, words, unpacked.path())).collect();
+    ensure!(!jobs.is_empty(), "no job has all of the words {words:?}");
+    let cluster = start_cluster().await?;
+
+    let recordings = jobs.iter().map(async |job| (job, record_job(&cluster, job).await));
+    let mut ended = stream::iter(recordings).buffer_unordered(AT_A_TIME);
+    let mut versions = BTreeMap::<u8, u32>::new();
+    while let Some((job, outcome)) = ended.next().await {
+        outcome.with_context(|| format!("cannot record {}", job.folder.display()))?;
+        for snapshot in SNAPSHOTS {
+            for version in index_versions(&job.folder.join(snapshot)).await? {
+                *versions.entry(version).or_default() += 1;
+            }
+        }
+    }
+    for (version, count) in versions {
+        println!("index version {version}: {count} snapshots of subtasks");
+    }
+    tar(&["--create", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"], archive, unpacked.path())
+}
+
+async fn record_job(cluster: &TestCluster, stored: &StoredJob) -> Result<()> {
+    // The leader may still visit a job's folder after the job has ended.
+    let folder = tempfile::tempdir_in(cluster.path(""))?.keep();
+    let program = Program::start(&LaunchOptions {
+        row: stored.row,
+        setting: stored.setting,
+        parallelism: RECORDED_PARALLELISM,
+        folder: &folder,
+        stage: RECORDING,
+        middle: MidInputAction::Steps,
+        savepoint: None,
+        coordinators: Some(&cluster.processes.addresses().join(",")),
+    })?;
+    let (job, _) = first_pause(&program, &folder).await?;
+    let client = cluster.client();
+
+    take_checkpoint(cluster, job).await?;
+    let checkpoint = take_checkpoint(cluster, job).await?;
+    client.take_savepoint(job, &stored.folder.join(SAVEPOINT).to_string_lossy()).await?;
+    let rescale = client.rescale(job, RECORDED_PARALLELISM + 1).await?;
+    ensure!(rescale.cold_reason.is_none(), "the rescale was cold: {:?}", rescale.cold_reason);
+    let layered = client.get_job(job).await?.restored_checkpoint.context("the successor restored nothing")?;
+    client.cancel_job(job).await?;
+    program.end().await?;
+
+    fs::rename(folder.join("checkpoints").join(job.to_string()), stored.folder.join("checkpoints"))?;
+    symlink(format!("checkpoints/{}", checkpoint.0), stored.folder.join(CHECKPOINT))?;
+    Ok(symlink(format!("checkpoints/{}", layered.0), stored.folder.join(LAYERED))?)
+}
+
+async fn take_checkpoint(cluster: &TestCluster, job: JobId) -> Result<CheckpointId> {
+    let before = cluster.client().get_job(job).await?.latest_checkpoint;
+    let address = cluster.processes.http_address(cluster.leader().await?)?;
+    let request = format!("POST /jobs/{job}/checkpoints\r\nContent-Type: application/json");
+    let decided =
+        async || http::send(&address, &request, b"{}").ok().filter(|answer| !answer.starts_with("HTTP/1.1 503"));
+    let answer = poll("the leader is available", decided).await?;
+    ensure!(answer.starts_with("HTTP/1.1 202"), "{answer}");
+    let details =
+        cluster.until_job(job, "a checkpoint completes", |details| details.latest_checkpoint > before).await?;
+    details.latest_checkpoint.context("the job has no checkpoint")
+}
+
+/// Returns the first byte of each subtask's index.
+async fn index_versions(snapshot: &Path) -> Result<Vec<u8>> {
+    let storage = CheckpointStorage::open_savepoint(&snapshot.canonicalize()?.to_string_lossy())?.folder();
+    let mut versions = Vec::new();
+    for vertex in storage.read_savepoint().await?.vertices {
+        for index in vertex.subtasks.iter().filter_map(|subtask| subtask.0.first()) {
+            versions.extend(storage.read(index).await?.first());
+        }
+    }
+    Ok(versions)
+}
