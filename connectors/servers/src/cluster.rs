@@ -20,7 +20,7 @@ pub struct LocalCluster {
 }
 
 fn command_line() -> String {
-    std::env::var("TIDEMILL_BIN_DIR").expect("TIDEMILL_BIN_DIR, which `make test` sets") + "/tidemill"
+    std::env::var("TIDEMILL_BIN_DIR").expect("TIDEMILL_BIN_DIR, which `make test-all` sets") + "/tidemill"
 }
 
 fn pid(process: &Value) -> i32 {
@@ -77,6 +77,11 @@ impl LocalCluster {
             self.status()["status"].as_str().is_some_and(|status| status.eq_ignore_ascii_case("failed"))
         });
         self.status()["failure"]["message"].as_str().unwrap().to_owned()
+    }
+
+    pub fn await_end(&self) {
+        let has_ended = |status: &str| ["FINISHED", "CANCELED", "FAILED"].contains(&status.to_uppercase().as_str());
+        until("the job ends", || self.status()["status"].as_str().is_some_and(has_ended));
     }
 
     /// Stops the job, and returns its savepoint.

@@ -1,6 +1,7 @@
 //! A Kafka broker, with plain clients that fill and read its topics.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ impl Broker {
     /// Starts brokers with further settings. The first is also the controller, and has Kafka's own topics.
     pub fn cluster(count: u32, settings: &str) -> Vec<Self> {
         let controller = format!("127.0.0.1:{}", free_port());
-        let first = Self::node(1, &controller, settings);
+        let first = Self::node(1, &controller, settings, None);
         if count > 1 {
             let config = first.config().set("transactional.id", "first").set("group.id", "first").clone();
             config.create::<BaseProducer>().unwrap().init_transactions(TIME).unwrap();
@@ -54,10 +55,21 @@ impl Broker {
             list.add_partition("first", 0);
             config.create::<BaseConsumer>().unwrap().committed_offsets(list, TIME).unwrap();
         }
-        [first].into_iter().chain((2..=count).map(|id| Self::node(id, &controller, settings))).collect()
+        [first].into_iter().chain((2..=count).map(|id| Self::node(id, &controller, settings, None))).collect()
     }
 
-    fn node(id: u32, controller: &str, further: &str) -> Self {
+    /// Ends the broker, and stores its data for [`unpack`](Self::unpack).
+    pub fn pack(mut self, archive: &Path) {
+        self.kill();
+        self.folder.pack_data(archive);
+    }
+
+    /// Starts a broker whose topics have the ids and messages of a packed one.
+    pub fn unpack(archive: &Path) -> Self {
+        Self::node(1, &format!("127.0.0.1:{}", free_port()), "", Some(archive))
+    }
+
+    fn node(id: u32, controller: &str, further: &str, archive: Option<&Path>) -> Self {
         let (folder, [address, secure_address]) =
             (Folder::default(), [(); 2].map(|()| format!("127.0.0.1:{}", free_port())));
         let (role, listener) =
@@ -96,8 +108,12 @@ impl Broker {
              {further}"
         );
         let settings = folder.write("server.properties", settings);
-        let format = java(&["kafka.tools.StorageTool", "format", "-t", "tidemill", "-c", &settings]);
-        output(Command::new(&format[0]).args(&format[1..]).args((id == 1).then_some("--standalone")));
+        if let Some(archive) = archive {
+            folder.unpack_data(archive);
+        } else {
+            let format = java(&["kafka.tools.StorageTool", "format", "-t", "tidemill", "-c", &settings]);
+            output(Command::new(&format[0]).args(&format[1..]).args((id == 1).then_some("--standalone")));
+        }
         let mut broker = Self { address, secure_address, certificate, process: None, folder };
         broker.kill_and_restart();
         broker

@@ -1,5 +1,6 @@
 //! A PostgreSQL server that allows change capture. Over TCP, it demands TLS and a password.
 
+use std::path::Path;
 use std::process::Command;
 
 use crate::Service;
@@ -46,21 +47,37 @@ fn words(version: &str, program: &str, arguments: &[&str]) -> Vec<String> {
 impl Postgres {
     /// Starts the system's version.
     pub fn start() -> Self {
-        Self::of("postgres")
+        Self::of("postgres", None)
     }
 
     pub fn start_18() -> Self {
-        Self::of("postgres18")
+        Self::of("postgres18", None)
     }
 
-    fn of(version: &'static str) -> Self {
+    /// Ends the server, and stores its data for [`unpack_18`](Self::unpack_18).
+    pub fn pack(mut self, archive: &Path) {
+        self.shut_down();
+        self.folder.pack_data(archive);
+    }
+
+    /// Starts a server with the identity, log and slots of a packed server of version 18.
+    pub fn unpack_18(archive: &Path) -> Self {
+        Self::of("postgres18", Some(archive))
+    }
+
+    fn of(version: &'static str, archive: Option<&Path>) -> Self {
         let (folder, port) = (Folder::default(), free_port().to_string());
         let (certificate, root, data) = (folder.certify(), folder.path(""), folder.path("data"));
+        if let Some(archive) = archive {
+            folder.unpack_data(archive);
+        }
         if is_root() {
             output(Command::new("chown").args(["-R", UNPRIVILEGED, &root]));
         }
-        let init = words(version, "initdb", &["--no-sync", "--no-locale", "-E", "UTF8", "-U", "tide", &data]);
-        output(Command::new(&init[0]).args(&init[1..]).current_dir(&root));
+        if archive.is_none() {
+            let init = words(version, "initdb", &["--no-sync", "--no-locale", "-E", "UTF8", "-U", "tide", &data]);
+            output(Command::new(&init[0]).args(&init[1..]).current_dir(&root));
+        }
         folder.write("data/pg_hba.conf", "local all all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n");
         let settings = format!(
             "listen_addresses = '127.0.0.1'

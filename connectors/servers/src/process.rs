@@ -6,7 +6,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 /// A child process that gets SIGKILL when this value is dropped.
@@ -26,7 +26,7 @@ pub fn free_port() -> u16 {
 /// Runs a command that must succeed, and returns its standard output.
 #[track_caller]
 pub fn output(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run `make test`"));
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run `make test-all`"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
 }
@@ -113,6 +113,17 @@ impl Folder {
     pub fn write(&self, name: &str, bytes: impl AsRef<[u8]>) -> String {
         fs::write(self.path(name), bytes).unwrap();
         self.path(name)
+    }
+
+    /// Packs the subfolder `data`. Servers preallocate their files, so most of it is zeros.
+    pub(crate) fn pack_data(&self, archive: &Path) {
+        let mut tar = Command::new("tar");
+        tar.env("XZ_OPT", "--lzma2=preset=2,dict=32MiB").args(["--sparse", "--numeric-owner", "-cJf"]);
+        output(tar.arg(archive).args(["-C", &self.path, "data"]));
+    }
+
+    pub(crate) fn unpack_data(&self, archive: &Path) {
+        output(Command::new("tar").arg("-xJf").arg(archive).args(["-C", &self.path]));
     }
 
     /// Creates `key.pem`, and the self-signed `certificate.pem` for 127.0.0.1. Returns the certificate's path.

@@ -68,9 +68,10 @@ pub(crate) fn job(
         _ => return Err(format!("unknown source {source:?}").into()),
     };
     macro_rules! with_marks {
-        ($sink:expr) => {
-            numbers.sink_with_marks(WithholdingSink { inner: $sink, withholds: recording.is_some() })
-        };
+        ($sink:expr) => {{
+            let places = sink[1..].iter().map(|word| word.trim_end_matches('/').to_owned()).collect();
+            numbers.sink_with_marks(WithholdingSink { inner: $sink, withholds: recording.is_some(), places })
+        }};
     }
     let name = |record: &Number| record.number.to_string();
     let sink = match *sink {
@@ -229,6 +230,8 @@ impl<T, O: SourceOutput<T>> SourceOutput<T> for SingleRecordOutput<'_, O> {
 struct WithholdingSink<S> {
     inner: S,
     withholds: bool,
+    /// The folders, topics and addresses, which differ in each test. Snapshots have the destination's name without them.
+    places: Vec<String>,
 }
 
 impl<T, S: MarkedSink<T>> MarkedSink<T> for WithholdingSink<S> {
@@ -241,7 +244,8 @@ impl<T, S: MarkedSink<T>> MarkedSink<T> for WithholdingSink<S> {
     }
 
     fn destination(&mut self) -> Result<Option<String>, UserError> {
-        self.inner.destination()
+        let without_places = |name| self.places.iter().fold(name, |name: String, place| name.replace(place, "PLACE"));
+        Ok(self.inner.destination()?.map(without_places))
     }
 
     fn bookmark(&self) -> Option<u64> {

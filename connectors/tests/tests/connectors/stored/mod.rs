@@ -7,6 +7,7 @@
 //! | `checkpoint/N`, `savepoint` | the snapshots; a sink with marks has all 20 numbers in them |
 //! | `destination` | the first 10 numbers and their marks, as if the job had died before it learnt of that write |
 //! | `input` | the files, if the source reads files |
+//! | `postgres.tar.xz`, `../kafka.tar.xz` | the source's server, since a position is refused on any other |
 
 mod destination;
 mod input;
@@ -69,10 +70,11 @@ fn restore_releases(case: SourceAndSinkKinds) {
     assert!(!releases.is_empty());
     for release in releases {
         let folder = Folder::default();
-        let stored = PathBuf::from(folder.path("stored"));
-        copy(&release.join(case.name()), &stored);
-        restore(case, &stored, &newest_checkpoint(&stored), 2);
-        restore(case, &stored, &stored.join("savepoint"), 3);
+        let stored = release.join(case.name());
+        let snapshots = PathBuf::from(folder.path("stored"));
+        copy(&stored, &snapshots);
+        restore(case, &stored, &newest_checkpoint(&snapshots), 2);
+        restore(case, &stored, &snapshots.join("savepoint"), 3);
     }
 }
 
@@ -83,9 +85,9 @@ fn restore(case: SourceAndSinkKinds, stored: &Path, snapshot: &Path, parallelism
     destination.load(&stored.join("destination"));
     let folder = Folder::default();
     let words = embedded_job(snapshot, parallelism, &folder, &input.words, &destination.words());
-    let ended = "; echo \"the job ended with $?\"";
-    // `timeout` passes the signal on to its whole process group.
-    let shell = ["timeout", "1h", "sh", "-c", &format!("\"$@\"{ended}"), "sh"].map(str::to_owned);
+    // `timeout` passes the signal on to its whole process group. The shell waits while the job writes its last checkpoint.
+    let script = "trap : TERM; \"$@\"; echo \"the job ended with $?\"";
+    let shell = ["timeout", "--kill-after=5", "1h", "sh", "-c", script, "sh"].map(str::to_owned);
     let job = Process::start(&[&shell[..], &words].concat(), &folder.path("log"), "TERM");
     let expected = Vec::from_iter(if destination.has_marks() { 0 } else { EMITTED }..ALL);
     let mut numbers = Vec::new();
@@ -130,8 +132,8 @@ fn copy(from: &Path, to: &Path) {
     output(Command::new("cp").arg("-RT").args([from, to]));
 }
 
-/// Returns a name for a topic or bucket that no other test uses.
+/// Returns a name for a topic that no other test uses.
 fn unique(prefix: &str) -> String {
     static NEXT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
-    format!("{prefix}-{}", NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed))
+    format!("{prefix}-{:04}", NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed))
 }

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use expect_test::expect;
 use serde_json::Value;
-use tidemill_test_servers::{Folder, output, until};
+use tidemill_test_servers::{Broker, Folder, output, until};
 
 use super::destination::SinkDestination;
-use super::input::Input;
+use super::input::{Input, KAFKA_ARCHIVE, fill_topic};
 use super::{CASES, EMITTED, SourceAndSinkKinds, WRITTEN, copy, embedded_job, files, newest_checkpoint};
 use crate::cluster::Cluster;
 use crate::sorted;
@@ -21,13 +21,16 @@ fn stored_type_names_are_unchanged() {
     let mut cluster = Cluster::start(1);
     cluster.settings.push("execution.checkpointing.num-retained=1000");
     let folder = std::env::var("TIDEMILL_RECORD_DIR").unwrap_or_else(|_| cluster.folder.path("recorded"));
+    let broker = Broker::start();
+    fill_topic(&broker);
     let mut names = BTreeSet::new();
     for &case in CASES {
         let stored = Path::new(&folder).join(case.name());
         assert!(!stored.exists(), "{} exists; a release's golden files never change", stored.display());
-        record(&mut cluster, case, &stored);
+        record(&mut cluster, &broker, case, &stored);
         names.extend(type_names(&cluster, &newest_checkpoint(&stored)));
     }
+    broker.pack(&Path::new(&folder).join(KAFKA_ARCHIVE));
     expect![[r#"
         "open transactions": ["tidemill_dataflow::runtime::sink::transactional::OpenTransactions"]
         "position": ["((bool, alloc::collections::btree::map::BTreeMap<alloc::string::String, tidemill_kafka::KnownTopic>), alloc::vec::Vec<tidemill_kafka::PartitionPosition>, bool)"]
@@ -40,8 +43,8 @@ fn stored_type_names_are_unchanged() {
     "#]].assert_eq(&names.into_iter().collect::<String>());
 }
 
-fn record(cluster: &mut Cluster, case: SourceAndSinkKinds, stored: &Path) {
-    let input = Input::for_recording(case.source, stored);
+fn record(cluster: &mut Cluster, broker: &Broker, case: SourceAndSinkKinds, stored: &Path) {
+    let input = Input::for_recording(case.source, broker, stored);
     let mut destination = SinkDestination::new(case.sink);
     destination.create();
     let folder = Folder::default();
@@ -67,6 +70,9 @@ fn record(cluster: &mut Cluster, case: SourceAndSinkKinds, stored: &Path) {
     }
     assert_eq!(cluster.status()["restarts"], 0);
     output(&mut cluster.command(&["cancel", &cluster.job]));
+    // The job writes to its destination until then.
+    cluster.await_end();
+    input.save(stored);
 }
 
 /// Copies the newest checkpoint's metadata, and the files that it names.
