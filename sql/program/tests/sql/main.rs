@@ -10,5 +10,6 @@ mod random;
 mod savepoints;
 mod scripts;
 mod shell;
+mod stored;
 mod tables;
 mod time_to_live;

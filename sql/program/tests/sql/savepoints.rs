@@ -1,6 +1,5 @@
 //! A savepoint holds its plan.
 
-use std::collections::BTreeMap;
 use std::fs;
 
 use tidemill_test_servers::{Folder, LocalCluster, Postgres, output, until};
@@ -47,27 +46,4 @@ fn password_in_a_script_stays_off_the_cluster() {
     let actions = tidemill_sql::Session::default().prepare(script).unwrap();
     let [tidemill_sql::Action::Run { job, .. }] = &actions[..] else { panic!("{actions:?}") };
     assert!(!serde_json::to_string(job).unwrap().contains("sesame"));
-}
-
-/// Runs the job of `tests/stored`. Returns the number of its updates, and the last checksum of each `INSERT`.
-fn checksums(arguments: &[&str]) -> (usize, BTreeMap<String, String>) {
-    let script = include_str!("../stored/job.sql").replace("$RATE", "100000");
-    let mut command = program(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored"));
-    let printed = ended(command.args(["-e", &script]).args(arguments)).unwrap();
-    let update = |line: &str| {
-        let (sign, row) = line.split_once('[')?;
-        row.split_once(", ").filter(|_| sign.contains('+')).map(|(name, sum)| (name.to_owned(), sum.to_owned()))
-    };
-    (printed.lines().count(), printed.lines().filter_map(update).collect())
-}
-
-#[test]
-fn stored_savepoint_continues_with_each_backend() {
-    let (all_updates, expected) = checksums(&["-p", "1"]);
-    assert_eq!(expected.len(), 10);
-    for backend in ["state.backend.type=hashmap", "state.backend.type=rocksdb"] {
-        let (updates, sums) = checksums(&["-p", "1", "-s", "version-1", "-D", backend]);
-        assert_eq!(sums, expected);
-        assert!(updates < all_updates, "the job has begun anew");
-    }
 }

@@ -1,0 +1,101 @@
+//! The snapshots that releases took of `stored/job.sql` still restore.
+//!
+//! `stored/COMMIT.tar.xz` has a folder for each of [`SETTINGS`], with a savepoint and the job's last checkpoint.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tidemill_test_servers::{Folder, LocalCluster, output, until};
+
+use crate::program::{ended, program, submission};
+
+const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored");
+
+const SETTINGS: [(&str, &[&str]); 3] = [
+    ("heap", &["-Dstate.backend.type=hashmap"]),
+    ("spilled", &["-Dstate.backend.type=hashmap", "-Dstate.memory.fixed-per-slot=1 b"]),
+    ("rocksdb", &["-Dstate.backend.type=rocksdb"]),
+];
+
+fn script(rows_per_second: u32) -> String {
+    include_str!("../stored/job.sql").replace("$RATE", &rows_per_second.to_string())
+}
+
+/// Runs the job to its end. Returns the number of updates of the count `first`, and the last checksum of each `INSERT`.
+fn checksums(arguments: &[&str]) -> (usize, BTreeMap<String, String>) {
+    let printed = ended(program(STORED).args(["-e", &script(100_000), "-p", "1"]).args(arguments)).unwrap();
+    let update = |line: &str| {
+        let (sign, row) = line.split_once('[')?;
+        row.split_once(", ").filter(|_| sign.contains('+')).map(|(name, sum)| (name.to_owned(), sum.to_owned()))
+    };
+    (printed.matches("[first, ").count(), printed.lines().filter_map(update).collect())
+}
+
+/// Expects that the job continues from each snapshot, with its options, to the checksums of an undisturbed run.
+fn assert_continues(snapshots: &[(PathBuf, &[&str])]) {
+    let (all_updates, expected) = checksums(&[]);
+    assert_eq!(expected.len(), 10);
+    for (snapshot, options) in snapshots {
+        let (updates, sums) = checksums(&[&["-s", snapshot.to_str().unwrap()], *options].concat());
+        assert_eq!(sums, expected, "{snapshot:?}");
+        assert!(updates < all_updates, "the job has begun anew instead of at {snapshot:?}");
+    }
+}
+
+fn assert_archive_continues(archive: &Path) {
+    let folder = Folder::default();
+    output(Command::new("tar").arg("-xJf").arg(archive).args(["-C", &folder.path("")]));
+    let mut snapshots = Vec::new();
+    for (name, options) in SETTINGS {
+        for kind in ["savepoint", "checkpoint"] {
+            snapshots.push((fs::canonicalize(folder.path(&format!("{name}/{kind}"))).unwrap(), options));
+        }
+    }
+    assert_continues(&snapshots);
+}
+
+#[test]
+fn first_savepoint_continues_with_each_backend() {
+    assert_continues(&SETTINGS.map(|(_, options)| (PathBuf::from("version-1"), options)));
+}
+
+#[test]
+fn snapshots_of_each_release_continue() {
+    let files = fs::read_dir(STORED).unwrap().map(|entry| entry.unwrap().path());
+    let archives: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|end| end == "xz")).collect();
+    assert!(!archives.is_empty());
+    for archive in archives {
+        assert_archive_continues(&archive);
+    }
+}
+
+/// `TIDEMILL_RECORD_FILE` names a new archive that retains the snapshots.
+#[test]
+fn recorded_snapshots_continue() {
+    let mut cluster = LocalCluster::start(1);
+    let archive = std::env::var("TIDEMILL_RECORD_FILE").unwrap_or_else(|_| cluster.folder.path("new.tar.xz"));
+    assert!(!fs::exists(&archive).unwrap(), "{archive} exists; a release's golden files never change");
+    let folder = Folder::default();
+    for (name, options) in SETTINGS {
+        record(&mut cluster, options, Path::new(&folder.path(name)));
+    }
+    output(Command::new("tar").args(["-cJf", &archive, "--numeric-owner", "-C", &folder.path(""), "."]));
+    assert_archive_continues(Path::new(&archive));
+}
+
+fn record(cluster: &mut LocalCluster, options: &[&str], to: &Path) {
+    let retention = "-Dexecution.checkpointing.externalized-checkpoint-retention=RETAIN_ON_CANCELLATION";
+    let mut command = submission(cluster, &script(10), options);
+    cluster.job = output(command.args([retention, "-Dtable.local-time-zone=UTC", "-p", "1"]));
+    until("the first windows have fired", || cluster.status()["records_in"].as_u64() > Some(130));
+    output(cluster.command(&["savepoint", &cluster.job]).arg(to.join("savepoint")));
+    cluster.await_checkpoint();
+    output(&mut cluster.command(&["cancel", &cluster.job]));
+    cluster.await_end();
+
+    let newest = format!("checkpoints/{}", cluster.status()["latest_checkpoint"]);
+    fs::rename(cluster.folder.path(&format!("checkpoints/{}", cluster.job)), to.join("checkpoints")).unwrap();
+    std::os::unix::fs::symlink(newest, to.join("checkpoint")).unwrap();
+}
