@@ -119,11 +119,6 @@ impl TestCluster {
         Ok(ManuallyEndedJob { job: submitted.job, output, gate, submitted })
     }
 
-    pub fn set_fail_point(&self, process: ProcessName, point: &str, action: &str) -> Result<()> {
-        let address = self.processes.http_address(process)?;
-        http::body(http::send(&address, &format!("PUT /failpoints/{point}"), action.as_bytes())?).map(drop)
-    }
-
     pub async fn metrics(&self, process: ProcessName) -> Result<String> {
         http::body(http::get(&self.processes.http_address(process)?, "/metrics").await?)
     }

@@ -2,6 +2,7 @@
 
 pub mod cluster;
 pub mod counting;
+pub mod fail_point;
 pub mod invariants;
 pub mod load;
 pub mod on_call;

@@ -4,7 +4,12 @@
 //! `FAILPOINTS` (`name=action;name=action`) sets the initial actions. `PUT /failpoints/NAME` on the HTTP port sets an
 //! action in a running server. An action is `[chance%][count*]what`, or several of these joined by `->`. `what` is
 //! `abort` (simulates a crash), `panic`, `sleep(ms)`, `error` (fallible points only), `print` or `off`.
+//!
+//! The first four may end with `@FILE`. The point then appends a line to that file each time before it fires, which
+//! proves the fault to a test even if the process dies of it.
 
+#[cfg(feature = "failpoints")]
+mod active;
 #[cfg(feature = "http")]
 pub mod http;
 
@@ -159,44 +164,6 @@ fn names() -> Vec<&'static str> {
     FailPoint::ALL.iter().map(|point| point.name()).collect()
 }
 
-#[cfg(feature = "failpoints")]
-mod active {
-    use std::io;
-
-    use super::FailPoint;
-
-    /// The crate `fail` has no `abort` or `error` action, so both are encoded as return values.
-    const ABORT: &str = "return(abort)";
-    const ERROR: &str = "return(error)";
-
-    pub(super) fn evaluate(point: FailPoint) -> io::Result<()> {
-        fail::fail_point!(point.name(), |what| match what.as_deref() {
-            // Simulates a crash: no destructors, no flush.
-            Some("abort") => std::process::abort(),
-            Some(_) | None => Err(io::Error::other(format!("fail point {}", point.name()))),
-        });
-        Ok(())
-    }
-
-    pub(super) fn set(point: FailPoint, action: &str) -> Result<(), String> {
-        let steps: Vec<String> = action.split("->").map(step).collect();
-        fail::cfg(point.name(), &steps.join("->"))
-    }
-
-    /// Translates a step such as `3*abort` into the syntax of `fail`.
-    fn step(text: &str) -> String {
-        let text = text.trim();
-        let ours = [("abort", ABORT), ("error", ERROR)];
-        let known = ours.iter().find_map(|(word, theirs)| Some(format!("{}{theirs}", text.strip_suffix(word)?)));
-        known.unwrap_or_else(|| text.to_owned())
-    }
-
-    pub(super) fn list() -> Vec<(String, String)> {
-        let ours = |action: String| action.replace(ABORT, "abort").replace(ERROR, "error");
-        fail::list().into_iter().map(|(name, action)| (name, ours(action))).collect()
-    }
-}
-
 #[cfg(not(feature = "failpoints"))]
 mod active {
     use std::io;
@@ -221,6 +188,10 @@ mod active {
 mod tests {
     use super::*;
 
+    /// A process has one set of actions.
+    #[cfg(feature = "failpoints")]
+    static SETTINGS: std::sync::Mutex<()> = std::sync::Mutex::new(());
+
     #[test]
     fn unknown_fail_point_error_lists_the_known_ones() {
         let error = FailPoint::named("raft.append").expect_err("there is none").to_string();
@@ -240,6 +211,7 @@ mod tests {
     #[cfg(feature = "failpoints")]
     #[test]
     fn fail_point_performs_its_action() {
+        let _alone = SETTINGS.lock();
         let point = FailPoint::SinkCommitPre;
         point.check().expect("nothing was said");
         point.set("1*error").expect("an action");
@@ -253,5 +225,22 @@ mod tests {
         point.hit();
         let refused = point.set("explode").expect_err("no action").to_string();
         assert!(refused.starts_with("cannot set fail point sink.commit.pre: action \"explode\""), "{refused}");
+    }
+
+    #[cfg(feature = "failpoints")]
+    #[test]
+    fn only_fired_actions_are_recorded() {
+        let _alone = SETTINGS.lock();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let firings = || std::fs::read_to_string(&file).unwrap().lines().count();
+        let point = FailPoint::SinkCommitPre;
+        let action = format!("1*off->2*sleep(1)@{}", file.path().display());
+        point.set(&action).unwrap();
+        assert_eq!(settings(), format!("sink.commit.pre={action}"));
+        for expected in [0, 1, 2, 2] {
+            point.hit();
+            assert_eq!(firings(), expected);
+        }
+        assert!(point.set("sleep(long)").is_err());
     }
 }

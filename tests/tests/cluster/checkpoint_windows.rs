@@ -10,6 +10,7 @@ use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::job::JobStatus;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
+use tidemill_tests::fail_point::ArmedFailPoint;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
@@ -39,8 +40,13 @@ struct CrashPointCluster {
     crashes: u32,
 }
 
-fn task_managers() -> impl Iterator<Item = ProcessName> {
-    (1..=TASK_MANAGERS).map(ProcessName::TaskManager)
+fn task_managers() -> Vec<ProcessName> {
+    (1..=TASK_MANAGERS).map(ProcessName::TaskManager).collect()
+}
+
+fn kill_executors(details: &JobDetails) -> Result<()> {
+    let executors: BTreeSet<u32> = details.attempts.iter().filter_map(|attempt| attempt.process_id).collect();
+    executors.into_iter().try_for_each(kill_process)
 }
 
 impl CrashPointCluster {
@@ -57,31 +63,28 @@ impl CrashPointCluster {
     }
 
     /// Sets a fail point and kills all executors, which inherit their task manager's fail points only at startup.
-    async fn set_in_executors(&mut self, details: &JobDetails, point: &str, action: &str) -> Result<()> {
-        for name in task_managers() {
-            self.orders.cluster.set_fail_point(name, point, action)?;
-        }
-        let executors: BTreeSet<u32> = details.attempts.iter().filter_map(|attempt| attempt.process_id).collect();
-        executors.into_iter().try_for_each(kill_process)
+    fn set_in_executors(&self, details: &JobDetails, point: &str, action: &str) -> Result<ArmedFailPoint> {
+        let armed = self.orders.cluster.set_fail_point(&task_managers(), point, action)?;
+        kill_executors(details)?;
+        Ok(armed)
     }
 
     async fn crash_executors(&mut self, job: JobId, point: &str, action: &str) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
-        self.set_in_executors(&before, point, action).await?;
+        let armed = self.set_in_executors(&before, point, action)?;
         let seen = RefCell::new(BTreeSet::new());
         let crashed = |details: &JobDetails| {
             seen.borrow_mut().extend(details.restored_checkpoint);
             details.restarts > before.restarts + RESTARTS
         };
         let after = self.orders.cluster.until_job(job, point, crashed).await?;
+        armed.until_fired(RESTARTS as usize).await?;
         self.crashes += after.restarts - before.restarts;
         self.restored.extend(seen.into_inner());
-        for name in task_managers() {
-            self.orders.cluster.set_fail_point(name, point, "off")?;
-        }
+        self.orders.cluster.clear_fail_point(&task_managers(), point)?;
         // Kill the executors that still have the fail point.
         let last = self.orders.cluster.client().get_job(job).await?;
-        self.set_in_executors(&last, point, "off").await?;
+        kill_executors(&last)?;
         self.until_checkpoint(job, after.latest_checkpoint).await?;
         Ok(())
     }
@@ -90,10 +93,10 @@ impl CrashPointCluster {
     async fn crash_leader(&mut self, job: JobId, point: &str) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
         let leader = self.orders.cluster.leader().await?;
-        self.orders.cluster.set_fail_point(leader, point, "1*abort")?;
+        self.orders.cluster.set_fail_point(&[leader], point, "1*abort")?.until_fired(1).await?;
         let processes = &self.orders.cluster.processes;
         poll(point, || async { processes.pid(leader).is_none().then_some(()) }).await?;
-        self.set_in_executors(&before, point, "off").await?;
+        kill_executors(&before)?;
         self.orders.cluster.processes.start_process(leader).await?;
         self.crashes += 2;
         self.until_checkpoint(job, before.latest_checkpoint).await?;
@@ -104,7 +107,7 @@ impl CrashPointCluster {
     async fn crash_leader_and_task_managers(&mut self, job: JobId, point: &str) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
         let leader = self.orders.cluster.leader().await?;
-        self.orders.cluster.set_fail_point(leader, point, "3*off->1*abort")?;
+        self.orders.cluster.set_fail_point(&[leader], point, "3*off->1*abort")?.until_fired(1).await?;
         let processes = &self.orders.cluster.processes;
         poll(point, || async { processes.pid(leader).is_none().then_some(()) }).await?;
         self.kill_task_managers().await?;
@@ -116,7 +119,7 @@ impl CrashPointCluster {
     /// Kills the task managers just before their subtasks read restored state.
     async fn kill_task_managers_during_restore(&mut self, job: JobId) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
-        self.set_in_executors(&before, "restore.pre", "sleep(600000)").await?;
+        self.set_in_executors(&before, "restore.pre", "sleep(600000)")?.until_fired(1).await?;
         let restores = |details: &JobDetails| {
             let waits = |attempt: &AttemptDetails| attempt.report.state.name() == "INITIALIZING";
             details.restarts > before.restarts && details.attempts.iter().any(waits)
@@ -170,7 +173,7 @@ async fn killing_leader_and_workers_together_keeps_exactly_once() -> Result<()> 
     ensure!(windows.restored.len() >= 3, "each time a checkpoint is restored: {:?}", windows.restored);
     // Delay the final commit so that the kills interrupt it.
     let details = windows.until_checkpoint(job, None).await?;
-    windows.set_in_executors(&details, "sink.commit.pre", "sleep(1000)").await?;
+    windows.set_in_executors(&details, "sink.commit.pre", "sleep(1000)")?.until_fired(1).await?;
     windows.orders.release()?;
     let committing = |details: &JobDetails| matches!(details.status, JobStatus::Committing);
     windows.orders.cluster.until_job(job, "the job commits", committing).await?;
@@ -188,15 +191,14 @@ async fn executors_and_the_leader_may_crash_during_the_final_commit() -> Result<
     let job = submitted.job;
     let details = windows.until_checkpoint(job, None).await?;
     // Delay the final commit so that the kills interrupt it.
-    windows.set_in_executors(&details, "sink.commit.pre", "sleep(200)").await?;
+    windows.set_in_executors(&details, "sink.commit.pre", "sleep(200)")?.until_fired(1).await?;
     windows.until_checkpoint(job, details.latest_checkpoint).await?;
     windows.orders.release()?;
     let committing = |details: &JobDetails| matches!(details.status, JobStatus::Committing);
     let details = windows.orders.cluster.until_job(job, "the job commits", committing).await?;
-    let executors: BTreeSet<u32> = details.attempts.iter().filter_map(|attempt| attempt.process_id).collect();
     let leader = windows.orders.cluster.leader().await?;
     windows.orders.cluster.processes.kill(leader).await?;
-    executors.into_iter().try_for_each(kill_process)?;
+    kill_executors(&details)?;
     windows.orders.cluster.processes.start_process(leader).await?;
     windows.orders.check_result(submitted, "out").await
 }

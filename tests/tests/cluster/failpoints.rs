@@ -13,9 +13,8 @@ use crate::JOB;
 
 const NUMBERS: GatedJobInput = GatedJobInput { count: 200_000, rate: 40_000, parallelism: 2 };
 
-fn coordinators() -> impl Iterator<Item = ProcessName> {
-    (1..=3).map(ProcessName::Coordinator)
-}
+const COORDINATORS: [ProcessName; 3] =
+    [ProcessName::Coordinator(1), ProcessName::Coordinator(2), ProcessName::Coordinator(3)];
 
 async fn submit(cluster: &TestCluster) -> Result<ManuallyEndedJob> {
     cluster.submit_held(Path::new(JOB), "sums", NUMBERS).await
@@ -37,7 +36,7 @@ fn attempts(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {
 
 /// Restarts exited coordinators and waits until all three replicas have the same state at the same index.
 async fn all_agree(cluster: &mut TestCluster) -> Result<()> {
-    for name in coordinators() {
+    for name in COORDINATORS {
         cluster.processes.start_process(name).await?;
     }
     let client = cluster.client();
@@ -55,10 +54,9 @@ async fn leader_panic_before_recovery_restarts_no_task() -> Result<()> {
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
     let old = cluster.leader_status().await?;
-    for name in coordinators() {
-        cluster.set_fail_point(name, "leader.start.pre_recover", "1*panic")?;
-    }
+    let armed = cluster.set_fail_point(&COORDINATORS, "leader.start.pre_recover", "1*panic")?;
     cluster.processes.kill(cluster.leader_of(&old)?).await?;
+    armed.until_fired(1).await?;
     let client = cluster.client();
     poll("the takeover is recorded", || async {
         let status = client.leader_status().await.ok()?;
@@ -75,8 +73,9 @@ async fn leader_panic_before_recovery_restarts_no_task() -> Result<()> {
 async fn leader_crash_before_replicating_a_submission_runs_it_once() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let leader = cluster.leader().await?;
-    cluster.set_fail_point(leader, "raft.append.post_sync", "1*abort")?;
+    let armed = cluster.set_fail_point(&[leader], "raft.append.post_sync", "1*abort")?;
     let job = submit(&cluster).await?;
+    armed.until_fired(1).await?;
     poll("the leader has crashed", || async { cluster.processes.pid(leader).is_none().then_some(()) }).await?;
     cluster.until_flowing(job.job, 1_000).await?;
     check_result(&cluster, job).await?;
@@ -87,11 +86,10 @@ async fn leader_crash_before_replicating_a_submission_runs_it_once() -> Result<(
 async fn election_succeeds_despite_slow_syncs() -> Result<()> {
     let mut cluster = TestCluster::start(3, 1, 1, &[]).await?;
     let old = cluster.leader_status().await?;
-    for name in coordinators() {
-        // The minimum election timeout of test clusters is one second.
-        cluster.set_fail_point(name, "raft.sync", "sleep(1200)")?;
-    }
+    // The minimum election timeout of test clusters is one second.
+    let armed = cluster.set_fail_point(&COORDINATORS, "raft.sync", "sleep(1200)")?;
     cluster.processes.kill(cluster.leader_of(&old)?).await?;
+    armed.until_fired(1).await?;
     let client = cluster.client();
     poll("there is another leader", || async {
         client.leader_status().await.ok().filter(|status| status.epoch > old.epoch)
@@ -104,10 +102,9 @@ async fn election_succeeds_despite_slow_syncs() -> Result<()> {
 async fn a_submission_whose_answer_was_lost_is_repeated_and_gives_one_job() -> Result<()> {
     let cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let old = cluster.leader_status().await?;
-    for name in coordinators() {
-        cluster.set_fail_point(name, "job.submit.post_propose", "1*panic")?;
-    }
+    let armed = cluster.set_fail_point(&COORDINATORS, "job.submit.post_propose", "1*panic")?;
     let job = submit(&cluster).await?;
+    armed.until_fired(1).await?;
     cluster.until_flowing(job.job, 1_000).await?;
     let epoch = cluster.leader_status().await?.epoch;
     assert!(epoch > old.epoch, "a decision without news of it ends the leadership: {epoch:?}");
@@ -120,11 +117,12 @@ async fn job_ends_despite_a_crash_while_committing_its_output() -> Result<()> {
         let cluster = TestCluster::start(3, 1, 2, &[]).await?;
         let worker = ProcessName::TaskManager(1);
         // Executors inherit their task manager's fail points at startup.
-        cluster.set_fail_point(worker, point, "abort")?;
+        let armed = cluster.set_fail_point(&[worker], point, "abort")?;
         let job = submit(&cluster).await?;
         cluster.until_flowing(job.job, 1_000).await?;
-        cluster.set_fail_point(worker, point, "off")?;
+        cluster.clear_fail_point(&[worker], point)?;
         check_result(&cluster, job).await?;
+        armed.until_fired(1).await?;
     }
     Ok(())
 }
@@ -135,9 +133,10 @@ async fn task_manager_retries_a_failed_registration() -> Result<()> {
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
     let worker = ProcessName::TaskManager(1);
-    cluster.set_fail_point(worker, "tm.register.pre", "5*error")?;
+    let armed = cluster.set_fail_point(&[worker], "tm.register.pre", "5*error")?;
     let leader = cluster.leader().await?;
     cluster.processes.kill(leader).await?;
+    armed.until_fired(5).await?;
     job.go_on()?;
     let after = cluster.until_flowing(job.job, before.records_in + 1).await?;
     assert_eq!((attempts(&after), after.restarts), (attempts(&before), 0));
@@ -150,7 +149,8 @@ async fn job_master_panic_restarts_no_task() -> Result<()> {
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
     let epoch = cluster.leader_status().await?.epoch;
-    cluster.set_fail_point(cluster.leader().await?, "job.master.tick", "3*panic")?;
+    let armed = cluster.set_fail_point(&[cluster.leader().await?], "job.master.tick", "3*panic")?;
+    armed.until_fired(3).await?;
     job.go_on()?;
     let after = cluster.until_flowing(job.job, before.records_in + 1).await?;
     assert_eq!((attempts(&after), after.restarts), (attempts(&before), 0));
@@ -165,7 +165,8 @@ async fn repeated_job_master_panics_fail_the_job_and_free_its_slots() -> Result<
     let job = submit(&cluster).await?;
     cluster.until_flowing(job.job, 1_000).await?;
     let epoch = cluster.leader_status().await?.epoch;
-    cluster.set_fail_point(cluster.leader().await?, "job.master.tick", "6*panic")?;
+    let armed = cluster.set_fail_point(&[cluster.leader().await?], "job.master.tick", "6*panic")?;
+    armed.until_fired(6).await?;
     let failed = cluster.until_job(job.job, "the job fails", |details| details.status.is_terminal()).await?;
     let causes: Vec<&str> = failed.history.iter().filter_map(|entry| Some(&*entry.cause.as_ref()?.message)).collect();
     assert_eq!(failed.status.name(), "FAILED", "{causes:?}");
@@ -183,7 +184,7 @@ async fn a_leader_whose_disk_hangs_is_replaced() -> Result<()> {
     let mut cluster = TestCluster::start(3, 1, 1, &[]).await?;
     let old = cluster.leader_status().await?;
     let leader = cluster.leader_of(&old)?;
-    cluster.set_fail_point(leader, "raft.sync", "sleep(600000)")?;
+    let armed = cluster.set_fail_point(&[leader], "raft.sync", "sleep(600000)")?;
     let client = cluster.client();
     // Any write needs a sync.
     let write = client.drain(&old.task_managers[0].name.0);
@@ -191,6 +192,7 @@ async fn a_leader_whose_disk_hangs_is_replaced() -> Result<()> {
         client.leader_status().await.ok().filter(|status| status.epoch > old.epoch)
     });
     tokio::join!(write, replaced).1?;
+    armed.until_fired(1).await?;
     let ready = http::get(&cluster.processes.http_address(leader)?, "/ready").await?;
     assert!(ready.contains("check this coordinator's disk"), "{ready}");
     Ok(cluster.processes.kill(leader).await?)
@@ -215,9 +217,10 @@ async fn cluster_clock_does_not_lag_after_a_slow_takeover() -> Result<()> {
     let cluster = TestCluster::start(3, 0, 1, &[]).await?;
     let leader = cluster.leader().await?;
     let next = ProcessName::Coordinator(if leader == ProcessName::Coordinator(1) { 2 } else { 1 });
-    cluster.set_fail_point(next, "leader.start.pre_recover", "1*sleep(5000)")?;
+    let armed = cluster.set_fail_point(&[next], "leader.start.pre_recover", "1*sleep(5000)")?;
     let client = cluster.client();
     poll("the transfer", async || client.transfer_leader(Some(&next.to_string())).await.ok()).await?;
+    armed.until_fired(1).await?;
     client.submit_job(&tidemill_tests::load::waiting_job()).await?;
     let job = tidemill_tests::load::waiting_job();
     client.submit_job(&job).await?;

@@ -30,8 +30,9 @@ async fn status_lists_prepared_part_files_until_their_commit_is_confirmed() -> R
     let job = submitted.job;
     let before = orders.until_checkpoint(job, None).await?;
     // The next executor blocks on its third completion notification, before informing its tasks.
-    orders.cluster.set_fail_point(TASK_MANAGER, "ckpt.notify", "2*off->sleep(600000)")?;
+    let armed = orders.cluster.set_fail_point(&[TASK_MANAGER], "ckpt.notify", "2*off->sleep(600000)")?;
     kill_executor(&before)?;
+    armed.until_fired(1).await?;
     let stuck = |details: &JobDetails| {
         let activity = details.checkpoints.as_ref().and_then(|checkpoints| checkpoints.activity.as_ref());
         activity.is_some_and(|activity| activity.pending.iter().any(|pending| pending.age > DEAF))
@@ -40,7 +41,7 @@ async fn status_lists_prepared_part_files_until_their_commit_is_confirmed() -> R
     let open = client.pending_sinks(job).await?;
     ensure!(open.newest.is_some_and(|newest| !newest.confirmed) && !open.transactions.is_empty(), "{open:?}");
     check_open(&open, &orders)?;
-    orders.cluster.set_fail_point(TASK_MANAGER, "ckpt.notify", "off")?;
+    orders.cluster.clear_fail_point(&[TASK_MANAGER], "ckpt.notify")?;
     kill_executor(&client.get_job(job).await?)?;
     orders.until_checkpoint(job, open.newest.map(|newest| newest.checkpoint)).await?;
     poll("nothing is open", || async {
