@@ -25,7 +25,7 @@ impl Watchdog {
     pub fn start(run: &str) -> anyhow::Result<Self> {
         // The pause lets a killed harness release its lock.
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", r#"read -r _; sleep 1; exec "$0" clean"#]).arg(std::env::current_exe()?);
+        shell.args(["-c", r#"read -r _; sleep 1; exec "$0" clean "$1""#]).arg(std::env::current_exe()?).arg(run);
         let shell = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0).spawn();
         Ok(Self { run: run.to_owned(), shell: shell.context("start /bin/sh")? })
     }
@@ -38,14 +38,15 @@ impl Drop for Watchdog {
     }
 }
 
-/// Removes the leftovers of all dead runs and returns a summary line for each.
-pub fn all() -> anyhow::Result<Vec<String>> {
+/// Removes the leftovers of the dead run `only`, or of all if it is `None`. Returns a summary line for each.
+pub fn dead_runs(only: Option<&str>) -> anyhow::Result<Vec<String>> {
     let mut done = Vec::new();
     let mut runs: BTreeSet<String> = lock::runs().into_iter().collect();
     runs.extend(named("/run/netns"));
     runs.extend(disk::runs());
     runs.extend(cgroup::mount_point().into_iter().flat_map(|mount| named(&mount.to_string_lossy())));
     runs.extend(processes().into_iter().map(|(run, _)| run));
+    runs.retain(|run| only.is_none_or(|only| only == run));
     for run in runs {
         // A held lock belongs to a live run.
         if let Some(lock) = Lock::take(&run)? {

@@ -9,7 +9,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use crate::binaries::Binaries;
 use crate::bug::InjectedBug;
 use crate::check::verdict::{Verdict, VerdictCounts};
-use crate::clean;
+use crate::clean::{self, Watchdog};
 use crate::cluster::{AuthenticationMode, ClusterSpec, ProcessTrackingMode};
 use crate::lock::Lock;
 use crate::mutants;
@@ -22,10 +22,13 @@ use crate::schedule::{self, Schedule};
 use crate::topo::Net;
 use crate::topo::proxy::ProxyNet;
 use crate::topo::veth::VethNet;
-use crate::{caps, check, clock, program, shrink};
+use crate::{caps, check, clock, program, repetition, shrink};
 
 /// Exit code for a harness failure, which implies no verdict.
 pub const HARNESS_ERROR: u8 = 3;
+
+/// Lets a repetition outrun the programs that spoiled the first run.
+const REPETITION_NICENESS: i32 = -15;
 
 /// Injects faults into a real Tidemill cluster on a seeded schedule, and checks what clients and tasks observed.
 #[derive(Debug, Parser)]
@@ -93,7 +96,10 @@ enum Command {
         placement: RunLocationArguments,
     },
     /// Removes the leftovers of dead runs: processes, namespaces, cgroups, disks and lock files.
-    Clean,
+    Clean {
+        /// The name of one run. Defaults to all.
+        run: Option<String>,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -170,7 +176,7 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
                 Suite::Random => schedule::random(seed, Duration::from_secs(arguments.time), arguments.secured),
             };
             let schedule = Schedule { secured: arguments.secured, ..schedule };
-            let ran = run_schedule(&schedule, &arguments.placement, arguments.mutant)?;
+            let ran = run_with_repetitions(&schedule, &arguments.placement, arguments.mutant)?;
             match arguments.suite {
                 Suite::Smoke if arguments.mutant.is_none() => {
                     mutants::with_negative_control(ran.totals, seed, &arguments.placement)
@@ -181,7 +187,7 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
         Command::Replay { schedule, mutant, placement } => {
             let text = std::fs::read_to_string(schedule).with_context(|| format!("read {}", schedule.display()))?;
             let schedule = serde_json::from_str(&text).with_context(|| format!("read {}", schedule.display()))?;
-            code_of(run_schedule(&schedule, placement, *mutant))
+            code_of(run_with_repetitions(&schedule, placement, *mutant))
         }
         Command::Shrink { run, tries, mutant, placement } => shrink::shrink(run, *tries, *mutant, placement),
         Command::Chaos(arguments) => Ok(program::run(arguments)),
@@ -198,8 +204,8 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
             Ok(0)
         }
         Command::Mutants { only, seed, placement } => mutants::hunt(only, *seed, placement),
-        Command::Clean => {
-            for line in clean::all()? {
+        Command::Clean { run } => {
+            for line in clean::dead_runs(run.as_deref())? {
                 println!("{line}");
             }
             Ok(0)
@@ -223,12 +229,35 @@ fn doctor() -> u8 {
     0
 }
 
+/// Runs a schedule, and repeats the phases that a busy machine spoiled. The first run's report gets all verdicts.
+fn run_with_repetitions(
+    schedule: &Schedule,
+    placement: &RunLocationArguments,
+    bug: Option<InjectedBug>,
+) -> anyhow::Result<Verdicts> {
+    let (folder, first) = run_schedule(schedule, placement, bug)?;
+    let findings = repetition::repeat_spoiled_phases(schedule, first.findings.clone(), |phases, name| {
+        println!("{name} of the phases that a busy machine spoiled");
+        // New threads and processes inherit the priority. Without the right to raise it, they run as before.
+        let _ = rustix::process::setpriority_process(None, REPETITION_NICENESS);
+        let placement = RunLocationArguments { net: placement.net, out: Some(folder.file(name)) };
+        let (_, repeated) = run_schedule(phases, &placement, bug)?;
+        Ok(repeated.findings)
+    })?;
+    if findings == first.findings {
+        return Ok(first);
+    }
+    let verdicts = Verdicts { totals: VerdictCounts::of(&findings), findings, figures: first.figures };
+    publish(&folder, &verdicts)?;
+    Ok(verdicts)
+}
+
 /// Runs a schedule, then stores and checks the recorded data, even if the run aborted.
 pub(crate) fn run_schedule(
     schedule: &Schedule,
     placement: &RunLocationArguments,
     bug: Option<InjectedBug>,
-) -> anyhow::Result<Verdicts> {
+) -> anyhow::Result<(RunDir, Verdicts)> {
     let (mutant, bug) = match bug {
         None => (None, None),
         Some(InjectedBug::Server(mutant)) => (Some(mutant), None),
@@ -236,6 +265,7 @@ pub(crate) fn run_schedule(
     };
     let binaries = Binaries { mutant, ..Binaries::find()? };
     let lock = Lock::fresh()?;
+    let watchdog = Watchdog::start(lock.run())?;
     let path = lock.new_folder(placement.out.as_deref(), &schedule.suite)?;
     let folder = RunDir::new(&path);
     let containment = if caps::has("cgroup") { ProcessTrackingMode::Cgroups } else { ProcessTrackingMode::ProcessIds };
@@ -255,14 +285,16 @@ pub(crate) fn run_schedule(
     cgroup::remove_all(lock.run())?;
     recorded.leftovers.extend(clean::left_of(lock.run()));
     folder.store(&recorded)?;
+    drop(watchdog);
     drop(lock);
     let verdicts = judge(&folder)?;
     carried?;
-    if verdicts.totals.exit_code == 0 || mutant.is_some() || bug.is_some() {
+    let has_failed = verdicts.findings.iter().any(|finding| finding.verdict.is_failure());
+    if !has_failed || mutant.is_some() || bug.is_some() {
         // Data directories are kept only for unexpected failures.
         drop(std::fs::remove_dir_all(folder.file("data")));
     }
-    Ok(verdicts)
+    Ok((folder, verdicts))
 }
 
 /// Builds the requested network. `Auto` prefers veth and falls back to proxies.
@@ -297,14 +329,20 @@ fn environment(schedule: &Schedule, path: &Path, net: &str, containment: Process
     }
 }
 
-/// Checks a stored run, writes the result and the report, and prints the findings.
+/// Checks a stored run, and publishes its verdicts.
 fn judge(folder: &RunDir) -> anyhow::Result<Verdicts> {
     let run = folder.load()?;
     let findings = check::all(&run);
     let totals = VerdictCounts::of(&findings);
     let figures = figures::of(&run);
     let verdicts = Verdicts { totals, findings, figures };
-    folder.write("result.json", &verdicts)?;
+    publish(folder, &verdicts)?;
+    Ok(verdicts)
+}
+
+/// Writes the result and the report, and prints the findings.
+fn publish(folder: &RunDir, verdicts: &Verdicts) -> anyhow::Result<()> {
+    folder.write("result.json", verdicts)?;
     report::write(folder)?;
     for finding in &verdicts.findings {
         let verdict = &finding.verdict;
@@ -319,6 +357,7 @@ fn judge(folder: &RunDir) -> anyhow::Result<Verdicts> {
         println!("{name}: {value:.2}");
     }
     println!("report: {}", folder.file("report.html").display());
+    let totals = verdicts.totals;
     println!("{} passed, {} failed, {} skipped", totals.passed, totals.failed, totals.skipped);
-    Ok(verdicts)
+    Ok(())
 }

@@ -24,6 +24,7 @@ pub mod observe;
 pub mod process;
 pub mod program;
 pub mod record;
+mod repetition;
 pub mod report;
 pub mod run;
 pub mod rundir;

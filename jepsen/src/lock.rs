@@ -27,7 +27,6 @@ impl Lock {
     /// Locks a new run name that has no lock file yet.
     pub fn fresh() -> anyhow::Result<Self> {
         let folder = folder();
-        fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
         let first = std::process::id() % 0xfff;
         for offset in 0..0xfff_u32 {
             let run = format!("{:03x}", (first + offset) % 0xfff);
@@ -43,7 +42,7 @@ impl Lock {
     /// Takes the named run's lock, or returns `None` if the run is alive.
     pub fn take(run: &str) -> anyhow::Result<Option<Self>> {
         let path = path(run);
-        let mut file = File::options().create(true).append(true).open(&path).context("open a run's lock")?;
+        let mut file = open(&path).with_context(|| format!("cannot create the lock {}", path.display()))?;
         if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
             return Ok(None);
         }
@@ -81,7 +80,15 @@ impl Drop for Lock {
     fn drop(&mut self) {
         // If this fails, `clean` removes the file.
         drop(fs::remove_file(&self.path));
+        // This fails while the folder holds another lock or a report.
+        drop(fs::remove_dir(folder()));
     }
+}
+
+/// Creates a lock file with its folder, which another run may remove at any moment while it is empty.
+fn open(path: &Path) -> std::io::Result<File> {
+    let attempt = || fs::create_dir_all(folder()).and_then(|()| File::options().create(true).append(true).open(path));
+    attempt().or_else(|_| attempt()).or_else(|_| attempt())
 }
 
 /// Lists the runs that have a lock file.

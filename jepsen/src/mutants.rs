@@ -133,7 +133,7 @@ pub(crate) fn with_negative_control(
 /// Runs the schedule without the bug. Returns the first violation, or `None` if there is none.
 fn control(row: &MutantCase, seed: u64, placement: &RunLocationArguments) -> anyhow::Result<Option<String>> {
     let name = format!("{}-control", row.bug);
-    let verdicts = run_schedule(&(row.schedule)(seed), &placement.below(&name), None)?;
+    let (_, verdicts) = run_schedule(&(row.schedule)(seed), &placement.below(&name), None)?;
     let invalid = verdicts.findings.into_iter().find(|finding| matches!(finding.verdict, Verdict::Invalid { .. }));
     Ok(invalid.map(|finding| format!("fails: {} {}", finding.checker, finding.verdict.reason())))
 }
@@ -143,7 +143,7 @@ fn kill(row: &MutantCase, seed: u64, placement: &RunLocationArguments) -> anyhow
     for attempt in 0..TRIES {
         let seed = seed.wrapping_add(attempt);
         let folder = placement.below(&format!("{}-{seed}", row.bug));
-        let verdicts = run_schedule(&(row.schedule)(seed), &folder, Some(row.bug))?;
+        let (_, verdicts) = run_schedule(&(row.schedule)(seed), &folder, Some(row.bug))?;
         let by_checker =
             |finding: &&Finding| finding.checker == row.checker && matches!(finding.verdict, Verdict::Invalid { .. });
         if let Some(finding) = verdicts.findings.iter().find(by_checker) {

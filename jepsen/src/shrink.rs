@@ -35,7 +35,7 @@ pub(crate) fn shrink(
         for _ in 0..tries {
             runs += 1;
             println!("shrink: run {runs} has {} of {} faults", faults.len(), all.len());
-            let verdicts = run_schedule(&candidate, &placement.below(&runs.to_string()), bug)?;
+            let (_, verdicts) = run_schedule(&candidate, &placement.below(&runs.to_string()), bug)?;
             if violated(&verdicts).any(|other| other == checker) {
                 returned = true;
                 return folder.write("shrunk.json", &candidate).map(|()| true);

@@ -155,12 +155,12 @@ pub fn output_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
         let why = format!("{figures}: no bound that proves anything");
         let all = run.phases.first().zip(run.phases.last());
         let busy = all.and_then(|(first, last)| busy(run, first.from, last.to));
-        return busy.map_or(Verdict::unknown(why.clone()), |busy| Verdict::skipped(format!("{why}; {busy}")));
+        return busy.map_or(Verdict::unknown(why.clone()), |busy| Verdict::spoiled(format!("{why}; {busy}")));
     }
     let until = at + nanos(Duration::from_secs_f64(gap));
     match (gap < bound, busy(run, at, until)) {
         (true, _) => Verdict::valid(figures),
-        (false, Some(busy)) => Verdict::skipped(format!("{figures}: {busy}")),
+        (false, Some(busy)) => Verdict::spoiled(format!("{figures}: {busy}")),
         (false, None) => Verdict::invalid(figures, Vec::new(), (at, until)),
     }
 }
@@ -182,7 +182,7 @@ pub fn rate_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
     let figures = format!("{rate:.0} records/s, {:.0} % of the baseline's {baseline:.0}", 100.0 * rate / baseline);
     match (rate * 2.0 >= baseline, busy(run, phase.from, phase.to)) {
         (true, _) => Verdict::valid(figures),
-        (false, Some(busy)) => Verdict::skipped(format!("{figures}: {busy}")),
+        (false, Some(busy)) => Verdict::spoiled(format!("{figures}: {busy}")),
         (false, None) => Verdict::invalid(figures, Vec::new(), (phase.from, phase.to)),
     }
 }

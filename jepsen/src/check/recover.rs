@@ -60,7 +60,7 @@ pub fn check(run: &Run, phase: &PhaseTimes) -> Verdict {
     let figures = format!("first write after {} faults: p50 {:.2} s, max {:.2} s", times.len(), at(50), at(100));
     match (at(95) < WRITE_P95_S, plane::busy(run, phase.from, phase.to)) {
         (true, _) => Verdict::valid(figures),
-        (false, Some(busy)) => Verdict::skipped(format!("{figures}: {busy}")),
+        (false, Some(busy)) => Verdict::spoiled(format!("{figures}: {busy}")),
         (false, None) => Verdict::invalid(figures, Vec::new(), (phase.from, phase.to)),
     }
 }
@@ -79,7 +79,7 @@ pub fn leaves_cut(run: &Run, phase: &str) -> Option<Verdict> {
         Some(match (took, plane::busy(run, fault.from, fault.to)) {
             (Some(took), _) if evidence.iter().any(names) => Verdict::valid(format!("a checkpoint after {took:.1} s")),
             (Some(_), _) => invalid("the job's failure does not name the ends of the cut"),
-            (None, Some(busy)) => Verdict::skipped(busy),
+            (None, Some(busy)) => Verdict::spoiled(format!("no checkpoint was completed during the cut: {busy}")),
             (None, None) => invalid("no checkpoint was completed during the cut"),
         })
     };

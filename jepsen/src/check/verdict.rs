@@ -11,6 +11,8 @@ pub enum Verdict {
     },
     /// The check cannot run on this machine. Never counts as a pass.
     Skipped { why: String },
+    /// A time limit was missed while other programs took the processors. The phase must be repeated.
+    Spoiled { why: String },
     /// The check is inconclusive.
     Unknown { why: String },
     Invalid {
@@ -35,6 +37,10 @@ impl Verdict {
         Self::Skipped { why: why.into() }
     }
 
+    pub fn spoiled(why: impl Into<String>) -> Self {
+        Self::Spoiled { why: why.into() }
+    }
+
     pub fn invalid(why: impl Into<String>, ops: Vec<String>, between: (u64, u64)) -> Self {
         Self::Invalid { why: why.into(), ops, between }
     }
@@ -43,6 +49,7 @@ impl Verdict {
         match self {
             Self::Valid { .. } => "valid",
             Self::Skipped { .. } => "skipped",
+            Self::Spoiled { .. } => "spoiled",
             Self::Unknown { .. } => "unknown",
             Self::Invalid { .. } => "invalid",
         }
@@ -51,16 +58,22 @@ impl Verdict {
     pub fn reason(&self) -> &str {
         match self {
             Self::Valid { evidence } => evidence,
-            Self::Skipped { why } | Self::Unknown { why } | Self::Invalid { why, .. } => why,
+            Self::Skipped { why } | Self::Spoiled { why } | Self::Unknown { why } | Self::Invalid { why, .. } => why,
         }
+    }
+
+    /// Returns whether the run has failed, whatever a repetition shows.
+    pub fn is_failure(&self) -> bool {
+        matches!(self, Self::Unknown { .. } | Self::Invalid { .. })
     }
 
     fn severity(&self) -> u8 {
         match self {
             Self::Valid { .. } => 0,
             Self::Skipped { .. } => 1,
-            Self::Unknown { .. } => 2,
-            Self::Invalid { .. } => 3,
+            Self::Spoiled { .. } => 2,
+            Self::Unknown { .. } => 3,
+            Self::Invalid { .. } => 4,
         }
     }
 
@@ -86,7 +99,7 @@ pub struct Finding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerdictCounts {
     pub passed: usize,
-    /// Number of invalid and unknown verdicts.
+    /// Number of invalid, unknown and spoiled verdicts.
     pub failed: usize,
     pub skipped: usize,
     /// 0: valid, 1: invalid, 2: inconclusive.
@@ -97,7 +110,7 @@ impl VerdictCounts {
     pub fn of(findings: &[Finding]) -> Self {
         let count = |name: &str| findings.iter().filter(|finding| finding.verdict.name() == name).count();
         let invalid = count("invalid");
-        let unknown = count("unknown");
+        let unknown = count("unknown") + count("spoiled");
         let passed = count("valid");
         let exit_code = match (invalid, unknown, passed) {
             (0, 0, 1..) => 0,

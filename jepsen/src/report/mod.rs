@@ -19,7 +19,7 @@ pub(crate) const STYLE: &str = "body{font-family:sans-serif;margin:20px;max-widt
     table{border-collapse:collapse;margin:12px 0}\
     td,th{border:1px solid #ccc;padding:3px 8px;font-size:12px;text-align:left}\
     .valid{background:#d5f0d8}.invalid{background:#f6c1c1;font-weight:bold}\
-    .unknown{background:#ffe7b0}.skipped{background:#e6e6e6}\
+    .unknown,.spoiled{background:#ffe7b0}.skipped{background:#e6e6e6}\
     pre{background:#f4f4f4;padding:8px;font-size:12px;overflow-x:auto}svg{display:block}";
 
 /// Writes `report.html` for a checked run.

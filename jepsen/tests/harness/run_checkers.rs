@@ -170,7 +170,7 @@ const CASES: [Case; 20] = [
         let silent = 11 * SECOND / BUCKET..13 * SECOND / BUCKET;
         run.output.buckets.values_mut().for_each(|buckets| buckets.retain(|bucket, _| !silent.contains(bucket)));
     }),
-    ("output that stops while others have the machine", "D2", "isolate", "skipped", |run| {
+    ("output that stops while others have the machine", "D2", "isolate", "spoiled", |run| {
         let silent = 11 * SECOND / BUCKET..13 * SECOND / BUCKET;
         run.output.buckets.values_mut().for_each(|buckets| buckets.retain(|bucket, _| !silent.contains(bucket)));
         run.loads.iter_mut().for_each(|look| look.runnable = 12);
