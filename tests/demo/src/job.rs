@@ -1,7 +1,14 @@
-//! The demo's job: `tidemill-demo-job INPUT OUTPUT` counts words in streaming mode, and writes the totals at the end.
+//! The demo's job: `tidemill-demo-job INPUT OUTPUT GO` counts words in streaming mode, and writes the totals at the end.
+//!
+//! It reads slowly until the file `GO` exists, so that a small input outlasts the faults on any machine.
+
+use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use tidemill::{Environment, SmolStr, Windows};
+
+const LINE_DELAY: Duration = Duration::from_millis(1);
 
 /// Splits a line into lower-case runs of ASCII letters, digits and underscores, each with the count 1.
 fn words(mut line: String) -> Vec<(SmolStr, u64)> {
@@ -12,9 +19,17 @@ fn words(mut line: String) -> Vec<(SmolStr, u64)> {
 
 fn main() -> Result<()> {
     let env = Environment::from_args()?;
-    let [input, output] = env.args() else { bail!("usage: tidemill-demo-job INPUT OUTPUT") };
+    let [input, output, go] = env.args() else { bail!("usage: tidemill-demo-job INPUT OUTPUT GO") };
+    let go = PathBuf::from(go);
+    let slowly = move |line: String| {
+        if !go.exists() {
+            std::thread::sleep(LINE_DELAY);
+        }
+        line
+    };
     env.read_text_file(input.as_str())
         .uid("lines")
+        .map(slowly)
         .flat_map(words)
         .key_by_ref(|pair| &pair.0)
         .window(Windows::whole_input())

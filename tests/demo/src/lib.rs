@@ -12,17 +12,15 @@ use anyhow::{Context, Result, ensure};
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 use tidemill::job_client::{JobClient, JobDetails, Takeover};
 use tidemill_model::id::{JobId, LeaderEpoch};
-use tidemill_test_servers::{KillOnDrop, poll};
+use tidemill_test_servers::{KillOnDrop, pace, poll};
 
 use observe::{first_write, is_alive, now};
 use verdict::check_counts;
 
-/// Minimum time for which the job must keep running after the kill.
-const AFTER_KILL: Duration = Duration::from_secs(30);
-/// Maximum number of copies of the generated text.
-const MOST_COPIES: u32 = 400;
+/// The time for which the job runs on after the kill. A new leader gives up on silent task managers within 10 s.
+const AFTER_KILL: Duration = Duration::from_secs(12);
 /// The leader is killed once this many lines have been read.
-const LINES_BEFORE_KILL: u64 = 200_000;
+const LINES_BEFORE_KILL: u64 = 2_000;
 
 /// The folders that the demo uses.
 #[derive(Debug, Clone)]
@@ -45,9 +43,7 @@ impl Demo {
     pub async fn run(&self) -> Result<()> {
         let input = self.dir.join("text");
         let text = text::write(&input, &self.example("generate_text"))?;
-        println!("text: {} files of the machine's documentation, {} of generated words", text.real_files, text.copies);
-        let copies = self.calibrate(&text)?;
-        let text = text.with_copies(copies)?;
+        println!("text: {} files of the machine's documentation, and one of generated words", text.real_files);
         println!("input: {:.1} MB in {}", text.bytes()? as f64 / 1e6, input.display());
 
         let mut cluster = self.start_cluster().await?;
@@ -62,30 +58,6 @@ impl Demo {
 
     fn example(&self, name: &str) -> PathBuf {
         self.bin_dir.join("examples").join(name)
-    }
-
-    /// Uses streaming mode, because a rescale needs checkpoints.
-    fn word_count(&self, input: &Path, output: &Path) -> Command {
-        let mut command = Command::new(self.bin_dir.join("tidemill-demo-job"));
-        command.args([input, output]).arg("-Dexecution.runtime-mode=streaming").stdout(Stdio::null());
-        command
-    }
-
-    /// Returns the number of text copies needed for the job to outlive the kill by [`AFTER_KILL`]. An embedded run over
-    /// one copy measures the machine's speed.
-    fn calibrate(&self, text: &text::InputFolder) -> Result<u32> {
-        let begun = now();
-        let output = self.dir.join("calibration");
-        let status = self
-            .word_count(&text.generated(), &output)
-            .args(["-p", "4"])
-            .status()
-            .context("run the word count embedded")?;
-        ensure!(status.success(), "the embedded word count failed: {status}");
-        let seconds = now().duration_since(begun).as_secs_f64();
-        println!("embedded word count of one copy: {seconds:.1} s");
-        let wanted = AFTER_KILL.mul_f64(1.5).as_secs_f64() / seconds.max(0.1);
-        Ok((1..MOST_COPIES).find(|&copies| f64::from(copies) >= wanted).unwrap_or(MOST_COPIES))
     }
 
     async fn start_cluster(&self) -> Result<LocalCluster> {
@@ -112,8 +84,14 @@ impl Demo {
     async fn kill_the_leader(&self, cluster: &mut LocalCluster, input: &Path) -> Result<Vec<u32>> {
         let output = self.dir.join("counts");
         let checkpoints = std::path::absolute(self.dir.join("checkpoints"))?;
-        let mut job = self
-            .word_count(input, &output)
+        let go = self.dir.join("go");
+        // An earlier demo in this folder may have left the file.
+        drop(std::fs::remove_file(&go));
+        let mut job = Command::new(self.bin_dir.join("tidemill-demo-job"))
+            .args([input, &output, &go])
+            .stdout(Stdio::null())
+            // A rescale needs checkpoints.
+            .arg("-Dexecution.runtime-mode=streaming")
             .args(["-p", "2", "--coordinators", &cluster.addresses().join(",")])
             .arg("-Dexecution.checkpointing.interval=5s")
             .arg(format!("-Dexecution.checkpointing.dir={}", checkpoints.display()))
@@ -149,11 +127,13 @@ impl Demo {
         cluster.start_process(victim).await?;
         println!("{victim} runs again");
         let rescaled = rescale(&client, id).await?;
+        pace(AFTER_KILL.saturating_sub(now().duration_since(killed))).await;
+        ensure!(job.0.try_wait()?.is_none(), "the job ended less than {AFTER_KILL:?} after the kill: nothing shown");
+        std::fs::write(go, "").context("let the job finish at full speed")?;
         let status = job.0.wait()?;
         let flowed = now().duration_since(killed);
         ensure!(status.success(), "the word count in the client role failed: {status}");
         println!("the client noticed nothing: exit 0, {:.1} s after the kill", flowed.as_secs_f64());
-        ensure!(flowed >= AFTER_KILL, "the job ended less than {AFTER_KILL:?} after the kill: nothing shown");
         let restarts = client.get_job(id).await?.restarts;
         ensure!(restarts == 0, "the job was restarted {restarts} times");
         let executors =

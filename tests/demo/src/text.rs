@@ -1,4 +1,4 @@
-//! The demo's input: the machine's documentation, plus copies of generated text scaled to the machine's speed.
+//! The demo's input: the machine's documentation, and generated text.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,26 +6,24 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// The size of the generated text; a copy is a hard link.
-const GENERATED_BYTES: u64 = 128 << 20;
+/// The size of the generated text. The slowed job needs a minute for it.
+const GENERATED_BYTES: u64 = 12 << 20;
 /// Maximum total size of the real text.
-const REAL_BYTES: u64 = 32 << 20;
+const REAL_BYTES: u64 = 2 << 20;
 /// Documentation folders on Debian.
 const REAL_FOLDERS: [&str; 2] = ["/usr/share/common-licenses", "/usr/share/doc"];
 
 pub(super) struct InputFolder {
     folder: PathBuf,
     pub(super) real_files: usize,
-    pub(super) copies: u32,
 }
 
-/// Writes the input with one copy of the generated text.
 pub(super) fn write(folder: &Path, generator: &Path) -> Result<InputFolder> {
     fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
-    let text = InputFolder { folder: folder.to_owned(), real_files: copy_real(folder)?, copies: 1 };
+    let text = InputFolder { folder: folder.to_owned(), real_files: copy_real(folder)? };
     let status = Command::new(generator)
         .arg(GENERATED_BYTES.to_string())
-        .arg(text.generated())
+        .arg(folder.join("generated.txt"))
         .status()
         .with_context(|| format!("run {}", generator.display()))?;
     ensure!(status.success(), "generating text failed: {status}");
@@ -71,26 +69,8 @@ fn list(folder: &Path, files: &mut Vec<PathBuf>) {
 }
 
 impl InputFolder {
-    /// Returns the path of the first copy of the generated text.
-    pub(super) fn generated(&self) -> PathBuf {
-        self.copy(1)
-    }
-
     pub(super) fn folder(&self) -> &Path {
         &self.folder
-    }
-
-    fn copy(&self, number: u32) -> PathBuf {
-        self.folder.join(format!("generated-{number:03}.txt"))
-    }
-
-    /// Adds hard links until there are `copies`.
-    pub(super) fn with_copies(mut self, copies: u32) -> Result<Self> {
-        for number in self.copies + 1..=copies {
-            fs::hard_link(self.generated(), self.copy(number)).context("link a copy of the text")?;
-        }
-        self.copies = self.copies.max(copies);
-        Ok(self)
     }
 
     /// Returns the total input size.

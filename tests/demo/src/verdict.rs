@@ -10,16 +10,11 @@ use crate::observe::sorted_lines;
 use crate::text::InputFolder;
 
 /// Pipeline that lower-cases the text and counts words of ASCII letters, digits and underscores.
-const COUNT: &str =
-    r"cat -- %FILES% | LC_ALL=C tr A-Z a-z | LC_ALL=C tr -cs 'a-z0-9_' '\n' | LC_ALL=C sort -S 2G | uniq -c";
+const COUNT: &str = r"cat -- *.txt | LC_ALL=C tr A-Z a-z | LC_ALL=C tr -cs 'a-z0-9_' '\n' | LC_ALL=C sort | uniq -c";
 
 /// Compares the job's output with the count by coreutils, and prints the top words.
 pub(super) fn check_counts(text: &InputFolder, output: &Path) -> Result<()> {
-    let generated = text.generated();
-    let mut expected = count(&format!("'{}'/real-*.txt", text.folder().display()))?;
-    for (word, occurrences) in count(&format!("'{}'", generated.display()))? {
-        *expected.entry(word).or_default() += occurrences * u64::from(text.copies);
-    }
+    let expected = count(text.folder())?;
     let mut counted = BTreeMap::new();
     for line in sorted_lines(output)? {
         let (word, occurrences) = line.rsplit_once(' ').with_context(|| format!("a line of the output: {line:?}"))?;
@@ -43,9 +38,9 @@ pub(super) fn check_counts(text: &InputFolder, output: &Path) -> Result<()> {
     Ok(())
 }
 
-fn count(files: &str) -> Result<BTreeMap<String, u64>> {
-    let command = format!("set -o pipefail; {}", COUNT.replace("%FILES%", files));
-    let output = Command::new("bash").args(["-c", &command]).output().context("run coreutils")?;
+fn count(folder: &Path) -> Result<BTreeMap<String, u64>> {
+    let command = format!("set -o pipefail; {COUNT}");
+    let output = Command::new("bash").args(["-c", &command]).current_dir(folder).output().context("run coreutils")?;
     ensure!(output.status.success(), "coreutils failed: {}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout)?;
     let parse = |line: &str| -> Option<Result<(String, u64)>> {
