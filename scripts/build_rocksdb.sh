@@ -46,7 +46,9 @@ build_rocksdb() {
   sources=$(sources_of librocksdb-sys)
   lz4=$(sources_of lz4-sys)
   zstd=$(sources_of zstd-sys)
-  mapfile -t flags < <(rocksdb_flags)
+  # A process substitution would hide a failure.
+  rocksdb_flags >"$folder/flags"
+  mapfile -t flags <"$folder/flags"
   # The crate has a build_version.cc of its own, beside RocksDB's folder.
   sed 's|^util/build_version.cc$|build_version.cc|' "$sources/rocksdb_lib_sources.txt" | grep "$pattern" | LC_ALL=C sort >"$folder/files"
   compile_units "$folder/librocksdb.a" "$folder/files" "${flags[@]}" \
@@ -71,7 +73,7 @@ rocksdb_flags() {
     case $feature in
       lz4) echo -DLZ4=1 ;;
       zstd) echo -DZSTD=1 ;;
-      bindgen-runtime) ;;
+      bindgen-runtime | raw-ptr) ;;
       *) die "scripts/build_rocksdb.sh does not know the feature '$feature' of the crate rocksdb: add what build.rs of librocksdb-sys does for it" ;;
     esac
   done
