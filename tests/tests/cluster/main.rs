@@ -22,6 +22,7 @@ mod logs;
 mod matrix;
 mod membership;
 mod names;
+mod releases;
 mod reshape;
 mod s3;
 mod savepoints;

@@ -238,6 +238,11 @@ impl TestDeployment {
     /// Starts a slow job with checkpoints, which exchanges records between two task managers.
     pub(crate) async fn start_orders(&self, user: &str, program: &str, options: &str) -> Result<JobId> {
         orders::write_input(&self.path("in"), ORDERS, 8)?;
+        self.submit_orders(user, program, options).await
+    }
+
+    /// Like [`start_orders`](Self::start_orders), on the input that an earlier job has begun to read.
+    pub(crate) async fn submit_orders(&self, user: &str, program: &str, options: &str) -> Result<JobId> {
         let checkpoints = self.path("checkpoints");
         let words = format!(
             "run --detached -p 2 -Dexecution.runtime-mode=streaming -Dexecution.checkpointing.interval=300ms \

@@ -10,7 +10,7 @@ use super::site::{REMOTE, TestDeployment, causes, release};
 const OPEN: [&str; 2] = ["--insecure", REMOTE];
 
 /// Starts an open cluster, and returns the task managers' address option.
-async fn start_open(site: &mut TestDeployment, options: &[&str]) -> Result<String> {
+pub(crate) async fn start_open(site: &mut TestDeployment, options: &[&str]) -> Result<String> {
     site.start("c1", options).await?;
     site.run("admin", "cluster init")?;
     for name in ["c2", "c3"] {
