@@ -10,6 +10,8 @@ checkers=$cache/checkers
 mkdir -p "$checkers/bin"
 PATH=$PATH:$checkers/bin
 
+# A minimal installation of Rust lacks these two.
+{ cargo clippy --version && cargo fmt --version; } &>/dev/null || rustup component add clippy rustfmt >&2
 has shellcheck || install_packages shellcheck
 has python3 || install_packages python3
 
@@ -33,5 +35,11 @@ if ! has cargo-deny; then
   else
     env -u CARGO_TARGET_DIR cargo install --quiet --debug --locked --root "$checkers" 'cargo-deny@^0.19'
   fi
+fi
+
+if ! has actionlint; then
+  has micromamba || die "cannot find actionlint: install it or micromamba, then try again"
+  micromamba create -q -y -p "$checkers/actionlint" -c conda-forge actionlint >&2
+  ln -sfn ../actionlint/bin/actionlint "$checkers/bin/"
 fi
 echo "$checkers/bin"
