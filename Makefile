@@ -5,7 +5,8 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help chaos chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-large-state bench-reshape bench-sql record-flink \
-  package test-install test-chart soak bench-sizing fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories
+  package test-install test-chart soak bench-sizing fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories \
+  test-all test-repeats test-benchmarks test-upgrade test-fresh verify-all release record-snapshots requirements list-parts
 
 # Build output folder. Set it to share one folder between checkouts.
 override CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
@@ -13,19 +14,23 @@ export CARGO_TARGET_DIR
 
 # Build environment written by scripts/setup.sh.
 ENVIRONMENT := source "$(CARGO_TARGET_DIR)/tidemill-env.sh"
+TEST_ENVIRONMENT := source "$(CARGO_TARGET_DIR)/tidemill-test-env.sh"
 
 # The cluster's binaries.
 PROGRAMS := -p tidemill-coordinator -p tidemill-taskmanager -p tidemill --bins \
   --features tidemill-coordinator/raft,tidemill/cli
 
-# All tests and checks select these crates and features, so that Cargo compiles each crate once.
+# Another selection of crates gives their dependencies other features, so Cargo would compile them again.
+# `make test` and `make demo` share the first. All other tests and checks share the second, and benchmarks the third.
+CORE := $(addprefix -p tidemill-,model proto $(notdir $(wildcard lib/*)) dataflow coordinator taskmanager demo tests) \
+  -p tidemill --features tidemill-tests/failpoints
 EVERYTHING := --workspace --features tidemill-tests/failpoints
+BENCHMARKS := $(addprefix -p tidemill-,coordinator taskmanager tests benchmarks workloads) -p tidemill
 
-# Tests start the built programs and the S3 server.
-define TEST_ENVIRONMENT
-$(ENVIRONMENT)
-export TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" PATH="$$PATH:$$HOME/.cache/tidemill/servers"
-endef
+# With BUILD=all, `make test` and `make demo` use the build of `make test-all`.
+CORE_PROGRAMS := $(addprefix --test ,cluster simulation parsers tidy)
+TEST_CRATES := $(if $(filter all,$(BUILD)),$(EVERYTHING),$(CORE))
+TEST_TARGETS := $(if $(filter all,$(BUILD)),--tests,--lib $(CORE_PROGRAMS))
 
 help: ## List the targets.
 	@echo "Tidemill: a distributed stream processor. What make can do here:"
@@ -34,12 +39,13 @@ help: ## List the targets.
 	@echo
 	@echo "Start with 'make demo'. Before handing in a change: 'make verify'; green is done."
 	@echo "The first build makes RocksDB: 4 to 10 minutes on two idle cores, once, kept in ~/.cache/tidemill."
-	@echo "To call cargo yourself: scripts/setup.sh && source $(CARGO_TARGET_DIR)/tidemill-env.sh"
+	@echo "To call cargo yourself: scripts/setup.sh && source $(CARGO_TARGET_DIR)/tidemill-test-env.sh"
 
 demo: setup ## Run a job on a local cluster and kill its leader.
-	$(ENVIRONMENT)
-	cargo build $(PROGRAMS) -p tidemill-demo --example word_count --example generate_text
-	"$(CARGO_TARGET_DIR)/debug/tidemill-demo"
+	$(TEST_ENVIRONMENT)
+	cargo build $(TEST_CRATES) --profile test --bin tidemill $(addprefix --bin tidemill-,coordinator taskmanager demo demo-job) \
+	  --example word_count --example generate_text
+	exec scripts/contain.sh --strict "$(CARGO_TARGET_DIR)/debug/tidemill-demo"
 
 PREFIX ?= /usr/local
 BIN = "$(DESTDIR)$(PREFIX)/bin"
@@ -47,13 +53,13 @@ BIN = "$(DESTDIR)$(PREFIX)/bin"
 install: ## Install the command line, both servers, SQL and the chaos harness into PREFIX=/usr/local, under DESTDIR if set.
 	scripts/install.sh check $(BIN)
 	scripts/setup.sh
-	scripts/connector_servers.sh none
+	scripts/requirements.sh connectors
 	$(ENVIRONMENT)
 	cargo build --release $(PROGRAMS) -p tidemill-jepsen -p tidemill-sql
 	scripts/install.sh install $(BIN) "$(CARGO_TARGET_DIR)/release"
 
 package: setup ## Build a Debian package and an archive for other systems into dist/.
-	scripts/connector_servers.sh none
+	scripts/requirements.sh connectors
 	$(ENVIRONMENT)
 	cargo build --release $(PROGRAMS) -p tidemill-jepsen -p tidemill-sql
 	scripts/package.sh "$(CARGO_TARGET_DIR)/release" dist
@@ -61,9 +67,40 @@ package: setup ## Build a Debian package and an archive for other systems into d
 uninstall: ## Remove the installed programs.
 	scripts/install.sh uninstall $(BIN)
 
-test: build servers ## Run unit, cluster, connector and documentation tests; FILTER=savepoint selects tests.
+release: ## Release the checked-out commit into dist/, record its snapshots, and begin the next version; NEXT=1.0.0.
+	scripts/release.sh make $(NEXT)
+
+test: setup ## Run the unit tests, the simulation, and clusters with killed processes; FILTER=savepoint selects tests.
 	$(TEST_ENVIRONMENT)
-	scripts/test.sh '$(FILTER)' $(EVERYTHING)
+	cargo build $(TEST_CRATES) --profile test --bins --example word_count $(CORE_PROGRAMS)
+	exec scripts/contain.sh scripts/test.sh core '$(FILTER)' '$(TEST_TARGETS)' $(TEST_CRATES)
+
+SUITE ?= core extended repeats benchmarks
+test-all: requirements servers build ## Also test the API, connectors, SQL and all cluster scenarios; SUITE=extended, FILTER=kafka.
+	$(TEST_ENVIRONMENT)
+	$(if $(filter benchmarks,$(SUITE)),cargo build $(EVERYTHING) --profile test --examples)
+	exec scripts/contain.sh scripts/test.sh '$(SUITE)' '$(FILTER)' --tests $(EVERYTHING)
+
+test-repeats: requirements setup ## Run the further kills, long outages and older releases' upgrades, which the gate leaves out.
+	$(TEST_ENVIRONMENT)
+	releases=$$(scripts/earlier_releases.sh programs all)
+	TIDEMILL_RELEASES_DIR=$$releases $(MAKE) test-all SUITE=repeats
+
+test-benchmarks: ## Build all examples, and check the results of the benchmarks' programs.
+	$(MAKE) test-all SUITE=benchmarks
+
+RELEASE ?= newest
+test-upgrade: setup ## Take over from an earlier release, which is built from git; RELEASE=0.2.0, or all.
+	$(TEST_ENVIRONMENT)
+	releases=$$(scripts/earlier_releases.sh programs $(RELEASE))
+	cargo build $(TEST_CRATES) --profile test --bins --test cluster
+	for commit in $$(scripts/earlier_releases.sh commits $(RELEASE)); do
+	  echo "== upgrade from $$commit"
+	  TIDEMILL_RELEASES_DIR=$$releases TIDEMILL_RELEASE=$$commit cargo test $(TEST_CRATES) --test cluster releases::
+	done
+
+test-fresh: ## Run the README's commands on a clone in a minimal Debian system; needs root.
+	scripts/test_fresh.sh
 
 test-failpoints: build-programs ## Run only the tests that inject crashes, panics and errors at fail points.
 	$(TEST_ENVIRONMENT)
@@ -78,7 +115,7 @@ pictures: build-programs ## Renew the README's picture of the dashboard; FOLDER=
 	scripts/operations.sh pictures $(FOLDER)
 
 test-cgroups: build-programs ## Run the tests of executors' control groups in an emulated machine.
-	$(ENVIRONMENT)
+	$(TEST_ENVIRONMENT)
 	scripts/test_cgroups.sh $(EVERYTHING)
 
 test-install: build-programs ## Follow docs/install.md with the package, the archive and Compose, in containers; needs root.
@@ -94,12 +131,19 @@ fuzz: setup ## Run libFuzzer on each parser; SECONDS=60, FILTER='csv frames' sel
 	scripts/fuzz.sh $(or $(SECONDS),60) $(FILTER)
 
 matrix: build-programs ## Compare every operator in every setting with a reference; FILTER='join failure' selects a subset.
-	"$(CARGO_TARGET_DIR)/debug/tidemill-matrix" $(FILTER)
+	matrix=(scripts/contain.sh --strict "$(CARGO_TARGET_DIR)/debug/tidemill-matrix")
+	"$${matrix[@]}" $(FILTER)
+	$(if $(FILTER),,for archive in tests/matrix/golden/*; do "$${matrix[@]}" --restore "$$archive"; done)
 
-verify: setup ## Run every check that a change must pass, and print each step's time; modifies no file.
-	$(ENVIRONMENT)
+verify: requirements setup ## Run every check that a change must pass, and print each step's time; modifies no file.
+	$(TEST_ENVIRONMENT)
 	checkers=$$(scripts/checkers.sh)
-	PATH="$$PATH:$$checkers" scripts/verify.sh $(EVERYTHING)
+	PATH="$$PATH:$$checkers" exec scripts/contain.sh scripts/verify.sh $(EVERYTHING)
+
+PARTS ?= verify test-repeats test-benchmarks test-upgrade connectors-slow matrix chaos mutants chaos-mutants \
+  verify-builds verify-unsafe test-cgroups test-install test-chart test-fresh
+verify-all: ## Run the gate and the longer suites, for hours; each is a target, and PARTS='matrix chaos' selects some.
+	scripts/verify_all.sh $(PARTS)
 
 verify-builds: setup ## Check users' builds: jobs with each feature and the installed programs, with the newest crates.
 	$(ENVIRONMENT)
@@ -132,7 +176,9 @@ verify-unsafe: setup servers ## Run the tests of unsafe code under valgrind.
 SUITES ?= smoke workers reshape
 chaos: build-programs ## Inject faults into real clusters for nine minutes and check their history; SEED=n repeats the faults.
 	for suite in $(SUITES); do
-	  "$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" run --suite $$suite $(if $(SEED),--seed $(SEED))
+	  report="$(CARGO_TARGET_DIR)/chaos/$$suite"
+	  rm -rf "$$report"
+	  "$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" run --suite $$suite --out "$$report" $(if $(SEED),--seed $(SEED))
 	done
 
 RUNS ?= 12
@@ -168,8 +214,8 @@ chaos-mutants: setup ## Inject known bugs into real processes and verify that th
 	"$(CARGO_TARGET_DIR)/mutants/tidemill-jepsen" mutants
 
 fix: setup ## Apply Clippy's fixes and format the code.
-	scripts/connector_servers.sh none
-	$(ENVIRONMENT)
+	scripts/requirements.sh connectors
+	$(TEST_ENVIRONMENT)
 	cargo clippy $(EVERYTHING) --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 	scripts/operations.sh fix
@@ -185,11 +231,11 @@ bench-checkpoints: build-release ## Measure checkpoint overhead (W2 and W6) and 
 
 bench-large-state: setup ## Measure jobs whose state is ten times their memory, some beside Flink; FILTER='join sliding'.
 	$(ENVIRONMENT)
-	cargo build --release --example workloads
+	cargo build --release $(BENCHMARKS) --example workloads
 	scripts/bench_large_state.sh $(FILTER)
 
 bench-sql: setup ## Run Nexmark in SQL beside Flink, and time the first row; FILTER='q3 q5', EVENTS=1000000.
-	scripts/connector_servers.sh none
+	scripts/requirements.sh connectors
 	$(ENVIRONMENT)
 	cargo build --release -p tidemill-sql
 	scripts/bench_peers.sh "$(CARGO_TARGET_DIR)/bench/peers"
@@ -201,7 +247,7 @@ record-flink: ## Record Flink's answers to the expressions and queries of SQL's 
 
 bench-reshape: setup ## Measure the gap in output of rescales, drains and upgrades; REPETITIONS=3, STATES=none,heap:1gb, ARGS=--help.
 	$(ENVIRONMENT)
-	cargo build --release $(addprefix --bin tidemill-,coordinator taskmanager bench-reshape bench-reshape-job)
+	cargo build --release $(BENCHMARKS) $(addprefix --bin tidemill-,coordinator taskmanager bench-reshape bench-reshape-job)
 	export TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/release"
 	"$$TIDEMILL_BIN_DIR/tidemill-bench-reshape" --dir "$(CARGO_TARGET_DIR)" \
 	  $(if $(REPETITIONS),--repetitions $(REPETITIONS)) $(if $(STATES),--states $(STATES)) $(ARGS)
@@ -224,7 +270,22 @@ microbench: setup ## Measure CPU time of chains, exchanges, state, windows and c
 	cargo bench -p tidemill-dataflow --bench hot_path -- $(FILTER)
 
 golden: ## Rewrite generated code, golden files and expected texts; review the diff before committing.
-	TIDEMILL_UPDATE_GOLDEN=1 UPDATE_EXPECT=1 $(MAKE) test
+	TIDEMILL_UPDATE_GOLDEN=1 UPDATE_EXPECT=1 $(MAKE) test-all SUITE='core extended'
+
+# A part of `make release`. The last line restores what the others have recorded.
+record-snapshots: requirements servers build
+	$(if $(COMMIT),,$(error cannot name the snapshots: set COMMIT))
+	"$(CARGO_TARGET_DIR)/debug/tidemill-matrix" --record tests/matrix/golden/$(COMMIT).tar.xz
+	TIDEMILL_RECORD_DIR=$$PWD/connectors/tests/golden/$(COMMIT) TIDEMILL_RECORD_FILE=$$PWD/sql/program/tests/stored/$(COMMIT).tar.xz \
+	  $(MAKE) test-all SUITE='extended repeats' FILTER=stored::record
+	$(MAKE) test-all SUITE=extended FILTER=stored
+
+# For the nightly workflow, which gives each part a machine.
+list-parts:
+	@echo 'parts=[$(PARTS:%="%")]' | tr ' ' ,
+
+requirements:
+	@scripts/requirements.sh all
 
 setup:
 	@scripts/setup.sh
@@ -232,18 +293,20 @@ setup:
 servers:
 	@scripts/connector_servers.sh
 
-# Cargo chooses the tests' features as soon as it builds an example or a test.
+# Cargo chooses the tests' features as soon as it builds an example or a test. Clippy checks the other examples.
 build: TARGETS := --tests
 build build-programs: setup
-	scripts/connector_servers.sh none
-	$(ENVIRONMENT)
-	cargo build $(EVERYTHING) --profile test --lib --bins --examples $(TARGETS)
+	scripts/requirements.sh connectors
+	$(TEST_ENVIRONMENT)
+	cargo build $(EVERYTHING) --profile test --lib --bins $(addprefix --example ,word_count generate_text fake_executor) $(TARGETS)
 
 # Binaries that the benchmarks start. Optimising the matrix and the chaos harness as well would add minutes.
 BENCH_BINARIES := coordinator taskmanager test-job bench bench-control bench-recovery disk failover sizing soak
 
 build-release: setup
 	$(ENVIRONMENT)
-	cargo build --release --bin tidemill $(BENCH_BINARIES:%=--bin tidemill-%) --examples
+	cargo build --release $(BENCHMARKS) --bin tidemill $(BENCH_BINARIES:%=--bin tidemill-%) --examples
 
 .ONESHELL:
+# Requirements are checked before anything is compiled, also with -j.
+.NOTPARALLEL:

@@ -26,10 +26,6 @@ export CARGO_NET_OFFLINE=true
 export XDG_CACHE_HOME=${XDG_CACHE_HOME:-$HOME/.cache}
 unset CARGO_INCREMENTAL ROCKSDB_LIB_DIR ROCKSDB_STATIC
 mkdir -p "$scratch/home/.cache/tidemill"
-if [[ " ${rows[*]} " == *" test "* ]]; then
-  scripts/connector_servers.sh
-  ln -s "$HOME/.cache/tidemill/servers" "$scratch/home/.cache/tidemill/"
-fi
 export HOME=$scratch/home
 
 # Times a command and prints a table row. Shows the log on failure.

@@ -1,20 +1,19 @@
 #!/usr/bin/env bash
 # Installs what the connectors need to build, and the servers that their tests and examples start.
-# Arguments choose connectors; the default is all, and `none` installs no server.
+# Arguments choose connectors; the default is all.
 # Downloads are kept in ~/.cache/tidemill/servers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/packages.sh
+
+[ $# -gt 0 ] || set -- "${SERVERS[@]}"
+scripts/requirements.sh connectors "$@"
 cd connectors/servers
 
 servers=$cache/servers
 mkdir -p "$servers"
 scratch=$(mktemp -d "$servers/.new.XXXXXX")
 trap 'rm -rf "$scratch"' EXIT
-
-need_java() {
-  { has java && has mvn; } || install_packages default-jre-headless maven
-}
 
 # Moves a complete download into place, so an interrupted run leaves nothing half done.
 keep() {
@@ -23,7 +22,6 @@ keep() {
 }
 
 install_kafka() {
-  need_java
   cmp -s kafka/pom.xml "$servers/kafka/pom.xml" && return
   mvn -q -B -f kafka/pom.xml dependency:copy-dependencies -DoutputDirectory="$scratch/kafka"
   cp kafka/pom.xml "$scratch/kafka/"
@@ -33,13 +31,11 @@ install_kafka() {
 install_postgres() {
   local pattern='/usr/lib/postgresql/*/bin/postgres'
   [ -x "$servers/postgres/postgres" ] && return
-  compgen -G "$pattern" >/dev/null || install_packages postgresql
   ln -sfn "$(dirname "$(compgen -G "$pattern" | sort -V | tail -n 1)")" "$servers/postgres"
 }
 
 install_postgres18() {
   [ -e "$servers/postgres18" ] && return
-  has micromamba || die "PostgreSQL 18 comes from conda-forge: install micromamba, then try again"
   # An environment cannot be moved. The link marks it as complete.
   rm -rf "$servers/postgres18.env"
   micromamba create -q -y -p "$servers/postgres18.env" -c conda-forge postgresql=18 >&2
@@ -48,13 +44,11 @@ install_postgres18() {
 
 install_pgbouncer() {
   unpack_package pgbouncer "$servers/pgbouncer"
-  "$servers/pgbouncer/usr/sbin/pgbouncer" --version >/dev/null 2>&1 || install_packages libevent-2.1-7 libc-ares2
 }
 
 # Other readers and writers of Parquet and Avro.
 install_peers() {
   [ -x "$servers/peers/mypy" ] && return
-  python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
   python3 -m venv "$servers/peers.env"
   "$servers/peers.env/bin/pip" install -q --no-compile pyarrow duckdb fastavro 'ruff>=0.14,<0.15' 'mypy>=1.18,<2'
   ln -sfn peers.env/bin "$servers/peers"
@@ -66,7 +60,6 @@ install_files() {
     ln -sfn "$(command -v moto_server)" "$servers/moto_server"
     return
   fi
-  python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
   python3 -m venv "$servers/moto"
   "$servers/moto/bin/pip" install -q --no-compile 'moto[s3]>=5.1,<6' flask flask-cors
   ln -sfn moto/bin/moto_server "$servers/moto_server"
@@ -87,17 +80,7 @@ install_http() { unpack_package nginx "$servers/nginx"; }
 install_nats() { unpack_package nats-server "$servers/nats-server"; }
 
 install_redis() {
-  # This tool is the server under another name, and its package starts no service.
-  has redis-check-rdb || install_packages redis-tools
   ln -sfn "$(command -v redis-check-rdb)" "$servers/redis-server"
 }
 
-{ has c++ && has make && has openssl && has pkg-config && pkg-config --exists openssl zlib; } ||
-  install_packages build-essential openssl pkg-config libssl-dev zlib1g-dev
-
-[ "$*" != none ] || exit 0
-all=(kafka postgres postgres18 pgbouncer peers files formats http redis nats)
-for server in "${@:-${all[@]}}"; do
-  [[ " ${all[*]} " == *" $server "* ]] || die "there is no connector '$server'; choose among: ${all[*]}"
-  "install_$server"
-done
+for server in "$@"; do "install_$server"; done

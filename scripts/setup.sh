@@ -3,55 +3,40 @@
 #
 # usage: scripts/setup.sh    (the Makefile calls it before every build; fast when nothing is missing)
 #
-# 1. Tools: cargo, a C++ compiler and libclang (RocksDB's bindings are made from its headers). On Debian and its
-#    derivatives, installs missing packages as root or with passwordless sudo. Elsewhere, lists them.
+# 1. Tools: Rust, a C++ compiler and libclang (scripts/requirements.sh).
 # 2. RocksDB's static library, built once (scripts/build_rocksdb.sh) and shared by all profiles and target folders.
 #    ROCKSDB_LIB_DIR selects an existing library instead.
 # 3. $CARGO_TARGET_DIR/tidemill-env.sh: `export` lines to be sourced before calling cargo by hand.
+#    tidemill-test-env.sh adds the settings of the tests, which must not reach a release build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/build_rocksdb.sh
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
 case $target in /*) ;; *) target=$PWD/$target ;; esac
-environment=$target/tidemill-env.sh
 
-have_libclang() {
-  if [ -n "${LIBCLANG_PATH:-}" ]; then return 0; fi
-  # Ordinary users often lack /sbin in PATH, and ldconfig may be missing. Ignore libclang-cpp,
-  # a different library that other packages install.
-  local known
-  known=$({
-    (ldconfig -p || /sbin/ldconfig -p || true) 2>/dev/null
-    compgen -G '/usr/lib/llvm-*/lib/libclang*.so*' || true
-  } | grep -v 'libclang-cpp' | grep -c 'libclang[-.]' || true)
-  [ "$known" -gt 0 ]
+build_settings() {
+  echo "# Written by scripts/setup.sh; source it before calling cargo by hand."
+  printf 'export CARGO_TARGET_DIR=%q ROCKSDB_LIB_DIR=%q\n' "$target" "$rocksdb"
+  if [ -e "$rocksdb/librocksdb.a" ]; then echo "export ROCKSDB_STATIC=1"; fi
 }
 
-check_tools() {
-  if ! command -v cargo >/dev/null && [ -x "$HOME/.cargo/bin/cargo" ]; then
-    die "cargo is in $HOME/.cargo/bin, which is not in PATH: run '. \"$HOME/.cargo/env\"' first"
-  fi
-  command -v cargo >/dev/null || die "cargo is missing: install Rust as https://rustup.rs says, then try again"
-  local missing=()
-  command -v c++ >/dev/null || command -v "${CXX:-c++}" >/dev/null || missing+=(g++)
-  command -v cc >/dev/null || command -v "${CC:-cc}" >/dev/null || missing+=(gcc)
-  have_libclang || missing+=(libclang-dev)
-  if [ ${#missing[@]} -gt 0 ]; then install_packages "${missing[@]}"; fi
+test_settings() {
+  build_settings
+  cat <<'END'
+# Incremental compilation would slow a first build by minutes, and double its disk usage.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# Without this, librdkafka's build optimises even for a debug build, and takes minutes.
+export CFLAGS=${CFLAGS:--O0 -g0}
+# Tests start the built programs and the S3 server.
+export TIDEMILL_BIN_DIR=$CARGO_TARGET_DIR/debug PATH=$PATH:$HOME/.cache/tidemill/servers
+END
 }
 
-write_environment() {
-  mkdir -p "$target"
-  {
-    echo "# Written by scripts/setup.sh; source it before calling cargo by hand."
-    printf 'export CARGO_TARGET_DIR=%q ROCKSDB_LIB_DIR=%q\n' "$target" "$rocksdb"
-    if [ -e "$rocksdb/librocksdb.a" ]; then echo "export ROCKSDB_STATIC=1"; fi
-  } >"$environment.$$"
-  # An unchanged file is left alone.
-  if cmp -s "$environment.$$" "$environment"; then rm "$environment.$$"; else mv "$environment.$$" "$environment"; fi
-}
+# Replaces a file in one step, because another build may be reading it.
+replace() { cat >"$1.$$" && mv "$1.$$" "$1"; }
 
-check_tools
+scripts/requirements.sh build
 if [ -z "${ROCKSDB_LIB_DIR:-}" ]; then
   find_rocksdb
 elif [ -e "$ROCKSDB_LIB_DIR/librocksdb.a" ] || [ -e "$ROCKSDB_LIB_DIR/librocksdb.so" ]; then
@@ -59,4 +44,6 @@ elif [ -e "$ROCKSDB_LIB_DIR/librocksdb.a" ] || [ -e "$ROCKSDB_LIB_DIR/librocksdb
 else
   die "ROCKSDB_LIB_DIR is $ROCKSDB_LIB_DIR, which has no librocksdb.a: unset it to have RocksDB built"
 fi
-write_environment
+mkdir -p "$target"
+build_settings | replace "$target/tidemill-env.sh"
+test_settings | replace "$target/tidemill-test-env.sh"

@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# Runs all test programs and documentation tests. Lanes run side by side.
+# Runs the tests that tests/suites.txt assigns to the given suites. Ends with the suites left out, and the counts.
 #
-# usage: scripts/test.sh FILTER CARGO_ARGUMENT...    (`make test` builds first; an empty FILTER selects all tests)
+# usage: scripts/test.sh SUITES FILTER 'TARGET_OPTION...' CARGO_ARGUMENT...    (`make test` and `make test-all` call it)
+#   FILTER          a part of the tests' names; empty selects all
+#   TARGET_OPTION   Cargo's options that select the test programs, such as --tests
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/steps.sh
@@ -9,35 +11,65 @@ source scripts/steps.sh
 # A program that hangs is ended, and its output then names the test. The longest needs a third of this.
 LIMIT=30m
 
-filter=$1
-shift
+suites=$1
+filter=$2
+read -r -a targets <<<"$3"
+shift 3
 
 # Cargo would run the programs one after another. With this runner, it lists each program's folder and path instead.
-runner='target."cfg(all())".runner = ["sh", "-c", "printf \"%s\\t%s\\n\" \"$PWD\" \"$0\""]'
-cargo test --quiet --config "$runner" "$@" --tests >"$steps/programs"
-[ -s "$steps/programs" ] || { echo "error: cargo listed no test program" && exit 1; }
+runner='["sh", "-c", "printf \"%s\\t%s\\n\" \"$PWD\" \"$0\""]'
+cargo test --config "target.$(rustc --print host-tuple).runner = $runner" "$@" "${targets[@]}" >"$steps/programs"
+while IFS=$'\t' read -r _ program; do
+  "$program" --list | sed -n "s/^\(.*\): test$/${program##*/} \1/p"
+done <"$steps/programs" >"$steps/all"
+awk -v suites="$suites" -v filter="$filter" -f scripts/select_tests.awk tests/suites.txt "$steps/all" >"$steps/selected"
+
+# The option for each test's time is unstable. The variable unlocks it, and names no crate that a test might compile.
+unlock=RUSTC_BOOTSTRAP=no_crate
+timing=(-Zunstable-options --report-time)
+env "$unlock" "$(head -n 1 "$steps/programs" | cut -f 2)" "${timing[@]}" --list &>/dev/null || timing=()
 
 # Runs the programs whose names match the pattern, one after another. The lane that comes first takes a program.
 lane() {
-  local pattern=$1 folder program name
+  local pattern=$1 folder program name tests
   while IFS=$'\t' read -r folder program; do
     name=$(basename "${program%-*}")
     # shellcheck disable=SC2053 # The pattern is a glob.
     [[ $name == $pattern ]] && mkdir "$steps/taken-${program##*/}" 2>/dev/null || continue
-    step "$name" env -C "$folder" CARGO_MANIFEST_DIR="$folder" timeout --foreground "$LIMIT" "$program" "$filter" --skip slow::
+    mapfile -t tests < <(sed -n "s/^${program##*/} //p" "$steps/selected")
+    [ ${#tests[@]} -gt 0 ] || continue
+    step "$name" scripts/contain.sh --strict env -C "$folder" CARGO_MANIFEST_DIR="$folder" "$unlock" \
+      timeout --foreground "$LIMIT" "$program" "${timing[@]}" --exact "${tests[@]}"
   done <"$steps/programs"
 }
 
 # Idle clusters use processor time too, so more tests at a time would take longer.
+others='!(cluster|connectors|replicas|agent)'
 {
   lane cluster
-  for _ in 1 2; do lane '!(cluster|connectors|replicas|agent)' & done
+  for _ in 1 2; do lane "$others" & done
   wait
 } &
 lane '@(connectors|replicas|agent)'
-step "documentation tests" nice cargo test --no-fail-fast "$@" --doc -- "$filter"
-step "without fail points" cargo test -p tidemill-failpoint --lib -- "$filter"
+if [[ " $suites " == *" extended "* ]]; then
+  step "documentation tests" nice cargo test --no-fail-fast "$@" --doc -- "$filter"
+  step "without fail points" cargo test -p tidemill-failpoint --lib -- "$filter"
+fi
+lane "$others"
 wait
 
-awk '/^test result:/ { passed += $4; failed += $6 } END { print passed " passed, " failed " failed" }' "$steps/log"
-finish
+echo "== slowest tests"
+sed -n 's/^test \(.*\) \.\.\. .*<\([0-9]*\)\.[0-9]*s>$/\2 \1/p' "$steps/log" | sort -rn | awk 'NR <= 10 { printf "%5d s  %s\n", $1, $2 }'
+status=0
+finish || status=1
+echo "== suites left out"
+awk -v suites=" $suites " '/^[a-z]+: / && !index(suites, " " substr($1, 1, length($1) - 1) " ")' tests/suites.txt
+
+read -r passed failed < <(awk '/^test result:/ { passed += $4; failed += $6 } END { print passed + 0, failed + 0 }' "$steps/log")
+if [ $((status + passed)) = 0 ]; then
+  echo "error: no test of '$suites' has '$filter' in its name; try the suites that were left out"
+  exit 1
+fi
+# A program that crashed, hung or left something behind reports no failed test.
+echo "$passed passed, $((failed > 0 ? failed : status)) failed"
+exit $status

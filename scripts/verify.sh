@@ -29,14 +29,15 @@ build_some_of_rocksdb() {
   nice bash -euo pipefail -c 'source scripts/build_rocksdb.sh; build_rocksdb "$0" "^util/[a-c]"' "$(mktemp -d -p "$steps")"
 }
 
-# The compiler needs its packages first. It then runs beside the other downloads.
-scripts/connector_servers.sh none
+# The compiler runs beside the downloads.
 step build make build &
 step servers make servers
 step "browser and Flink" scripts/operations.sh install
 step formatting cargo fmt --all --check
 step "shell lints" shellcheck --severity=warning --shell=bash --external-sources .ci/run scripts/*.sh tests/install/*.sh
 step "lints of shipped scripts" shellcheck --severity=warning packaging/{archive/*.sh,debian/p*,helm/tidemill/{.,files}/*.sh}
+step workflows actionlint .github/workflows/*.yml
+step version scripts/release.sh check
 step "Python lints and types" scripts/check_python.sh
 step "JavaScript lints and types" scripts/operations.sh lint
 step "licences and sources" cargo deny --workspace --locked check licenses bans sources
@@ -51,6 +52,7 @@ if grep -q -x "FAILED: build" "$steps/failed"; then finish; fi
   step package env TIDEMILL_BIN_DIR="$programs" scripts/test_install.sh quick
   step chart scripts/test_chart.sh quick
   try_releases
+  step demo make demo BUILD=all
   step "RocksDB's build" build_some_of_rocksdb
 } &
 # This is what `cargo clippy -- -D warnings` sets. With it, the documentation reuses the crates that Clippy has checked.
@@ -60,8 +62,9 @@ step clippy "${with_clippy[@]}" cargo check "$@" --all-targets
 step documentation env RUSTDOCFLAGS='-D warnings' "${with_clippy[@]}" cargo doc "$@" --no-deps --lib --example word_count
 wait
 
-step tests make test
-# The chaos run is alone, because it does not judge times on a busy machine.
+step "core tests" make test BUILD=all
+step "extended tests" make test-all SUITE=extended
+# The chaos run is alone, because it repeats each phase that a busy machine spoils.
 step chaos make chaos SUITES=smoke
 step "skipped checks" scripts/check_skips.sh "$steps/log"
 finish

@@ -140,7 +140,7 @@ struct Shell {
 impl Shell {
     fn start(scratch: &Path) -> Result<Self> {
         let programs = Programs::find()?.coordinator.parent().context("a folder")?.to_owned();
-        ensure!(programs.join("tidemill").is_file(), "tidemill is not built: run `make test`");
+        ensure!(programs.join("tidemill").is_file(), "tidemill is not built: run `make test-all`");
         let path = std::env::join_paths(
             std::iter::once(programs).chain(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())),
         )?;

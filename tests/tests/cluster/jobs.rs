@@ -183,7 +183,7 @@ async fn servers_refuse_unknown_keys_bad_values_and_wildcard_hosts() -> Result<(
 /// Returns the path of the built `word_count` example.
 fn word_count() -> Result<std::path::PathBuf> {
     let built = Path::new(JOB).parent().context("a folder")?.join("examples/word_count");
-    anyhow::ensure!(built.exists(), "{} is not built: run `make test`", built.display());
+    anyhow::ensure!(built.exists(), "{} is not built: run `make test-all`", built.display());
     Ok(built)
 }
 

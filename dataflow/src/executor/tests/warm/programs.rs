@@ -233,6 +233,7 @@ pub(super) enum Program {
     Rolling,
     Process(Option<TimeToLive>),
     /// Sets far more timers than stay in the memory of a small store.
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only RocksDB stores timers"))]
     ManyTimers,
     Sorted,
     Sliding {
