@@ -182,7 +182,15 @@ impl<T> AnyTrigger<T> {
         match self {
             Self::EventTime => fire_if(ends),
             Self::ProcessingTime if domain == TimeDomain::Processing => fire_if(state.take_planned(time, None, end)),
-            Self::Purging(inner) => purge(inner.on_timer((domain, time), passed, window, state, now)),
+            Self::Purging(inner) => {
+                let result = inner.on_timer((domain, time), passed, window, state, now);
+                // The next record plans the next firing. Otherwise, a restored job would visit the empty window once
+                // for each interval since its snapshot.
+                if result.fires() && matches!(**inner, Self::ContinuousProcessingTime(_)) {
+                    *state = TriggerState::Empty;
+                }
+                purge(result)
+            }
             Self::ContinuousEventTime(interval) if domain == TimeDomain::Event => {
                 fire_if(state.take_planned(time, Some(*interval), end) || ends)
             }

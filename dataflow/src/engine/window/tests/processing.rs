@@ -68,6 +68,21 @@ fn a_continuous_trigger_fires_by_the_clock_and_at_the_end() {
 }
 
 #[test]
+fn a_purged_window_has_no_timer_until_its_next_record() {
+    let trigger = AnyTrigger::ContinuousProcessingTime(4).purging();
+    let mut driver = driver(Assigner::tumbling(100, 0).unwrap(), Some(trigger));
+    for (added, due) in [(1, 4), (4, 8), (50, 52), (97, 99)] {
+        driver.processing_time(added);
+        driver.add(added, 0);
+        driver.processing_time(due - 1);
+        assert_eq!(driver.fired(), []);
+        driver.processing_time(due);
+        assert_eq!(driver.fired(), [(0, 100, vec![added])]);
+        assert!(driver.effects.timers.is_empty());
+    }
+}
+
+#[test]
 fn processing_time_trigger_keeps_firing_an_open_event_time_window() {
     let trigger = AnyTrigger::ContinuousProcessingTime(9);
     let mut driver = SingleKeyHarness::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
