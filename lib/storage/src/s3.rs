@@ -52,7 +52,15 @@ fn transfers() -> io::Result<&'static Runtime> {
     }
     install_tls_provider();
     let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("transfers").enable_all().build()?;
-    Ok(TRANSFERS.get_or_init(|| runtime))
+    Ok(retain_first(runtime))
+}
+
+/// Several threads may each have built a runtime. Dropping a surplus one would panic in an asynchronous caller.
+fn retain_first(runtime: Runtime) -> &'static Runtime {
+    if let Err(surplus) = TRANSFERS.set(runtime) {
+        surplus.shutdown_background();
+    }
+    TRANSFERS.wait()
 }
 
 /// Creates the client for a bucket.

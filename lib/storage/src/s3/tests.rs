@@ -79,6 +79,13 @@ async fn folder_with_s3_folder_markers_is_listed_and_emptied() {
     assert!(!server.request("GET /states?list-type=2", &[]).contains("7/a</Key>"));
 }
 
+#[tokio::test]
+async fn simultaneous_first_uses_share_one_runtime() {
+    let first = transfers().unwrap();
+    let second = Builder::new_multi_thread().worker_threads(1).build().unwrap();
+    assert!(std::ptr::eq(retain_first(second), first));
+}
+
 #[test]
 fn unsupported_aws_variables_are_named() {
     assert_eq!(unused_settings(|_| false), None);
