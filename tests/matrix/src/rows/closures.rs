@@ -1,11 +1,10 @@
 //! Rows for the short forms: closures with state or errors, branches, boxes, lists and iterators.
 
-use std::time::Duration;
-
 use tidemill::{
     Collector, Either, OutputTag, ProcessContext, ProcessFunction, SubtaskList, SubtaskStates, UserError, Windows,
 };
 
+use super::windows::AGES;
 use crate::events::{Event, events};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{ROW, Row};
@@ -57,7 +56,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             let events =
                 job.events("events").key_by(|event| event.key).filter_with_state(|seen, _| seen.replace(()).is_some());
-            let events = events.with_time_to_live(Duration::from_secs(86_400)).uid("later").key_by(|event| event.key);
+            let events = events.with_time_to_live(ms(AGES)).uid("later").key_by(|event| event.key);
             let pairs = events.map_with_state(|last, event| (event, last.replace(event.number))).uid("pairs");
             let steps = pairs
                 .key_by(|pair| pair.0.key)
@@ -74,7 +73,7 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["KeyedStream::distinct"],
         run: |job| {
             let first = job.events("events").key_by(|event| (event.key, event.number % 7)).distinct();
-            job.write(first.with_time_to_live(Duration::from_secs(86_400)).uid("first").map(|event| event.number))
+            job.write(first.with_time_to_live(ms(AGES)).uid("first").map(|event| event.number))
         },
         expected: |_| {
             let mut seen = std::collections::BTreeSet::new();

@@ -1,15 +1,15 @@
 //! Rolling aggregates, and keyed functions with state and timers.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use tidemill::{
     Aggregate, AggregatingState, Collector, KeyedContext, KeyedProcessFunction, ListState, MapState, ReducingState,
     StateDescriptor, StateRegistry, TimeDomain, TimeToLive, Timer, UserError, ValueState,
 };
 
+use super::windows::AGES;
 use crate::events::Event;
-use crate::reference::{by_key, lines, updates};
+use crate::reference::{by_key, lines, ms, updates};
 use crate::row::{ROW, Row};
 
 /// Length of the intervals that `IntervalSumFunction` sums.
@@ -214,7 +214,7 @@ impl KeyedProcessFunction<u64, Event> for AllStateKindsFunction {
     type Out = KeyStates;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
-        let expires = TimeToLive::new(Duration::from_secs(3600));
+        let expires = TimeToLive::new(ms(AGES));
         self.latest = states.value(StateDescriptor::new("latest").with_time_to_live(expires))?;
         self.all = states.list("all")?;
         self.counts = states.map("counts")?;

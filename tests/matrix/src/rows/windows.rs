@@ -70,7 +70,7 @@ fn each_way(windows: &[Window]) -> Vec<String> {
     .concat()
 }
 
-/// Window size in milliseconds that covers all events. The window fires at the end of input.
+/// Milliseconds that never pass, however old a stored snapshot is. A window of this size fires at the end of input.
 pub(super) const AGES: u64 = 1 << 50;
 
 /// Methods that `each_way!` calls.
