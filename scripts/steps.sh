@@ -43,7 +43,7 @@ report_unfinished() {
 
 # Prints failed tests, chaos findings and errors. `finish` repeats them, since a long log may be truncated.
 excerpt() {
-  awk '/^(---- .* stdout ----$|invalid )/ { on = 1 } /^(failures:|test result:|valid |== )/ { on = 0 }
+  awk '/^(---- .* stdout ----$|invalid |error: the tests passed)/ { on = 1 } /^(failures:|test result:|valid |== |FAILED)/ { on = 0 }
     (on || /^suite .* seed |^error|^FAILED/) && (size += length) < 8000' "$1"
 }
 
