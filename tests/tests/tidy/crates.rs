@@ -192,11 +192,11 @@ fn repository_root_has_only_allowed_folders() {
 }
 
 #[test]
-fn default_members_are_all_crates_but_connectors_and_sql() {
+fn default_members_are_the_core_crates() {
     let metadata = metadata();
     for package in array(&metadata["packages"]) {
         let is_default = array(&metadata["workspace_default_members"]).contains(&package["id"]);
-        let is_optional = ["connectors", "sql"].iter().any(|name| folder(package).starts_with(name));
+        let is_optional = ["connectors", "sql", "tests", "jepsen"].iter().any(|name| folder(package).starts_with(name));
         assert_eq!(is_default, !is_optional, "{}", package["name"]);
     }
 }

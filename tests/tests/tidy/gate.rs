@@ -60,7 +60,7 @@ fn leftovers_fail_a_test_and_are_removed() {
     let (passed, output) = contained("mkdir $TMPDIR/forgotten");
     assert!(!passed && output.contains("/forgotten"), "{output}");
 
-    let server = "read -r id < <(setsid bash -c \"echo \\$\\$; tail -f /dev/null; :\" 2>&-); echo $id";
+    let server = "read -r id < <(setsid bash -c \"echo \\$\\$; tail -f /dev/null >/dev/null; :\" 2>&-); echo $id";
     for ending in ["", "mktemp -d; kill -TERM 0"] {
         let (passed, output) = contained(&format!("{server}; {ending}"));
         let id: u32 = output.lines().next().unwrap().parse().unwrap();
