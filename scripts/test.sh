@@ -19,6 +19,9 @@ shift 3
 # Cargo would run the programs one after another. With this runner, it lists each program's folder and path instead.
 runner='["sh", "-c", "printf \"%s\\t%s\\n\" \"$PWD\" \"$0\""]'
 cargo test --config "target.$(rustc --print host-tuple).runner = $runner" "$@" "${targets[@]}" >"$steps/programs"
+# The test program of a macro crate links Rust's standard library dynamically.
+LD_LIBRARY_PATH=$(rustc --print target-libdir)${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}
+export LD_LIBRARY_PATH
 while IFS=$'\t' read -r _ program; do
   "$program" --list | sed -n "s/^\(.*\): test$/${program##*/} \1/p"
 done <"$steps/programs" >"$steps/all"
