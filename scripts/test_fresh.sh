@@ -30,10 +30,14 @@ mkdir -p "$root/opt/rust" "$root/home/user/.cargo/registry"
 cp -r "${CARGO_HOME:-$HOME/.cargo}"/registry/{index,cache} "$root/home/user/.cargo/registry/"
 git clone --quiet --no-local . "$root/home/user/tidemill"
 
+# Root gets no more rights than it has in a container.
+RIGHTS=-all,+chown,+dac_override,+fowner,+fsetid,+kill,+setgid,+setuid,+setpcap,+setfcap,+sys_chroot,+audit_write
+
 # All processes and mounts end with the namespaces.
 unshare --mount --pid --kill-child --mount-proc="$root/proc" bash -ec '
   mount --bind -o ro "$1" "$0/opt/rust"
   mount -t sysfs -o ro none "$0/sys"
   mount -t tmpfs none "$0/dev/shm"
-  exec chroot "$0" /usr/bin/env -i HOME=/home/user PATH=/opt/rust/bin:/usr/bin:/usr/sbin CARGO_NET_OFFLINE=true \
-    /home/user/tidemill/tests/install/fresh.sh' "$root" "$(rustc --print sysroot)"
+  exec setpriv --bounding-set "$2" \
+    chroot "$0" /usr/bin/env -i HOME=/home/user PATH=/opt/rust/bin:/usr/bin:/usr/sbin CARGO_NET_OFFLINE=true \
+    /home/user/tidemill/tests/install/fresh.sh' "$root" "$(rustc --print sysroot)" "$RIGHTS"

@@ -63,11 +63,21 @@ async fn limits_count_all_processes_of_a_job() {
     }
 }
 
+/// In a container or a chroot, not even root gets mounts of its own.
+fn obstacle_to_mounting() -> Option<&'static str> {
+    if !rustix::process::geteuid().is_root() {
+        return Some("not root");
+    }
+    let probe = std::process::Command::new("unshare").args(["--mount", "true"]).output().expect("unshare starts");
+    (!probe.status.success()).then_some("no mount namespace")
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn executor_has_its_users_groups_and_permissions() {
-    if !rustix::process::geteuid().is_root() {
+    if let Some(reason) = obstacle_to_mounting() {
         // The test harness would hide `eprintln!`.
-        return drop(std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: an executor's user: not root\n"));
+        let line = format!("SKIPPED: an executor's user: {reason}\n");
+        return drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()));
     }
     let closed = tempfile::tempdir().expect("a folder");
     let inner = closed.path().join("raft");
