@@ -134,10 +134,10 @@ mod tests {
     fn hash_cache_is_bounded_and_returns_latest_hash() {
         let folder = tempfile::tempdir().unwrap();
         let known = FileHashCache { path: Some(folder.path().join("program-hashes")) };
-        let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
-        let file = FileIdentity::of(&old).unwrap();
+        let old = Path::new("/bin/sh");
+        let file = FileIdentity::of(old).unwrap();
         for number in 0..=u8::try_from(KEPT_MAX).unwrap() {
-            known.remember(&file, &old, BlobId([number; 32]));
+            known.remember(&file, old, BlobId([number; 32]));
         }
         assert_eq!(known.find(&file), Some(BlobId([64; 32])), "the latest");
         assert_eq!(known.lines().len(), KEPT_MAX);
