@@ -31,6 +31,9 @@ const RARE_CHECKPOINTS: [&str; 4] = [
     "restart-strategy.type=none",
 ];
 
+/// Settings under which windows spill, and RocksDB stores timers.
+const LEAST_MEMORY: [&str; 2] = ["state.memory.fixed-per-slot=1 b", "state.backend.rocksdb.memory.fixed-per-slot=1 mb"];
+
 /// Subfolder used as `TMPDIR`, which must be empty after the process exits.
 const TEMPORARY: &str = "temporary";
 
@@ -63,7 +66,9 @@ impl LaunchOptions<'_> {
             Backend::Heap => "state.backend.type=heap".to_owned(),
             Backend::RocksDb => "state.backend.type=rocksdb".to_owned(),
         });
-        settings.extend(self.setting.spills.then(|| "state.memory.fixed-per-slot=1 b".to_owned()));
+        if self.setting.spills {
+            settings.extend(LEAST_MEMORY.map(str::to_owned));
+        }
         if self.middle == MidInputAction::Nothing && self.savepoint.is_none() {
             settings.push("restart-strategy.type=none".to_owned());
         } else {

@@ -157,6 +157,21 @@ pub(super) const ROWS: &[Row] = &[
         },
         ..ROW
     },
+    Row {
+        name: "keyed process, many timers",
+        tries: &["KeyedStream::process"],
+        run: |job| {
+            // Each timer holds its key, so long keys fill the memory sooner.
+            let keyed = job.events("events").key_by(|event| event.key.to_string() + &" ".repeat(1000));
+            job.write(keyed.process(ManyTimersFunction).uid("timers"))
+        },
+        expected: |_| {
+            let of_event = |event: Event| distant_times(event).map(move |time| (event.key, time));
+            let timers = by_key().into_values().flatten().flat_map(of_event);
+            lines(timers.flat_map(|timer| [(TimeDomain::Event, timer), (TimeDomain::Processing, timer)]))
+        },
+        ..ROW
+    },
 ];
 
 #[derive(Clone)]
@@ -291,6 +306,43 @@ impl KeyedProcessFunction<u64, Event> for IntervalSumFunction {
             TimeDomain::Processing => (None, self.all.clear(context)),
         };
         out.emit((*context.key(), interval, sum.ok_or("nothing was kept for this timer")?));
+        Ok(())
+    }
+}
+
+/// Returns times that no other event has, and that only the end of input reaches.
+fn distant_times(event: Event) -> impl Iterator<Item = i64> {
+    const COUNT: u64 = 8;
+    (0..COUNT).map(move |index| (AGES + event.number * COUNT + index).cast_signed())
+}
+
+/// Sets so many timers that RocksDB stores some, if memory is short. Emits each when it fires.
+#[derive(Clone)]
+struct ManyTimersFunction;
+
+impl KeyedProcessFunction<String, Event> for ManyTimersFunction {
+    type Out = (TimeDomain, (u64, i64));
+
+    fn process(
+        &mut self,
+        event: Event,
+        context: &mut KeyedContext<'_, String>,
+        _out: &mut Collector<Self::Out>,
+    ) -> Result<(), UserError> {
+        for time in distant_times(event) {
+            context.set_event_timer(time);
+            context.set_processing_timer(time);
+        }
+        Ok(())
+    }
+
+    fn on_timer(
+        &mut self,
+        timer: Timer,
+        context: &mut KeyedContext<'_, String>,
+        out: &mut Collector<Self::Out>,
+    ) -> Result<(), UserError> {
+        out.emit((timer.domain, (context.key().trim_end().parse()?, timer.time)));
         Ok(())
     }
 }

@@ -17,7 +17,7 @@ use crate::setting::{Backend, Deployment, ExecutionScenario, RunConfiguration};
 pub(crate) use record::record;
 pub(crate) use restore::restore;
 
-/// A link to an ordinary checkpoint, which shares files with the one before it.
+/// A link to an ordinary checkpoint, which may share files with earlier ones.
 const CHECKPOINT: &str = "checkpoint";
 const SAVEPOINT: &str = "savepoint";
 /// A link to the last checkpoint of a warm hand-over: a base, and layers of changes.

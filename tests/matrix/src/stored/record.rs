@@ -7,9 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
-use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_storage::CheckpointStorage;
-use tidemill_test_servers::{http, poll};
 use tidemill_tests::cluster::TestCluster;
 
 use super::{CHECKPOINT, LAYERED, RECORDED_PARALLELISM, SAVEPOINT, SNAPSHOTS, StoredJob, jobs_of, tar};
@@ -18,6 +16,10 @@ use crate::job::RECORDING;
 use crate::matrix::{AT_A_TIME, first_pause, start_cluster};
 use crate::program::{LaunchOptions, Program};
 use crate::rows;
+
+/// The versions of the index that a whole archive has: plain, with pages, spilled, with stored timers, and with layers.
+const INDEX_VERSIONS: [(&str, u8); 6] =
+    [(SAVEPOINT, 2), (CHECKPOINT, 2), (CHECKPOINT, 3), (CHECKPOINT, 5), (CHECKPOINT, 6), (LAYERED, 4)];
 
 /// Writes a new archive, and prints how many subtasks' snapshots have each version of the index.
 pub(crate) async fn record(archive: &Path, words: &[&str]) -> Result<()> {
@@ -33,17 +35,20 @@ pub(crate) async fn record(archive: &Path, words: &[&str]) -> Result<()> {
 
     let recordings = jobs.iter().map(async |job| (job, record_job(&cluster, job).await));
     let mut ended = stream::iter(recordings).buffer_unordered(AT_A_TIME);
-    let mut versions = BTreeMap::<u8, u32>::new();
+    let mut versions = BTreeMap::<(&str, u8), u32>::new();
     while let Some((job, outcome)) = ended.next().await {
         outcome.with_context(|| format!("cannot record {}", job.folder.display()))?;
         for snapshot in SNAPSHOTS {
             for version in index_versions(&job.folder.join(snapshot)).await? {
-                *versions.entry(version).or_default() += 1;
+                *versions.entry((snapshot, version)).or_default() += 1;
             }
         }
     }
-    for (version, count) in versions {
-        println!("index version {version}: {count} snapshots of subtasks");
+    for ((snapshot, version), count) in &versions {
+        println!("{snapshot}, index version {version}: {count} subtasks");
+    }
+    for wanted in INDEX_VERSIONS {
+        ensure!(!words.is_empty() || versions.contains_key(&wanted), "no row leaves the index {wanted:?}; add one");
     }
     tar(&["--create", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"], archive, unpacked.path())
 }
@@ -64,9 +69,10 @@ async fn record_job(cluster: &TestCluster, stored: &StoredJob) -> Result<()> {
     let (job, _) = first_pause(&program, &folder).await?;
     let client = cluster.client();
 
-    take_checkpoint(cluster, job).await?;
-    let checkpoint = take_checkpoint(cluster, job).await?;
-    client.take_savepoint(job, &stored.folder.join(SAVEPOINT).to_string_lossy()).await?;
+    cluster.until_job(job, "the first checkpoint completes", |details| details.latest_checkpoint.is_some()).await?;
+    let taken = client.take_savepoint(job, &stored.folder.join(SAVEPOINT).to_string_lossy()).await?;
+    // A requested checkpoint has a savepoint's form. The hand-over begins with an ordinary one.
+    let checkpoint = taken.savepoint.checkpoint.0 + 1;
     let rescale = client.rescale(job, RECORDED_PARALLELISM + 1).await?;
     ensure!(rescale.cold_reason.is_none(), "the rescale was cold: {:?}", rescale.cold_reason);
     let layered = client.get_job(job).await?.restored_checkpoint.context("the successor restored nothing")?;
@@ -74,21 +80,8 @@ async fn record_job(cluster: &TestCluster, stored: &StoredJob) -> Result<()> {
     program.end().await?;
 
     fs::rename(folder.join("checkpoints").join(job.to_string()), stored.folder.join("checkpoints"))?;
-    symlink(format!("checkpoints/{}", checkpoint.0), stored.folder.join(CHECKPOINT))?;
+    symlink(format!("checkpoints/{checkpoint}"), stored.folder.join(CHECKPOINT))?;
     Ok(symlink(format!("checkpoints/{}", layered.0), stored.folder.join(LAYERED))?)
-}
-
-async fn take_checkpoint(cluster: &TestCluster, job: JobId) -> Result<CheckpointId> {
-    let before = cluster.client().get_job(job).await?.latest_checkpoint;
-    let address = cluster.processes.http_address(cluster.leader().await?)?;
-    let request = format!("POST /jobs/{job}/checkpoints\r\nContent-Type: application/json");
-    let decided =
-        async || http::send(&address, &request, b"{}").ok().filter(|answer| !answer.starts_with("HTTP/1.1 503"));
-    let answer = poll("the leader is available", decided).await?;
-    ensure!(answer.starts_with("HTTP/1.1 202"), "{answer}");
-    let details =
-        cluster.until_job(job, "a checkpoint completes", |details| details.latest_checkpoint > before).await?;
-    details.latest_checkpoint.context("the job has no checkpoint")
 }
 
 /// Returns the first byte of each subtask's index.
