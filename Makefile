@@ -275,7 +275,7 @@ golden: ## Rewrite generated code, golden files and expected texts; review the d
 # A part of `make release`. The last line restores what the others have recorded.
 record-snapshots: requirements servers build
 	$(if $(COMMIT),,$(error cannot name the snapshots: set COMMIT))
-	"$(CARGO_TARGET_DIR)/debug/tidemill-matrix" --record tests/matrix/golden/$(COMMIT).tar.xz
+	scripts/contain.sh "$(CARGO_TARGET_DIR)/debug/tidemill-matrix" --record tests/matrix/golden/$(COMMIT).tar.xz
 	TIDEMILL_RECORD_DIR=$$PWD/connectors/tests/golden/$(COMMIT) TIDEMILL_RECORD_FILE=$$PWD/sql/program/tests/stored/$(COMMIT).tar.xz \
 	  $(MAKE) test-all SUITE='extended repeats' FILTER=stored::record
 	$(MAKE) test-all SUITE=extended FILTER=stored

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use futures::{StreamExt, stream};
+use futures::future::join_all;
 use tidemill_storage::CheckpointStorage;
 use tidemill_tests::cluster::TestCluster;
 
@@ -31,13 +31,17 @@ pub(crate) async fn record(archive: &Path, words: &[&str]) -> Result<()> {
     let unpacked = tempfile::tempdir()?;
     let jobs: Vec<StoredJob> = rows::recorded().flat_map(|row| jobs_of(row, words, unpacked.path())).collect();
     ensure!(!jobs.is_empty(), "no job has all of the words {words:?}");
-    let cluster = start_cluster().await?;
+    // One cluster would slow down as the ended jobs accumulate.
+    for batch in jobs.chunks(AT_A_TIME) {
+        let cluster = start_cluster().await?;
+        let outcomes = join_all(batch.iter().map(|job| record_job(&cluster, job))).await;
+        for (job, outcome) in batch.iter().zip(outcomes) {
+            outcome.with_context(|| format!("cannot record {}", job.folder.display()))?;
+        }
+    }
 
-    let recordings = jobs.iter().map(async |job| (job, record_job(&cluster, job).await));
-    let mut ended = stream::iter(recordings).buffer_unordered(AT_A_TIME);
     let mut versions = BTreeMap::<(&str, u8), u32>::new();
-    while let Some((job, outcome)) = ended.next().await {
-        outcome.with_context(|| format!("cannot record {}", job.folder.display()))?;
+    for job in &jobs {
         for snapshot in SNAPSHOTS {
             for version in index_versions(&job.folder.join(snapshot)).await? {
                 *versions.entry((snapshot, version)).or_default() += 1;
