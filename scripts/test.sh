@@ -34,18 +34,15 @@ env "$unlock" "$(head -n 1 "$steps/programs" | cut -f 2)" "${timing[@]}" --list 
 
 # Runs the programs whose names match the pattern, one after another. The lane that comes first takes a program.
 lane() {
-  local pattern=$1 folder program name tests threads
+  local pattern=$1 folder program name tests
   while IFS=$'\t' read -r folder program; do
     name=$(basename "${program%-*}")
     # shellcheck disable=SC2053 # The pattern is a glob.
     [[ $name == $pattern ]] && mkdir "$steps/taken-${program##*/}" 2>/dev/null || continue
     mapfile -t tests < <(sed -n "s/^${program##*/} //p" "$steps/selected")
     [ ${#tests[@]} -gt 0 ] || continue
-    threads=${RUST_TEST_THREADS:-$(nproc)}
-    # Its longest tests mostly wait.
-    if [ "$name" = tidemill_dataflow ]; then threads=$((2 * threads)); fi
     step "$name" scripts/contain.sh --strict env -C "$folder" CARGO_MANIFEST_DIR="$folder" "$unlock" \
-      timeout --foreground "$LIMIT" "$program" "${timing[@]}" --test-threads "$threads" --exact "${tests[@]}"
+      timeout --foreground "$LIMIT" "$program" "${timing[@]}" --exact "${tests[@]}"
   done <"$steps/programs"
 }
 
