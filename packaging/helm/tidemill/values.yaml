@@ -17,6 +17,14 @@ envFrom: []
 volumes: []
 volumeMounts: []
 
+# Spreads the coordinators over zones, and gives each zone its own task managers. A running release needs the steps in the manual.
+zones:
+  # Values of the nodes' label, such as [eu-west-1a, eu-west-1b, eu-west-1c]. Empty: no zones.
+  names: []
+  topologyKey: topology.kubernetes.io/zone
+  # A coordinator's pod reads its node's label. With false, you grant the servers' account `get` on nodes yourself.
+  createClusterRole: true
+
 coordinator:
   # 1, 3, 5 or 7. A later change needs the steps in the manual.
   replicas: 3
@@ -45,6 +53,7 @@ coordinator:
   priorityClassName: ""
 
 taskmanager:
+  # With zones, the number in each zone.
   replicas: 2
   # Ignores replicas, and leaves the number of pods to an autoscaler.
   autoscaled: false
@@ -99,7 +108,7 @@ podMonitor:
   interval: 30s
   labels: {}
 
-# The servers' account. It needs no rights in Kubernetes, and its token is not mounted.
+# The servers' account. Its token is not mounted in the servers' containers. Only zones need a right in Kubernetes.
 serviceAccount:
   # Empty: the chart creates an account, with these annotations.
   existingName: ""

@@ -5,6 +5,7 @@ env: [{name: BOTH, value: "1"}]
 envFrom: [{secretRef: {name: storage}}]
 volumes: [{name: extra, configMap: {name: extra}}]
 volumeMounts: [{name: extra, mountPath: /extra}]
+zones: {names: ["1", Rack_2.b], topologyKey: example.org/rack, createClusterRole: false}
 coordinator:
   replicas: 5
   antiAffinity: preferred

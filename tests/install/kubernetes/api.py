@@ -19,6 +19,10 @@ GATEWAY = "10.244.0.1"
 SERVICE_RANGE = "10.96.0.0/16"
 API_SERVICE = "10.96.0.1"
 
+# The nodes take turns in these zones.
+ZONES = ["zone-a", "zone-b", "zone-c"]
+ZONE_LABEL = "topology.kubernetes.io/zone"
+
 _own = threading.local()
 
 

@@ -8,7 +8,16 @@ import sys
 
 from support import run, until
 
-from .api import API_SERVICE, CERTIFICATE, GATEWAY, SCRATCH, SERVICE_RANGE, TOKEN, call
+from .api import (
+    API_SERVICE,
+    CERTIFICATE,
+    GATEWAY,
+    SCRATCH,
+    SERVICE_RANGE,
+    TOKEN,
+    ZONES,
+    call,
+)
 
 _servers: list[subprocess.Popen[bytes]] = []
 
@@ -117,3 +126,4 @@ def start_all() -> None:
     )
     wrapper.chmod(0o755)
     os.environ.update(PATH=f"{wrapper.parent}:{os.environ['PATH']}", REGISTRY="localhost", SHARED_CLASS="shared")
+    os.environ.update(ZONES=",".join(ZONES))

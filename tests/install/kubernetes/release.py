@@ -2,13 +2,15 @@
 
 import json
 import os
+import signal
 import unittest
 
 from support import ROOT, blocks, run, until
 
 from .api import SCRATCH, Object, is_ready
-from .commands import PAGE, attempt, get, shell
+from .commands import INSTALL_PAGE, PAGE, attempt, get, shell
 from .control_plane import start_all
+from .node.container import pod_folder
 
 # Timers that suit an overloaded machine.
 TIMERS = {
@@ -28,6 +30,12 @@ def follow(heading: str, block: int = 0, page: str = PAGE) -> str:
     return shell(blocks(page, heading)[block].replace("helm install", "helm install -f timers.json"))
 
 
+def install_without_zones() -> None:
+    """Runs the manual's installation without its last line."""
+    lines = blocks(INSTALL_PAGE, "Kubernetes")[0].splitlines()
+    shell("\n".join(lines[:-1]).removesuffix("\\").replace("helm install", "helm install -f timers.json"))
+
+
 def pods(components: str = "coordinator,taskmanager") -> list[Object]:
     return list(get(f"pods -l 'app.kubernetes.io/component in ({components})'")["items"])
 
@@ -38,6 +46,15 @@ def addresses(components: str = "coordinator,taskmanager") -> set[str]:
 
 def await_servers(count: int) -> None:
     until(f"exactly {count} servers run, all ready", lambda: [is_ready(pod) for pod in pods()] == [True] * count)
+
+
+def kill(victims: list[Object]) -> None:
+    """Ends pods without a drain, as the loss of their nodes would."""
+    records = [record for pod in victims for record in pod_folder(pod).glob("*.json")]
+    for record in records:
+        os.kill(json.loads(record.read_text())["pid"], signal.SIGKILL)
+    run("kubectl", "delete", "pods", "--force", *(pod["metadata"]["name"] for pod in victims))
+    until("no container runs", lambda: not any(record.exists() for record in records))
 
 
 def ask(command: str) -> Object:
@@ -62,5 +79,9 @@ class ReleaseTest(unittest.TestCase):
         if logs := os.environ.get("TIDEMILL_CHART_LOGS"):
             attempt(f"mkdir -p '{logs}' && cp --parents *.log pods/*/*.log '{logs}'")
         shell("kubectl delete statefulsets,deployments,jobs --all; kubectl delete pods --all --force")
+        shell("kubectl uncordon -l kubernetes.io/os")
+        shell("kubectl delete clusterroles,clusterrolebindings -l tidemill/cluster")
+        # Several tests use the manual's namespace.
+        shell("kubectl delete namespace tidemill --ignore-not-found")
         log = (SCRATCH / "node.log").read_text()
         self.assertFalse("Traceback" in log, log)

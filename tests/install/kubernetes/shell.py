@@ -5,7 +5,7 @@ import sys
 
 from .control_plane import start_all
 
-GREETING = """Kubernetes runs until this shell or command ends. $REGISTRY and $SHARED_CLASS are set.
+GREETING = """Kubernetes runs until this shell or command ends. $REGISTRY, $SHARED_CLASS and $ZONES are set.
 $CHART_SCRATCH has the logs, volumes/ and images/. To add an image, copy a folder there to NAME:TAG with `cp -a`."""
 
 if __name__ == "__main__":

@@ -7,11 +7,12 @@ from pathlib import Path
 
 from support import ROOT, blocks, run
 
-from .api import Object, beside, call
+from .api import ZONE_LABEL, Object, beside, call
 from .commands import CHART, PAGE, enter_namespace, get, refusal, shell
 from .control_plane import start_api_server
 
 NUMBERS = itertools.count(1)
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
 def admitted_pods() -> dict[str, Object]:
@@ -43,6 +44,7 @@ class Manifests(unittest.TestCase):
         # Without quotes, YAML would read this name as a number.
         self.namespace = str(next(NUMBERS))
         enter_namespace(self.namespace)
+        self.zone_reader = f"tidemill:{self.namespace}:read-zone"
 
     def test_default_pods_are_restricted_and_get_only_their_own_keys(self) -> None:
         pods = install()
@@ -72,6 +74,11 @@ class Manifests(unittest.TestCase):
         }.items():
             self.assertEqual(options(coordinator)[key], value)
         self.assertEqual(coordinator["affinity"].keys(), {"nodeAffinity", "podAntiAffinity"})
+        [term] = coordinator["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"]
+        self.assertEqual([condition["key"] for condition in term["matchExpressions"]], ["zone", "example.org/rack"])
+        self.assertEqual([rule["maxSkew"] for rule in coordinator["topologySpreadConstraints"]], [1, 3])
+        self.assertEqual(worker["nodeSelector"], {"example.org/rack": "Rack_2.b"})
+        self.assertEqual(get(f"clusterroles --field-selector metadata.name={self.zone_reader}")["items"], [])
         self.assertEqual(options(worker)["security.trust-own-user"], "false")
         self.assertEqual(options(worker)["taskmanager.drain-timeout"], "1000000 s")
         self.assertGreater(worker["terminationGracePeriodSeconds"], 1000000)
@@ -87,6 +94,36 @@ class Manifests(unittest.TestCase):
         run("kubectl", "apply", "-f", "-", stdin=blocks(PAGE, "Deploy jobs", "yaml")[0])
         pods = install(blocks(PAGE, "Values", "yaml")[0])
         self.assertEqual(pods.keys(), {"coordinator", "taskmanager", "setup", "orders-1"})
+
+    def test_each_zone_gets_task_managers_that_run_only_there(self) -> None:
+        pods = install(blocks(PAGE, "Zones", "yaml")[0])
+        zones = ["eu-west-1a", "eu-west-1b", "eu-west-1c"]
+        for zone, deployment in zip(zones, get("deployments")["items"], strict=True):
+            spec = deployment["spec"]
+            self.assertEqual((deployment["metadata"]["name"], spec["replicas"]), (f"tidemill-taskmanager-{zone}", 2))
+            self.assertEqual(spec["selector"]["matchLabels"]["tidemill/zone"], zone)
+            self.assertEqual(spec["template"]["spec"]["nodeSelector"], {ZONE_LABEL: zone})
+            self.assertEqual(options(spec["template"]["spec"])["taskmanager.zone"], zone)
+        [term] = pods["coordinator"]["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"]
+        self.assertEqual(term["matchExpressions"], [{"key": ZONE_LABEL, "operator": "In", "values": zones}])
+        self.assertEqual(get(f"clusterrole {self.zone_reader}")["rules"][0]["verbs"], ["get"])
+        for role in ("coordinator", "taskmanager"):
+            mounts = [mount["name"] for mount in pods[role]["containers"][0]["volumeMounts"]]
+            self.assertEqual(mounts, ["data", "keys", "tmp"])
+        autoscaled = f"helm template {CHART} --set 'zones.names={{a,b}},taskmanager.autoscaled=true'"
+        self.assertNotIn("replicas:", shell(f"{autoscaled} --show-only templates/taskmanager.yaml"))
+
+    def test_a_release_without_zones_keeps_its_names_and_selectors(self) -> None:
+        # An upgrade with --reuse-values has no such value at all.
+        pods = install("zones: null")
+        for role, kind in {"coordinator": "statefulsets", "taskmanager": "deployments"}.items():
+            [workload] = get(kind)["items"]
+            self.assertEqual(workload["metadata"]["name"], f"tidemill-{role}")
+            labels = {"tidemill/cluster": "tidemill", "app.kubernetes.io/component": role}
+            self.assertEqual(workload["spec"]["selector"], {"matchLabels": labels})
+            self.assertNotIn("zone", str(pods[role]))
+        run("helm", "upgrade", "tidemill", CHART, "-f", "-", stdin=blocks(PAGE, "Zones", "yaml")[1])
+        self.assertEqual(options(admitted_pods()["taskmanager"])["taskmanager.zone"], "$(NODE_NAME)")
 
     def test_long_and_odd_release_names_do_not_collide(self) -> None:
         for release in ("x" * 52 + "a", "x" * 52 + "b", "1.5"):
@@ -128,6 +165,12 @@ class Manifests(unittest.TestCase):
             "options.heartbeat.timeout=9s": "options/heartbeat",
             r"options.coordinator\.dir=/tmp": "coordinator.dir: the chart sets it",
             r"coordinator.options.rest\.port=80": "rest.port: the chart sets it",
+            "zones.names={a b}": "zones/names/0",
+            "zones.names={a_1,A-1}": "both zones a_1 and A-1",
+            r"zones.names={a},options.coordinator\.zone=b": "coordinator.zone: the chart sets it",
+            "zones.names={a},zones.topologyKey=k,taskmanager.nodeSelector.k=b": "k in taskmanager.nodeSelector",
+            "zones.names={a},zones.topologyKey=k,coordinator.topologySpreadConstraints[0].topologyKey=k,"
+            "coordinator.topologySpreadConstraints[0].whenUnsatisfiable=DoNotSchedule": "spreads the coordinators",
             "existingSecrets.admin=a": "some are missing",
             "shared.size=1Gi,shared.existingClaim=c": "cannot use both",
         }.items():

@@ -1,8 +1,6 @@
 """One cluster's life by the manual, during one job whose output must be exactly once."""
 
-import json
 import os
-import signal
 import subprocess
 import sys
 import time
@@ -12,8 +10,17 @@ from support import blocks, programs, run, until
 from .api import SCRATCH, Object, Refusal, beside, call, is_ready
 from .commands import CHART, INSTALL_PAGE, PAGE, attempt, get, refusal, secret, shell
 from .node import images, volumes
-from .node.container import pod_folder
-from .release import ReleaseTest, addresses, ask, await_servers, follow, log_in, pods
+from .release import (
+    ReleaseTest,
+    addresses,
+    ask,
+    await_servers,
+    follow,
+    install_without_zones,
+    kill,
+    log_in,
+    pods,
+)
 
 UPGRADE = f"helm upgrade tidemill {CHART} --reset-then-reuse-values"
 ENROL = CHART / "enrol-coordinator.sh"
@@ -83,7 +90,7 @@ class Operation(ReleaseTest):
     def install(self) -> None:
         [example, *_] = [*programs().glob("word_count"), *programs().glob("examples/word_count")]
         run("strip", "-o", SCRATCH / "word_count", example)
-        follow("Kubernetes", 0, INSTALL_PAGE)
+        install_without_zones()
         self.assertEqual([is_ready(pod) for pod in pods()], [True] * 5)
         self.assertEqual(len({pod["spec"]["nodeName"] for pod in pods("coordinator")}), 3)
         self.admin = secret("tidemill-admin")
@@ -218,11 +225,7 @@ class Operation(ReleaseTest):
     def kill_all_pods(self) -> None:
         before, members = addresses(), voters()
         shell("kubectl cordon -l kubernetes.io/os")
-        records = [record for pod in pods() for record in pod_folder(pod).glob("*.json")]
-        for record in records:
-            os.kill(json.loads(record.read_text())["pid"], signal.SIGKILL)
-        shell("kubectl delete pods --all --force")
-        until("no container runs", lambda: not any(record.exists() for record in records))
+        kill(get("pods")["items"])
         until("new pods wait for nodes", lambda: len(pods()) == 5)
         self.assertIn("restore the quorum first", refusal(f"{ENROL} tidemill-coordinator-1"))
         shell("kubectl uncordon -l kubernetes.io/os")

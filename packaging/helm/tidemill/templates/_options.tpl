@@ -1,5 +1,5 @@
 {{/*
-A server's options as arguments. Takes the root and a role.
+A server's options as arguments. Takes the root, a task manager's zone if there is one, and a role.
 Unlike a ConfigMap, arguments belong to one revision of a pod. A wrong option thus reaches only the first pod of a roll.
 */}}
 {{- define "tidemill.options" -}}
@@ -24,6 +24,11 @@ Unlike a ConfigMap, arguments belong to one revision of a pod. A wrong option th
     "taskmanager.drain-timeout" (print (int $values.taskmanager.drainSeconds) " s")
     "coordinator.addresses" (include "tidemill.coordinators" (list $root 6123))
     "security.join-file" "/keys/taskmanager.join") -}}
+{{- if (include "tidemill.zones" $root | fromJson).names -}}
+{{- /* A coordinator learns its zone only when its pod has a node. */ -}}
+{{- $_ := set $fixed.coordinator "coordinator.zone" nil -}}
+{{- $_ := set $fixed.taskmanager "taskmanager.zone" (index . 1) -}}
+{{- end -}}
 
 {{- $options := dict (print $role ".bind-host") "0.0.0.0" -}}
 {{- if and (eq $role "coordinator") (or $values.shared.size $values.shared.existingClaim) -}}

@@ -18,10 +18,13 @@ securityContext: {{ toJson $root.Values.securityContext }}
 terminationMessagePolicy: FallbackToLogsOnError
 {{- end -}}
 
-{{/* A server's pod. Takes root, role, command, ports, graceSeconds, antiAffinity, and the role's own env and volumes. */}}
+{{/*
+A server's pod. Takes root, role, the role's values as own, command, ports, graceSeconds and antiAffinity.
+May take env, volumes, an initContainer, and a task manager's zone.
+*/}}
 {{- define "tidemill.serverPod" -}}
 {{- $values := .root.Values -}}
-{{- $own := get $values .role -}}
+{{- $own := .own -}}
 {{- $component := list .root .role -}}
 {{- $extra := dict -}}
 {{- range list "env" "envFrom" "volumes" "volumeMounts" -}}
@@ -48,12 +51,15 @@ spec:
   {{ $key }}: {{ toJson . }}
   {{- end }}
   {{- end }}
+  {{- with .initContainer }}
+  initContainers: [{{ toJson . }}]
+  {{- end }}
   containers:
     - name: {{ .role }}
       {{- include "tidemill.containerBasics" (list .root $own.imageTag) | nindent 6 }}
       args:
         {{- toYaml .command | nindent 8 }}
-        {{- include "tidemill.options" $component | nindent 8 }}
+        {{- include "tidemill.options" (list .root .zone .role) | nindent 8 }}
       env:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}

@@ -30,3 +30,20 @@ kind: RoleBinding
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-setup}
 subjects: [{kind: ServiceAccount, name: {{ $name }}-setup, namespace: {{ .Release.Namespace | quote }}}]
 {{- end }}
+{{- $zones := include "tidemill.zones" . | fromJson }}
+{{- if and $zones.names $zones.createClusterRole }}
+{{- /* These names are shared by all namespaces. */}}
+{{- $reader := print $name ":" .Release.Namespace ":read-zone" }}
+{{- $metadata := dict "name" $reader "labels" (include "tidemill.labels" (list . "coordinator") | fromYaml) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{ toJson $metadata }}
+rules: [{apiGroups: [""], resources: [nodes], verbs: [get]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {{ toJson $metadata }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ quote $reader }}}
+subjects: [{kind: ServiceAccount, name: {{ include "tidemill.serviceAccount" . }}, namespace: {{ .Release.Namespace | quote }}}]
+{{- end }}

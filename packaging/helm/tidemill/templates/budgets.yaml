@@ -1,4 +1,4 @@
-{{- /* Evictions take one pod of each role at a time. */ -}}
+{{- /* Evictions take one pod of each role at a time, in all zones together: a job and its mirror are in different zones. */ -}}
 {{- range list "coordinator" "taskmanager" }}
 ---
 apiVersion: policy/v1

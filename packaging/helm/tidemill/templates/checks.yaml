@@ -7,6 +7,29 @@
 {{- fail "cannot use both shared.size and shared.existingClaim; remove one" -}}
 {{- end -}}
 
+{{- $zones := include "tidemill.zones" . | fromJson -}}
+{{- $seen := dict -}}
+{{- range $zones.names -}}
+{{- $suffix := include "tidemill.zoneSuffix" . -}}
+{{- if hasKey $seen $suffix -}}
+{{- fail (printf "cannot use both zones %s and %s: their Deployments would have one name; remove one" (get $seen $suffix) .) -}}
+{{- end -}}
+{{- $_ := set $seen $suffix . -}}
+{{- end -}}
+
+{{- if $zones.names -}}
+{{- range list "coordinator" "taskmanager" -}}
+{{- if hasKey ((get $.Values .).nodeSelector | default dict) $zones.topologyKey -}}
+{{- fail (printf "cannot use %s in %s.nodeSelector: zones.names chooses the zones; remove it" $zones.topologyKey .) -}}
+{{- end -}}
+{{- end -}}
+{{- range .Values.coordinator.topologySpreadConstraints -}}
+{{- if and (eq .topologyKey $zones.topologyKey) (eq .whenUnsatisfiable "DoNotSchedule") -}}
+{{- fail (printf "cannot use %s in coordinator.topologySpreadConstraints: zones.names spreads the coordinators; remove it" .topologyKey) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print (include "tidemill.name" .) "-coordinator") -}}
 {{- $annotations := (first .spec.volumeClaimTemplates).metadata.annotations -}}
 {{- /* Kubernetes would refuse these changes too, but only after Helm has rolled the task managers. */ -}}

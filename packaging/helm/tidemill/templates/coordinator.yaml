@@ -3,6 +3,13 @@
 {{- $start := `join=/var/lib/tidemill/join.token
 [ -s $join ] || join=/keys/coordinator.join
 exec tidemill-coordinator -Dsecurity.join-file=$join "$@"` -}}
+{{- $zoned := dict -}}
+{{- if (include "tidemill.zones" . | fromJson).names -}}
+{{- $own = include "tidemill.spreadCoordinators" . | fromJson -}}
+{{- $start = print "read -r zone </tmp/zone || exit\n" $start " -Dcoordinator.zone=$zone" -}}
+{{- $_ := set $zoned "initContainer" (include "tidemill.zoneReader" . | fromYaml) -}}
+{{- $_ := set $zoned "volumes" (list (include "tidemill.zoneReaderVolume" . | fromYaml)) -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "tidemill.metadata" (list . "coordinator" "-coordinator") }}
@@ -17,6 +24,9 @@ spec:
     {{- include "tidemill.serverPod" (dict
       "root" .
       "role" "coordinator"
+      "own" $own
+      "initContainer" $zoned.initContainer
+      "volumes" $zoned.volumes
       "command" (list "sh" "-c" $start "sh")
       "ports" (dict "client" 6123 "raft" 6124 "admin" 8081)
       "graceSeconds" 60

@@ -3,7 +3,7 @@
 import threading
 import time
 
-from ..api import call, items
+from ..api import ZONE_LABEL, ZONES, call, items
 from . import images, volumes
 from .network import Network
 from .pod import Pod
@@ -15,8 +15,10 @@ def main() -> None:
     images.load()
     room = {"cpu": "16", "memory": "64Gi", "ephemeral-storage": "100Gi", "pods": "100"}
     status = {"capacity": room, "conditions": [{"type": "Ready", "status": "True"}]}
-    for name in (f"node-{number}" for number in range(NODES)):
-        metadata = {"name": name, "labels": {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux"}}
+    for number in range(NODES):
+        name = f"node-{number}"
+        labels = {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux", ZONE_LABEL: ZONES[number % len(ZONES)]}
+        metadata = {"name": name, "labels": labels}
         call("POST", "/api/v1/nodes", {"metadata": metadata, "status": status})
     network = Network()
     pods: dict[str, Pod] = {}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from support import run
 
-from ..api import CERTIFICATE, SCRATCH, Object, beside, call, items
+from ..api import SCRATCH, Object, beside, call, items
 
 
 def folder(claim: Object) -> Path:
@@ -36,13 +36,17 @@ def content(pod: Object, kind: str, name: str) -> dict[str, bytes]:
     return {key: base64.b64decode(text) if kind == "secret" else text.encode() for key, text in data.items()}
 
 
-def _files(pod: Object, volume: Object, kind: str) -> dict[str, bytes]:
-    source = volume[kind]
-    if volume["name"].startswith("kube-api-access-"):
+def _files(pod: Object, kind: str, source: Object) -> dict[str, bytes]:
+    if kind == "projected":
+        parts = [_files(pod, *part) for each in source["sources"] for part in each.items()]
+        return {name: data for part in parts for name, data in part.items()}
+    if kind == "downwardAPI":
+        fields = {item["path"]: item["fieldRef"]["fieldPath"].removeprefix("metadata.") for item in source["items"]}
+        return {name: pod["metadata"][field].encode() for name, field in fields.items()}
+    if kind == "serviceAccountToken":
         account = beside(pod, "serviceaccounts", pod["spec"]["serviceAccountName"])
         token = call("POST", f"{account}/token", {"spec": {}})["status"]["token"]
-        namespace = pod["metadata"]["namespace"]
-        return {"token": token.encode(), "ca.crt": CERTIFICATE.read_bytes(), "namespace": namespace.encode()}
+        return {source["path"]: token.encode()}
     if kind not in ("secret", "configMap"):
         raise LookupError(f"the kubelet's stand-in has no volumes of the kind {kind}")
     data = content(pod, kind, source.get("secretName") or source["name"])
@@ -62,7 +66,7 @@ def prepare(pod: Object, volume: Object, parent: Path) -> Path:
         path.chmod(path.stat().st_mode | 0o777)
     else:
         rights = "g+rX"
-        for name, data in _files(pod, volume, kind).items():
+        for name, data in _files(pod, kind, volume[kind]).items():
             (path / name).write_bytes(data)
             os.chmod(path / name, volume[kind]["defaultMode"])
     security = pod["spec"]["securityContext"]
