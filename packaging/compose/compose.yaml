@@ -1,4 +1,4 @@
-# A secured cluster of three coordinators and two task managers on one machine. See docs/install.md.
+# A secured cluster on one machine: three zones, each with a coordinator and a task manager. See docs/install.md.
 name: tidemill
 
 x-container: &container
@@ -25,7 +25,7 @@ x-coordinator: &coordinator
     - -ec
     - |
       [ -s join.token ] && join=$$PWD/join.token || join=/etc/tidemill/keys
-      exec tidemill-coordinator --config /etc/tidemill/tidemill.toml -D security.join-file=$$join
+      exec tidemill-coordinator --config /etc/tidemill/tidemill.toml -D security.join-file=$$join -D coordinator.zone=$$ZONE
   restart: unless-stopped
   stop_grace_period: 1m
   depends_on:
@@ -37,7 +37,10 @@ x-coordinator: &coordinator
 x-taskmanager: &taskmanager
   <<: *container
   # Jobs run as the task manager's user.
-  command: tidemill-taskmanager --config /etc/tidemill/tidemill.toml -D security.trust-own-user=false
+  command:
+    - sh
+    - -ec
+    - exec tidemill-taskmanager --config /etc/tidemill/tidemill.toml -D security.trust-own-user=false -D taskmanager.zone=$$ZONE
   restart: unless-stopped
   stop_grace_period: 11m
   depends_on:
@@ -70,16 +73,19 @@ services:
   c1:
     <<: *coordinator
     hostname: c1
+    environment: { ZONE: a }
     ports: ["127.0.0.1:6123:6123", "127.0.0.1:8081:8081"]
     volumes: ["c1:/var/lib/tidemill", *options, *shared, *all-keys]
   c2:
     <<: *coordinator
     hostname: c2
+    environment: { ZONE: b }
     ports: ["127.0.0.1:6223:6123", "127.0.0.1:8181:8081"]
     volumes: ["c2:/var/lib/tidemill", *options, *shared, *all-keys]
   c3:
     <<: *coordinator
     hostname: c3
+    environment: { ZONE: c }
     ports: ["127.0.0.1:6323:6123", "127.0.0.1:8281:8081"]
     volumes: ["c3:/var/lib/tidemill", *options, *shared, *all-keys]
 
@@ -102,11 +108,18 @@ services:
   w1:
     <<: *taskmanager
     hostname: w1
+    environment: { ZONE: a }
     volumes: ["w1:/var/lib/tidemill", *options, *shared, *join-token]
   w2:
     <<: *taskmanager
     hostname: w2
+    environment: { ZONE: b }
     volumes: ["w2:/var/lib/tidemill", *options, *shared, *join-token]
+  w3:
+    <<: *taskmanager
+    hostname: w3
+    environment: { ZONE: c }
+    volumes: ["w3:/var/lib/tidemill", *options, *shared, *join-token]
 
   # For `docker compose run`: the command line, as the administrator.
   client:
@@ -122,5 +135,6 @@ volumes:
   c3:
   w1:
   w2:
+  w3:
   client:
   shared:

@@ -10,7 +10,8 @@ from pathlib import Path
 from support import ROOT, run, until
 from walkthrough import SLOW_TIMERS, Walkthrough, manual
 
-SERVERS = [f"tidemill-{name}-1" for name in ["c1", "c2", "c3", "w1", "w2"]]
+SERVERS = [f"tidemill-{name}-1" for name in ["c1", "c2", "c3", "w1", "w2", "w3"]]
+ZONES = {"a": ("c1", "w1"), "b": ("c2", "w2"), "c": ("c3", "w3")}
 
 # Stands in for Docker's command line, and for the terminal in which the reader has set COMPOSE_FILE.
 SHELL = """
@@ -57,7 +58,7 @@ class Compose(Walkthrough):
         self.addCleanup(checks.join)
         self.addCleanup(ended.set)
 
-    def test_a_job_survives_a_repeated_up_and_a_down(self) -> None:
+    def test_a_job_survives_a_repeated_up_a_lost_zone_and_a_down(self) -> None:
         try:
             self.follow_manual()
         except Exception:
@@ -73,7 +74,7 @@ class Compose(Walkthrough):
         self.assertIn("FINISHED", self.shell(*manual("Connect from the host")))
         self.shell("tidemill security ca > ca.pem")
         self.shell("for port in 8081 8181 8281; do curl -fsS --cacert ca.pem https://localhost:$port/ready; done")
-        self.tidemill("run -d -p 3 ./my-job -- counting 200 /srv/tidemill/my-job")
+        self.tidemill("run -d -p 3 -D state.mirror=true ./my-job -- counting 200 /srv/tidemill/my-job")
         self.await_checkpoint()
 
         starts = ["podman", "inspect", "--format={{.State.StartedAt}}", *SERVERS]
@@ -85,13 +86,19 @@ class Compose(Walkthrough):
         self.tidemill("cluster may-stop --wait c1")
         self.assertEqual(self.restarts(), 0)
 
+        self.await_zones(ZONES)
+        lost, copy = self.await_protection()
+        self.shell(f"docker compose kill {' '.join(ZONES[lost])}")
+        self.check_move(lost, copy)
+        self.await_task_managers(2)
+
         self.shell(*manual("Stop the containers"))
         self.assertEqual(run("podman", "ps", "--all", "--quiet"), "")
         # The servers have their keys, and need neither of these volumes.
         run("podman", "volume", "rm", "tidemill_keys", "tidemill_client")
         self.shell(up)
         self.await_checkpoint()
-        self.await_task_managers(2)
+        self.await_zones(ZONES)
         shared = run("podman", "volume", "inspect", "--format={{.Mountpoint}}", "tidemill_shared").strip()
         self.check_exactly_once(Path(shared) / "my-job")
 

@@ -6,10 +6,11 @@ import re
 import shutil
 import sys
 
-from support import run, until
+from support import blocks, run, until
 from walkthrough import SLOW_TIMERS, Walkthrough, manual
 
 MACHINES = ["m1", "m2", "m3"]
+ZONES = {machine: (machine, machine) for machine in MACHINES}
 UNITS = "tidemill-coordinator tidemill-taskmanager"
 
 
@@ -30,9 +31,16 @@ def install_on(machine: str) -> str:
     return on(machine, archive if machine == "m3" else package)
 
 
+def without_machines(output: str) -> list[str]:
+    return re.sub(r"\bm[123]\b", "m", output).splitlines()
+
+
 class Machines(Walkthrough):
+    # The machine of the command line.
+    client = "m1"
+
     def tidemill(self, arguments: str) -> str:
-        return on("m1", f"tidemill {arguments}")
+        return on(self.client, f"tidemill {arguments}")
 
     def test_the_manual_leads_from_empty_machines_to_removal(self) -> None:
         self.boot()
@@ -41,7 +49,9 @@ class Machines(Walkthrough):
                 self.install,
                 self.start_cluster,
                 self.run_jobs,
+                self.check_zones,
                 self.check_rights_of_jobs,
+                self.lose_machine,
                 self.upgrade,
                 self.restart_coordinators,
                 self.restart_machines,
@@ -54,7 +64,7 @@ class Machines(Walkthrough):
                 print(step.__name__, file=sys.stderr)
                 step()
         except Exception:
-            for machine in MACHINES:
+            for machine in run("podman", "ps", "--format={{.Names}}").split():
                 print(on(machine, "journalctl --lines=30 -u 'tidemill-*' -u my-job"), file=sys.stderr)
             raise
 
@@ -94,6 +104,7 @@ class Machines(Walkthrough):
             self.assertEqual(on(machine, "find /var/lib/tidemill -printf '%u %m'"), "bin 700")
             self.assertEqual(unit_values(machine, "ActiveState"), ["inactive"] * 2)
             self.assertEqual(unit_values(machine, "UnitFileState"), ["disabled"] * 2)
+            self.assertLessEqual({"cpu", "memory", "pids"}, set(unit_values(machine, "DelegateControllers")))
             on(machine, *manual("Share a folder"))
             on(machine, *manual("Configure"))
             on(machine, f"echo '{SLOW_TIMERS}' >> /etc/tidemill/tidemill.toml")
@@ -119,12 +130,21 @@ class Machines(Walkthrough):
         on("m1", *manual("Deploy a job with a unit"))
         self.await_checkpoint()
 
+    def check_zones(self) -> None:
+        """Compares the output with the manual's, in which the job may be on other machines."""
+        self.await_zones(ZONES)
+        self.await_protection()
+        [shown] = blocks("install.md", "Check the zones", "text")
+        output = on("m1", *manual("Check the zones"))
+        self.assertCountEqual(without_machines(output[output.index("ZONE ") :]), without_machines(shown))
+
     def check_rights_of_jobs(self) -> None:
         as_job = "runuser -u tidemill-job --"
+        for machine in self.await_protection():
+            for executor in on(machine, "pgrep -u tidemill-job").split():
+                self.assertRegex(on(machine, f"cat /proc/{executor}/status"), r"CapPrm:\s0+\n")
+                self.assertIn("AWS_REGION=test-region", on(machine, f"cat /proc/{executor}/environ"))
         for machine in MACHINES:
-            [executor] = on(machine, "pgrep -u tidemill-job -f my-job").split()
-            self.assertRegex(on(machine, f"cat /proc/{executor}/status"), r"CapPrm:\s0+\n")
-            self.assertIn("AWS_REGION=test-region", on(machine, f"cat /proc/{executor}/environ"))
             on(machine, "chmod 644 /etc/tidemill/keys/taskmanager.join")
             for path in [
                 "/etc/tidemill/keys/taskmanager.join",
@@ -135,6 +155,19 @@ class Machines(Walkthrough):
                 on(machine, f"test -s {path} && {as_job} test ! -r {path}")
             with self.assertRaisesRegex(AssertionError, "access denied"):
                 on(machine, f"{as_job} tidemill list")
+
+    def lose_machine(self) -> None:
+        """Kills all processes of the job's machine, and lets the machine return."""
+        self.await_zones(ZONES)
+        lost, self.client = self.await_protection()
+        run("podman", "kill", lost)
+        run("podman", "wait", lost)
+        self.check_move(lost, self.client)
+        self.assertIn("would lose their quorum", self.tidemill("cluster status"))
+        run("podman", "start", lost)
+        await_boot(lost)
+        self.await_zones(ZONES)
+        self.client = "m1"
 
     def upgrade(self) -> None:
         """Installs a higher version, in which only the template of the options differs."""
@@ -154,20 +187,26 @@ class Machines(Walkthrough):
         self.check_word_count(on("m1", "rm -r /srv/tidemill/counts\n" + manual("Run a job")[0]))
 
     def restart_coordinators(self) -> None:
+        before = self.restarts()
         for machine in MACHINES:
             on(machine, f"tidemill cluster may-stop {machine}:6124 --wait; systemctl restart tidemill-coordinator")
         self.await_checkpoint()
-        self.assertEqual(self.restarts(), 0)
+        self.assertEqual(self.restarts(), before)
+
+    def failures(self) -> list[str]:
+        """Returns the causes of the job's restarts, except for drains."""
+        causes = re.findall(r"RESTARTING +(\w+)", self.tidemill("status counting"))
+        return [cause for cause in causes if cause != "drained"]
 
     def restart_machines(self) -> None:
+        failures = self.failures()
         for machine in MACHINES:
             before = set(unit_values(machine, "InvocationID"))
             on(machine, *manual("Restart the servers"))
             self.assertFalse(before & set(unit_values(machine, "InvocationID")))
             self.check_order_of_stops(machine)
         self.await_checkpoint()
-        causes = re.findall(r"RESTARTING +(\w+)", self.tidemill("status counting"))
-        self.assertLessEqual(set(causes), {"drained"})
+        self.assertEqual(self.failures(), failures)
         self.assertRegex(self.tidemill("status counting"), r"drain of .*COMPLETED")
         for machine in MACHINES:
             self.assertNotIn("Failed with result", on(machine, "journalctl -u 'tidemill-*'"))

@@ -124,7 +124,11 @@ class ComposeFile(unittest.TestCase):
         for service in self.services.values():
             self.assertEqual(service["logging"]["options"].keys(), {"max-size", "max-file"})
 
+    def test_each_of_three_zones_has_a_coordinator_and_a_task_manager(self) -> None:
+        for role in "cw":
+            self.assertEqual([self.services[f"{role}{n}"]["environment"]["ZONE"] for n in "123"], ["a", "b", "c"])
+
     def test_workers_mount_no_keys_of_coordinators_or_clients(self) -> None:
-        for name in ["w1", "w2"]:
+        for name in ["w1", "w2", "w3"]:
             volumes = {mount["source"] for mount in self.services[name]["volumes"] if mount["type"] == "volume"}
             self.assertEqual(volumes, {name, "shared", "join-token"})

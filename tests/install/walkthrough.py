@@ -54,6 +54,35 @@ class Walkthrough(unittest.TestCase):
             lambda: len(json.loads(self.tidemill("taskmanager list --json"))["task_managers"]) == count,
         )
 
+    def await_protection(self) -> tuple[str, str]:
+        """Waits until the job runs in one zone and has a current copy in another, and returns both zones."""
+
+        def protected() -> dict[str, list[str]] | None:
+            zones = json.loads(self.tidemill("status counting --json"))["zones"]
+            return zones if zones and zones["is_protected"] else None
+
+        zones = until("the job is protected", protected)
+        [running], [copy] = zones["running"], zones["copies"]
+        self.assertNotEqual(running, copy)
+        return running, copy
+
+    def await_zones(self, expected: dict[str, tuple[str, str]]) -> None:
+        """Waits until each zone has its coordinator and task manager, the pings arrive, and any zone may be lost."""
+
+        def is_complete() -> bool:
+            zones = json.loads(self.tidemill("cluster status --json"))["zones"] or []
+            sound = [zone for zone in zones if not zone["loses_quorum"] and not zone["unreached"]]
+            hosts = {z["name"]: tuple(n.split(":")[0] for n in z["coordinators"] + z["task_managers"]) for z in sound}
+            return hosts == expected
+
+        until(f"the zones are {expected}", is_complete)
+
+    def check_move(self, lost: str, copy: str) -> None:
+        """Checks that the job goes on at its copy, and gets a new copy in the third zone."""
+        until("the job leaves the lost zone", lambda: lost not in self.await_protection())
+        self.assertEqual(self.await_protection()[0], copy)
+        self.await_checkpoint()
+
     def check_word_count(self, output: str) -> None:
         self.assertRegex(output, r"(?m)^license 35$")
 
