@@ -35,6 +35,10 @@ is_found_by backups-pile-up scheduled_backups_are_retained
 is_found_by cut-snapshot-installed snapshot_that_is_cut_off
 is_found_by returned-leader-deposed follower_that_was_refused
 
+tests=(-p tidemill-coordinator --features mutants --lib)
+cargo test -q "${tests[@]}" --no-run
+is_found_by quota-unchecked no_order_of_requests_exceeds_a_quota
+
 tests=(-p tidemill-dataflow --features mutants --lib)
 cargo test -q "${tests[@]}" --no-run
 is_found_by sink-commits-at-barrier heap_state_resumes_exactly_at_the_checkpoint

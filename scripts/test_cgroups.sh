@@ -32,7 +32,7 @@ mount -t sysfs none /sys
 mount -t devtmpfs none /dev
 mkdir /dev/shm && mount -t tmpfs none /dev/shm
 mount -t cgroup2 none /sys/fs/cgroup
-echo +memory +pids >/sys/fs/cgroup/cgroup.subtree_control
+echo +memory +pids +cpu >/sys/fs/cgroup/cgroup.subtree_control
 ip link set lo up
 RUST_LOG=error TIDEMILL_TEST_CGROUP=/sys/fs/cgroup "$tests" control_groups:: --test-threads 1 --color never
 poweroff -f

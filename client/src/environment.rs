@@ -13,10 +13,11 @@ use tidemill_dataflow::support::instruments::{Gauge, Histogram};
 use tidemill_model::arguments::{Arguments, split_addresses};
 use tidemill_model::config::{
     CLIENT_JOB_KEY, CLIENT_TIMEOUT, CLIENT_VARIABLES, COORDINATOR_ADDRESSES, Configuration,
-    EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS, PARALLELISM_DEFAULT, PIPELINE_MAX_PARALLELISM,
+    EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS, JOB_PRIORITY, PARALLELISM_DEFAULT, PIPELINE_MAX_PARALLELISM,
     STATE_MEMORY_FIXED_PER_SLOT, STATE_MIRROR, Scope,
 };
 use tidemill_model::job::{JobResult, JobSettings, Program, RuntimeMode};
+use tidemill_model::sharing::Priority;
 
 use self::computed::ComputedValues;
 use crate::error::Error;
@@ -52,6 +53,7 @@ struct EnvironmentInner {
     settings: JobSettings,
     /// `pipeline.max-parallelism`.
     key_groups: Option<u32>,
+    priority: Priority,
     counters: Counters,
     state: Mutex<JobUnderConstruction>,
 }
@@ -229,6 +231,7 @@ impl Environment {
                 parallelism,
                 settings,
                 key_groups: configuration.get(&PIPELINE_MAX_PARALLELISM),
+                priority: configuration.get(&JOB_PRIORITY),
                 counters,
                 state: Mutex::new(state),
             }),

@@ -23,6 +23,27 @@ function role(it) {
   return it.role === "leader" ? badge("good", "Leader") : badge("quiet", it.role === "voter" ? "Standby" : "Learner");
 }
 
+/** @param {Schemas["Zone"]} zone */
+function risk({ loses_quorum, jobs }) {
+  if (loses_quorum) return badge("bad", "Cluster stops");
+  const worst = jobs[0]?.effect;
+  if (worst === "fails" || worst === "waits") return badge("bad", "Jobs stop");
+  if (worst === "starts-over" || worst === "shrinks") return badge("warn", "Jobs suffer");
+  return badge("good", "Jobs go on");
+}
+
+/** @param {Schemas["Zone"]} zone */
+function zoneRow(zone) {
+  return [
+    h("b", {}, zone.name),
+    zone.coordinators.length,
+    zone.task_managers.length,
+    zone.slots,
+    risk(zone),
+    zone.consequences.map((text) => h("div.prose", {}, sentence(text))),
+  ];
+}
+
 /**
  * @param {Promise<Schemas["Cluster"]>} current
  * @returns {Promise<import("./main.js").Page>}
@@ -75,6 +96,15 @@ export async function clusterPage(current) {
       ["Coordinator failures tolerated", cluster.tolerated_failures],
       ["Active jobs", h("a", { href: "#/jobs" }, cluster.active_jobs)],
     ]),
+    cluster.zones.length > 0 &&
+      section(
+        "Zones",
+        table(
+          "Zones",
+          ["Name", "#Coordinators", "#Task managers", "#Slots", "If it is lost", "Because"],
+          cluster.zones.map(zoneRow),
+        ),
+      ),
     section("Coordinators", table("Coordinators", ["Name", "Role", "Address", "#Log entries behind"], coordinators)),
     managers.length > 0 &&
       section(

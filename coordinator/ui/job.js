@@ -57,6 +57,12 @@ function backlog(figures) {
   return figures?.backlog_splits != null ? `${count(figures.backlog_splits)} splits` : bytes(figures?.unwritten_bytes);
 }
 
+/** @param {Schemas["Job"]} job */
+function zones({ zones }) {
+  if (!zones) return MISSING;
+  return zones.running.join(", ") + (zones.is_protected ? ` → ${zones.copies.join(", ")}` : "");
+}
+
 /**
  * @param {Schemas["Job"]} job
  * @returns {Child[]}
@@ -152,11 +158,14 @@ export async function jobPage(id, tab, parameters, current) {
     verdict(job),
     job.reshape && !hasEnded(job) && reshapeNotice(job.reshape),
     job.autoscaler && !hasEnded(job) && autoscalerNotice(job.autoscaler),
+    job.zones?.notes.map((note) => notice("warn", sentence(note))),
     tiles([
       [hasEnded(job) ? "Ended" : "In this status for", `${duration(job.status_age_ms)}${hasEnded(job) ? " ago" : ""}`],
       ["Records read per second", count(job.records_per_second)],
       ["Newest checkpoint", checkpointAge(job)],
       ["Restarts", count(job.restarts)],
+      ["Priority", job.priority],
+      [job.zones?.is_protected ? "Zones, with copies" : "Zones", zones(job)],
     ]),
     h("nav.tabs", { "aria-label": "Views of the job" }, tabs),
     h("div", { id: `tab-${tab}` }, ...body),

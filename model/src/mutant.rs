@@ -137,6 +137,20 @@ mutants! {
     FailuresDoNotMove = "failures-do-not-move",
     /// A waiting job gets the slots that a recovering job lacks.
     NewJobTakesOwedSlots = "new-job-takes-owed-slots",
+    /// Slots are granted by arrival alone, and no job takes the slots of another.
+    ServedByArrival = "served-by-arrival",
+    /// A submission is accepted although it exceeds its owner's quota.
+    QuotaUnchecked = "quota-unchecked",
+    /// A job counts as protected by a copy in its own zone, and its mirrors may be placed there.
+    ZonesIgnored = "zones-ignored",
+    /// A new leader pings no task manager, and waits for their reports.
+    NewLeaderDoesNotPing = "new-leader-does-not-ping",
+    /// A task manager is suspected as soon as a ping is unanswered at a tick.
+    SuspectsAtOnce = "suspects-at-once",
+    /// A refusal proves a task manager's death although its port has never answered this coordinator.
+    AnyRefusalTrusted = "any-refusal-trusted",
+    /// A job that leaves a suspected task manager waits until its tasks there have stopped.
+    SuspectAwaited = "suspect-awaited",
     /// A leader looks for the executors' files only at its first checkpoint.
     FilesCheckedOnce = "files-checked-once",
     /// A leader writes a checkpoint's metadata without looking for the owner's file or the executors' files.
@@ -200,6 +214,7 @@ impl Mutant {
                 | Self::FormatAsksAllMembers
                 | Self::DeadVoterStays
                 | Self::NeededProgramDeleted
+                | Self::QuotaUnchecked
                 | Self::BackupsPileUp
                 | Self::CutSnapshotInstalled
                 | Self::ReturnedLeaderDeposed

@@ -9,6 +9,8 @@ use crate::time::Timestamp;
 /// Capacity of the failure history. A failure-rate strategy cannot allow more failures.
 pub const FAILURES_REMEMBERED: usize = 128;
 
+const INITIAL_DELAY: Duration = Duration::from_millis(100);
+
 /// The policy for restarts after recoverable failures (`restart-strategy.*`, as in Flink).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartStrategy {
@@ -38,7 +40,7 @@ impl Default for RestartStrategy {
     /// within a second.
     fn default() -> Self {
         Self::ExponentialDelay {
-            initial: Duration::from_millis(100),
+            initial: INITIAL_DELAY,
             max: Duration::from_secs(60),
             multiplier_permille: 1500,
             reset_after: Duration::from_secs(3600),
@@ -86,6 +88,12 @@ impl FailureHistory {
 }
 
 impl RestartStrategy {
+    /// Tells whether the user has left the first delay to Tidemill. A delay of the user's choice is never skipped.
+    #[must_use]
+    pub fn has_default_delay(&self) -> bool {
+        matches!(self, Self::ExponentialDelay { initial, .. } if *initial == INITIAL_DELAY)
+    }
+
     /// Decides on a failure at `now`, which `history` does not yet contain. `seed` varies the jitter between jobs.
     #[must_use]
     pub fn decide(&self, history: &FailureHistory, now: Timestamp, seed: u64) -> RestartDecision {

@@ -7,6 +7,7 @@ pub mod calls;
 pub mod convert;
 pub mod data_socket;
 pub mod dial;
+pub mod frame;
 pub mod names;
 pub mod version;
 

@@ -12,6 +12,9 @@ use crate::pb::ErrorKind;
 /// Increment it for changes that an older release would misinterpret. A new optional field needs no increment.
 pub const PROTOCOL_VERSION: u32 = 1;
 
+/// Version of a data connection's handshake and of the subsequent frames.
+pub const DATA_PROTOCOL_VERSION: u32 = 1;
+
 /// The version that `--version` prints.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 

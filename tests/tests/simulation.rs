@@ -27,7 +27,7 @@ const DECISIONS: [&str; 20] = [
 ];
 
 /// Paths of reshapes that random seeds must take. Scenarios cover the rare ones.
-const RESHAPE_PATHS: [&str; 17] = [
+const RESHAPE_PATHS: [&str; 19] = [
     "abandoned: cancelled",
     "abandoned: job ends",
     "abandoned: outdated task manager",
@@ -36,11 +36,13 @@ const RESHAPE_PATHS: [&str; 17] = [
     "completed: rescale",
     "completed: upgrade",
     "doubled up",
+    "gave way",
     "hand-over at a checkpoint",
     "hand-over at a savepoint",
     "hand-over of a stuck job",
     "hand-over of an outdated program",
     "hand-over to another sink",
+    "left a suspect",
     "move withheld",
     "rolled back",
     "task held without a leader",
@@ -96,6 +98,10 @@ fn scripted_scenarios_keep_every_invariant_and_recover() {
             | Scenario::SlotsLost
             | Scenario::StuckAfterCheck
             | Scenario::QueueBesideRecovery
+            | Scenario::PrioritiesAfterLoss
+            | Scenario::LeaderDiesBesideMirrors
+            | Scenario::LeaderDiesBehindFirewall
+            | Scenario::Outage(_)
             | Scenario::Sick(_)
             | Scenario::DestinationAway => 1..=1,
             Scenario::Pair(_) => 2..=2,
@@ -106,7 +112,8 @@ fn scripted_scenarios_keep_every_invariant_and_recover() {
             Scenario::MasterPanicsOverCommit => 6..=u64::MAX,
         };
         let totals = outcome.totals;
-        assert!(faults.contains(&totals.faults) && totals.tasks >= 8, "{scenario}: {totals}");
+        let tasks_min = if matches!(scenario, Scenario::Outage(_) | Scenario::LeaderDiesBesideMirrors) { 4 } else { 8 };
+        assert!(faults.contains(&totals.faults) && totals.tasks >= tasks_min, "{scenario}: {totals}");
         assert_eq!(totals.transfers, u64::from(matches!(scenario, Scenario::Sick(Sickness::Leader(_)))), "{scenario}");
         for &(path, count) in reshape_paths(scenario) {
             assert!(totals.reached(path) >= count, "{scenario}: {path}: {totals}");
@@ -158,6 +165,7 @@ fn reshape_paths(scenario: Scenario) -> &'static [(&'static str, u64)] {
             ("rolled back: timeout", 1),
         ],
         Scenario::FinishedSinkDropped => &[("abandoned: finished operator", 1)],
+        Scenario::PrioritiesAfterLoss => &[("gave way", 1)],
         Scenario::SlotsLost => &[("doubled up", 1), ("completed: spread", 1)],
         Scenario::StuckAfterCheck => &[("abandoned: unreadable state", 1)],
         Scenario::Sick(Sickness::Everywhere(_) | Sickness::OneFolder) => &[],

@@ -15,6 +15,7 @@ use super::may_stop::MayStopCommand;
 use super::member_arguments::{AddCommand, MembersCommand, RemoveCommand, ReplaceCommand, TransferLeaderCommand};
 use super::new::NewCommand;
 use super::proxy::ProxyCommand;
+use super::quotas::QuotaCommand;
 use super::reshape_arguments::{RescaleCommand, UpgradeCommand};
 use super::savepoints::{SavepointCommand, StopJobCommand};
 use super::secrets::SecretCommand;
@@ -113,7 +114,7 @@ pub(super) enum Command {
     Stop(StopJobCommand),
     /// Cancel a job; its unfinished output is removed.
     Cancel(CancelCommand),
-    /// Give a job to another user.
+    /// Change a job's owner or priority.
     #[command(subcommand, arg_required_else_help = true)]
     Job(JobCommand),
     /// Store a token from `tidemill user add` for later commands.
@@ -131,6 +132,9 @@ pub(super) enum Command {
     /// Add, list and remove the users of a secured cluster.
     #[command(subcommand, arg_required_else_help = true)]
     User(UserCommand),
+    /// Limit the slots, jobs and priority of users.
+    #[command(subcommand, arg_required_else_help = true)]
+    Quota(QuotaCommand),
     /// Manage the CA and join tokens.
     #[command(subcommand, arg_required_else_help = true)]
     Security(SecurityCommand),

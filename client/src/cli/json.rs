@@ -74,6 +74,8 @@ pub(super) fn job(read: &Read<JobDetails>) -> String {
         "reshapes": job.reshapes.iter().map(reshape).collect::<Vec<_>>(),
         "autoscaler": job.autoscaler.as_ref().map(autoscaler),
         "warnings": job.warnings,
+        "priority": job.priority,
+        "zones": job.zones,
         "attempts": job.attempts.iter().map(attempt).collect::<Vec<_>>(),
         "vertices": vertices.collect::<Vec<_>>(),
         "edges": edges.collect::<Vec<_>>(),
@@ -239,6 +241,7 @@ pub(super) fn cluster(answers: &Answers) -> String {
         "alarms": several_clusters(answers).into_iter().collect::<Vec<String>>(),
         "task_managers": leader.map(|status| task_managers(&status.task_managers)),
         "takeovers": leader.map(takeovers),
+        "zones": leader.map(|status| status.zones.iter().map(super::zones::value).collect::<Vec<_>>()),
     }))
 }
 

@@ -1,4 +1,4 @@
-//! `tidemill cluster may-stop`: tells whether the quorum and the jobs survive the stop of a process or a host.
+//! `tidemill cluster may-stop`: tells whether the quorum and the jobs survive the stop of a process, a host or a zone.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,8 +17,9 @@ use super::quorum::{RemainingVoter, lost_quorum};
 use super::roster::ClusterProcesses;
 use super::shared_arguments::ClusterOrDirArguments;
 use super::text::visible_lines;
+use super::zones;
 use crate::clock;
-use crate::job_client::{self, JobClient, JobDetails, MemberStatus, NodeStatus, TaskManagerStatus};
+use crate::job_client::{self, JobClient, JobDetails, MemberStatus, NodeStatus, TaskManagerStatus, ZoneStatus};
 
 const POLL: Duration = Duration::from_millis(500);
 
@@ -31,7 +32,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 #[command(after_help = "\
 A coordinator may stop if the other voters form a quorum that has caught up, is connected, and has working \
 disks. A task manager may stop if it is empty. With taskmanager.drain-timeout, it may also stop if its jobs have a \
-checkpoint and free slots elsewhere.
+checkpoint and free slots elsewhere. For a zone, a further line says what its sudden loss would stop.
 
 Exit code 0 means yes, 1 no, and 3 that the cluster has no leader. The answer reserves nothing: stop one process at a time.
 
@@ -40,7 +41,7 @@ Example:
 pub(super) struct MayStopCommand {
     #[command(flatten)]
     target: ClusterOrDirArguments,
-    /// A coordinator or task manager by name or id, or a host with all its processes.
+    /// A coordinator or task manager by name or id, or a host or zone with all its processes.
     name: String,
     /// Wait until the answer is yes.
     #[arg(long)]
@@ -55,10 +56,10 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: MayStopCom
     let client = target_client(target, before_command)?.with_timeout(CALL_TIMEOUT);
     let mut waited = clock::now();
     let mut told = Vec::new();
-    let reasons = loop {
-        let reasons = match obstacles(&client, &name).await {
-            Ok(reasons) if reasons.is_empty() || !wait => break reasons,
-            Ok(reasons) => Some(reasons),
+    let StopVerdict { reasons, zone } = loop {
+        let reasons = match judge(&client, &name).await {
+            Ok(verdict) if verdict.reasons.is_empty() || !wait => break verdict,
+            Ok(verdict) => Some(verdict.reasons),
             Err(error) if wait && error.retryable() => Some(vec![error.to_string()]),
             // A new leader does not know the task managers at once.
             Err(job_client::Error::NotFound(_)) if wait && clock::now() < waited + CALL_TIMEOUT => None,
@@ -72,20 +73,30 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: MayStopCom
         }
         tokio::time::sleep(POLL).await;
     };
+    let loss = zone.as_ref().map(zones::loss).unwrap_or_default();
+    let zone = zone.as_ref().map(zones::value);
     print(&match (json, reasons.is_empty()) {
-        (true, may_stop) => format!("{}\n", json!({ "may_stop": may_stop, "reasons": reasons })),
-        (false, true) => format!("{name} may stop\n"),
-        (false, false) => format!("{name} must not stop:\n  {}\n", reasons.join("\n  ")),
+        (true, may_stop) => format!("{}\n", json!({ "may_stop": may_stop, "reasons": reasons, "zone": zone })),
+        (false, true) => format!("{name} may stop\n{loss}"),
+        (false, false) => format!("{name} must not stop:\n  {}\n{loss}", reasons.join("\n  ")),
     })?;
     Ok(if reasons.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-async fn obstacles(client: &JobClient, name: &str) -> Result<Vec<String>, job_client::Error> {
+struct StopVerdict {
+    /// Empty if the stop is harmless.
+    reasons: Vec<String>,
+    /// `None` unless a zone has the name.
+    zone: Option<ZoneStatus>,
+}
+
+async fn judge(client: &JobClient, name: &str) -> Result<StopVerdict, job_client::Error> {
     let active = client.list_jobs().await?.into_iter().filter(|job| !job.status.is_terminal());
     let jobs: Vec<JobDetails> =
         stream::iter(active).map(|job| client.get_job(job.id)).buffered(16).try_collect().await?;
     let committed = await_followers(client).await?;
     let roster = ClusterProcesses::read(client).await?;
+    let zone = roster.zones.iter().find(|zone| zone.name == name.trim().to_lowercase());
     let is_named = |names: [String; 2], address: &str, machine: &str| {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| bare_host(host));
         let is_host = |host: &str| !host.is_empty() && host.eq_ignore_ascii_case(bare_host(name));
@@ -93,16 +104,19 @@ async fn obstacles(client: &JobClient, name: &str) -> Result<Vec<String>, job_cl
     };
     let (members, other_members): (Vec<_>, Vec<_>) = roster.members.iter().partition(|member| {
         let MemberStatus { node, .. } = member;
-        is_named([node.name.clone(), node.id.to_string()], &node.raft_address, &roster.health(member).host_name)
+        zone.is_some_and(|zone| zone.coordinators.contains(&node.name))
+            || is_named([node.name.clone(), node.id.to_string()], &node.raft_address, &roster.health(member).host_name)
     });
     let (workers, other_workers): (Vec<_>, Vec<_>) = roster.task_managers.iter().partition(|one| {
         let machine = roster.installation(one).map_or("", |installation| &installation.host_name);
-        is_named([one.name.0.clone(), one.id.to_string()], &one.data_address, machine)
+        zone.is_some_and(|zone| zone.task_managers.contains(&one.name.0))
+            || is_named([one.name.0.clone(), one.id.to_string()], &one.data_address, machine)
     });
 
     let mut reasons: Vec<String> = jobs.iter().filter_map(|job| unregistered_host(&roster, job)).collect();
     if members.is_empty() && workers.is_empty() && reasons.is_empty() {
-        let unknown = format!("cannot find {name:?}: no member or host has this name; see `tidemill cluster members`");
+        let unknown =
+            format!("cannot find {name:?}: no member, host or zone has this name; see `tidemill cluster status`");
         return Err(job_client::Error::NotFound(unknown));
     }
     if members.iter().any(|member| member.node.voter) {
@@ -120,7 +134,7 @@ async fn obstacles(client: &JobClient, name: &str) -> Result<Vec<String>, job_cl
         let place = if has_misfits { "on machines that can run their programs" } else { "elsewhere" };
         reasons.push(format!("its jobs need {used} slots, and {free} are free {place}; add a task manager"));
     }
-    Ok(reasons)
+    Ok(StopVerdict { reasons, zone: zone.cloned() })
 }
 
 /// Gives the voters time to store the entries that are committed now, and returns the last such index.

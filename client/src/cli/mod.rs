@@ -26,6 +26,7 @@ mod output;
 mod program;
 mod proxy;
 mod quorum;
+mod quotas;
 mod reshape_arguments;
 mod reshapes;
 mod roster;
@@ -45,6 +46,7 @@ mod tests;
 mod text;
 mod top;
 mod users;
+mod zones;
 
 use std::process::ExitCode;
 
@@ -81,6 +83,7 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
         Command::Taskmanager(command) => block_on(task_managers::run(given, command)),
         Command::Security(command) => block_on(security::run(given, command)),
         Command::User(command) => block_on(users::run(given, command)),
+        Command::Quota(command) => block_on(quotas::run(given, command)),
         Command::Login(command) => block_on(users::login(given, command)),
         Command::Logout(cluster) => users::logout(given, cluster),
         Command::Job(command) => block_on(users::job(given, command)),

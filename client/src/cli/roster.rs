@@ -3,11 +3,12 @@
 use tidemill_model::id::JobId;
 use tidemill_proto::{convert, pb};
 
-use crate::job_client::{Error, JobClient, MemberStatus, TaskManagerStatus};
+use crate::job_client::{Error, JobClient, MemberStatus, TaskManagerStatus, ZoneStatus};
 
 pub(super) struct ClusterProcesses {
     pub(super) members: Vec<MemberStatus>,
     pub(super) task_managers: Vec<TaskManagerStatus>,
+    pub(super) zones: Vec<ZoneStatus>,
     /// `None` if all coordinators run an earlier release.
     pub(super) processes: Option<pb::ListProcessesResponse>,
 }
@@ -16,7 +17,7 @@ impl ClusterProcesses {
     pub(super) async fn read(client: &JobClient) -> Result<Self, Error> {
         let status = client.leader_status().await?;
         let (members, processes) = tokio::join!(client.members_of(&status), client.processes(&status));
-        Ok(Self { members, task_managers: status.task_managers, processes: processes? })
+        Ok(Self { members, task_managers: status.task_managers, zones: status.zones, processes: processes? })
     }
 
     /// Returns `None` if the coordinator does not answer.

@@ -11,6 +11,7 @@ use tidemill_model::id::{
 };
 use tidemill_model::job::{HistoryEntry, JobStatus};
 use tidemill_model::job_graph::{JobGraph, JobVertex, OperatorDescriptor, SlotSharingGroup};
+use tidemill_model::sharing::Priority;
 use tidemill_model::time::Timestamp;
 use uuid::Uuid;
 
@@ -50,6 +51,8 @@ pub(super) fn details(status: JobStatus) -> JobDetails {
     JobDetails {
         id: job_id(),
         name: "word count".to_owned(),
+        priority: Priority::Normal,
+        zones: None,
         status,
         submitted: Timestamp(1_700_000_000_123),
         owner: None,
@@ -101,6 +104,7 @@ fn answers(leader: Option<u64>) -> Answers {
         answered: None,
     };
     let status = |id: u64| ClusterStatus {
+        zones: Vec::new(),
         cluster: ClusterId(Uuid::from_u128(7)),
         epoch: leader.map(|_| LeaderEpoch(12)),
         nodes: vec![node(1), node(2)],
@@ -403,7 +407,12 @@ fn members_are_listed_with_their_lag_and_alarms() {
     let node = own.nodes[1].clone();
     let answered = Some(std::time::Duration::from_millis(40));
     let member = MemberStatus { node: NodeStatus { answered, ..node }, own: Ok(own), lag: Some(3) };
-    let roster = super::roster::ClusterProcesses { members: vec![member], task_managers: Vec::new(), processes: None };
+    let roster = super::roster::ClusterProcesses {
+        members: vec![member],
+        task_managers: Vec::new(),
+        zones: Vec::new(),
+        processes: None,
+    };
     expect![[r"
         NODE  NAME           ROLE   APPLIED  LAG  ANSWERED   RAFT            CLIENT          RELEASE
         2     coordinator-2  voter  99       3    40 ms ago  127.0.0.1:2002  127.0.0.1:1002  earlier

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidemill_model::id::AttemptNumber;
 use tidemill_model::job::JobStatus;
+use tidemill_model::sharing::Priority;
 use tidemill_model::time::Timestamp;
 
 use super::answers::{Answers, leading, several_clusters};
@@ -96,6 +97,9 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     };
     field("Status", job.status.to_string());
     job.owner.iter().for_each(|owner| field("Owner", owner.clone()));
+    if job.priority != Priority::Normal {
+        field("Priority", job.priority.to_string());
+    }
     if let Some(failure) = status_failure(&job.status) {
         field("Failure", failure.to_string());
     }
@@ -128,6 +132,9 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     }
     if let Some(recovery) = checkpoints::recovery(job, now).filter(|_| !job.status.is_terminal()) {
         field("Recovery", recovery);
+    }
+    if let Some(zones) = &job.zones {
+        field("Zones", zones.summary());
     }
     // Record counts are not replicated, so they are lost when the executors exit.
     if !job.status.is_terminal() {
@@ -376,6 +383,7 @@ fn leader_knowledge(status: &ClusterStatus) -> String {
     });
     let header = ["TASK MANAGER", "DATA", "SLOTS", "FREE", "DRAINING", "MEMORY/SLOT", "HEARTBEAT", "PID"];
     let mut text = format!("\n{}", table(&header, managers));
+    text += &super::zones::text(&status.zones);
     if !status.takeovers.is_empty() {
         let takeovers = status.takeovers.iter().map(|takeover| {
             let adopted = takeover.tasks_adopted.to_string();

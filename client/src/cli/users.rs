@@ -1,4 +1,4 @@
-//! `tidemill user`, `login`, `logout` and `job give`.
+//! `tidemill user`, `login`, `logout` and `job`.
 
 use std::io::{BufRead, IsTerminal, Read};
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use super::job_name::JobNameOrId;
 use super::output::{print, warn};
 use super::shared_arguments::{ClusterArguments, ClusterOrDirArguments};
 use super::{logins, text};
-use crate::job_client::{JobClient, UserChange};
+use crate::job_client::{JobClient, Priority, UserChange};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
@@ -78,6 +78,16 @@ pub(super) enum JobCommand {
         /// The new owner.
         user: String,
     },
+    /// Change a job's priority. A job takes the slots that it lacks from jobs with a lower priority.
+    Priority {
+        #[command(flatten)]
+        target: ClusterOrDirArguments,
+        /// The job's name, its id, or the beginning of its id.
+        job: JobNameOrId,
+        /// The new priority.
+        #[arg(value_name = "low|normal|high")]
+        priority: Priority,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -116,11 +126,21 @@ pub(super) async fn run(given: Option<Vec<String>>, command: UserCommand) -> Res
 }
 
 pub(super) async fn job(given: Option<Vec<String>>, command: JobCommand) -> Result<ExitCode, Error> {
-    let JobCommand::Give { target, job, user } = command;
-    let client = target_client(target, given)?.with_timeout(CALL_TIMEOUT);
-    let job = job.find(&client).await?;
-    warn(&client.give_job(job, user.clone()).await?);
-    print(&format!("job {job} belongs to {user}\n"))
+    let client = |target| target_client(target, given).map(|client| client.with_timeout(CALL_TIMEOUT));
+    match command {
+        JobCommand::Give { target, job, user } => {
+            let client = client(target)?;
+            let job = job.find(&client).await?;
+            warn(&client.give_job(job, user.clone()).await?);
+            print(&format!("job {job} belongs to {user}\n"))
+        }
+        JobCommand::Priority { target, job, priority } => {
+            let client = client(target)?;
+            let job = job.find(&client).await?;
+            client.set_priority(job, priority).await?;
+            print(&format!("job {job} has the priority {priority}\n"))
+        }
+    }
 }
 
 /// Tries the token, and stores it with the cluster's current addresses and CAs.

@@ -23,6 +23,7 @@ use tidemill_model::protocol::{
     TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
 };
 use tidemill_model::slot::SlotOffer;
+use tidemill_model::zone::Zone;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
@@ -75,6 +76,7 @@ impl EmbeddedTaskManager {
         let id = TaskManagerId(Uuid::new_v4());
         let name = TaskManagerName("embedded".to_owned());
         let hello = TaskManagerHello {
+            zone: Zone::default(),
             location: TaskManagerLocation { id, name, data_address: String::new() },
             slots: SlotOffer { count: spec.graph.slots_needed(), memory_bytes: 0 },
             process_id: std::process::id(),

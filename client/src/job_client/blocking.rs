@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use super::{
-    Error, JobDetails, JobError, JobId, JobOutput, JobStatus, Request, Reshape, ReshapeTarget, TakenSavepoint,
+    Error, JobDetails, JobError, JobId, JobOutput, JobStatus, Priority, Request, Reshape, ReshapeTarget, TakenSavepoint,
 };
 
 /// The runtime that a client and its handles share. Its one thread serves the connections.
@@ -212,6 +212,15 @@ impl Job {
     /// As there.
     pub fn stop(&self, folder: &str) -> Result<TakenSavepoint, JobError> {
         self.runtime.run(self.job.stop(folder))
+    }
+
+    /// See [`super::Job::set_priority`].
+    ///
+    /// # Errors
+    ///
+    /// As there.
+    pub fn set_priority(&self, priority: Priority) -> Result<(), JobError> {
+        self.runtime.run(self.job.set_priority(priority))
     }
 
     /// See [`super::Job::rescale`].

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use tidemill_model::job_request::RequestedJob;
+use tidemill_model::sharing::Priority;
 
 use super::reshape::reshape_failure;
 use super::watch::changes;
@@ -179,6 +180,15 @@ impl Job {
     /// The job takes no checkpoints or ends otherwise, or the folder cannot be written.
     pub async fn stop(&self, folder: &str) -> Result<TakenSavepoint, JobError> {
         self.within("stop", async { Ok(self.client.suspend_job(self.id(), Some(folder)).await?) }).await
+    }
+
+    /// Replaces the job's priority.
+    ///
+    /// # Errors
+    ///
+    /// The job has ended, or the caller's quota does not allow the priority.
+    pub async fn set_priority(&self, priority: Priority) -> Result<(), JobError> {
+        self.within("set the priority of", async { Ok(self.client.set_priority(self.id(), priority).await?) }).await
     }
 
     /// Changes the running job's default parallelism, and waits for the new subtasks' first checkpoint.

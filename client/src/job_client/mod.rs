@@ -42,6 +42,7 @@ mod savepoint;
 mod savepoint_copy;
 #[cfg(feature = "cli")]
 mod security;
+mod sharing;
 mod submit;
 mod task_managers;
 #[cfg(test)]
@@ -77,12 +78,14 @@ pub use tidemill_model::protocol::InputWatermark;
 pub use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget, ScalingPolicy};
 pub use tidemill_model::restart::RestartStrategy;
 pub use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex, UnclaimedStatePolicy};
+pub use tidemill_model::sharing::{Priority, Quota, QuotaUsage};
 pub use tidemill_model::status::{
-    AttemptDetails, AutoscalerStatus, Cause, CauseKind, CheckpointActivity, CheckpointFailure, CheckpointOverview,
-    ClusterStatus, ExecutorDetails, HotKey, InputFigures, JobDetails, JobSummary, MetricValue, NodeStatus, Number,
-    OperatorTime, PendingCheckpoint, ProcessFigures, Reshape, ReshapeKind, ReshapePhase, RetainedCheckpoint,
-    SplitFigures, Spread, StateFigures, StoredProgram, StoredPrograms, SubtaskFigures, SubtaskSnapshot, Takeover,
-    TaskManagerStatus, UserMetric, VertexFigures, Work, diagnose,
+    AffectedJob, AttemptDetails, AutoscalerStatus, Cause, CauseKind, CheckpointActivity, CheckpointFailure,
+    CheckpointOverview, ClusterStatus, ExecutorDetails, HotKey, InputFigures, JobDetails, JobSummary, JobZones,
+    LossEffect, MetricValue, NodeStatus, Number, OperatorTime, PendingCheckpoint, ProcessFigures, Reshape, ReshapeKind,
+    ReshapePhase, RetainedCheckpoint, SplitFigures, Spread, StateFigures, StoredProgram, StoredPrograms,
+    SubtaskFigures, SubtaskSnapshot, Takeover, TaskManagerStatus, UserMetric, VertexFigures, Work, ZoneStatus,
+    diagnose,
 };
 pub use tidemill_model::time::Timestamp;
 use tidemill_proto::{convert, names, pb};

@@ -19,7 +19,7 @@ use tidemill_startup::block_on_disk;
 
 use crate::engine::replicated::{
     Command, CommandBody, OperationCommand, OperationKind, RequestOrigin, ReshapeCommand, Response, SecurityCommand,
-    UpkeepCommand,
+    SharingCommand, UpkeepCommand,
 };
 
 const COMMANDS: &str = "audit.jsonl";
@@ -158,6 +158,15 @@ fn describe(body: &CommandBody) -> (String, String) {
             None => format!("{job} off"),
         },
         CommandBody::Upkeep(UpkeepCommand::DeleteProgram(program)) => program.to_string(),
+        CommandBody::Sharing(SharingCommand::SetPriority { job, priority }) => format!("{job} {priority}"),
+        CommandBody::Sharing(SharingCommand::SetQuota { user, quota }) => {
+            let mut words = vec![user.clone().unwrap_or_else(|| "the default".to_owned())];
+            words.extend(quota.is_none().then(|| "removed".to_owned()));
+            words.extend(quota.and_then(|it| it.slots).map(|slots| format!("slots {slots}")));
+            words.extend(quota.and_then(|it| it.jobs).map(|jobs| format!("jobs {jobs}")));
+            words.extend(quota.and_then(|it| it.priority).map(|priority| format!("priority {priority}")));
+            words.join(" ")
+        }
         CommandBody::SetDraining { task_manager, draining } => format!("{task_manager} {draining}"),
         body => body.job().map(|job| job.to_string()).unwrap_or_default(),
     };

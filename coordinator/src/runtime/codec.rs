@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
-use crate::engine::replicated::{ClusterState, CommandBody, Reshaping, UpkeepState};
+use crate::engine::replicated::{ClusterState, CommandBody, Reshaping, SHARING_FORMAT, SharingState, UpkeepState};
 
 /// Written wherever it suffices, so that earlier releases can share and take over an unsecured cluster.
 const FIRST: u8 = 1;
@@ -30,7 +30,10 @@ pub const RESHAPES: u8 = 6;
 /// Adds the command `Upkeep`, and the cluster's format version.
 pub const UPKEEP: u8 = 7;
 
-pub const NEWEST: u8 = UPKEEP;
+/// Adds the command `Sharing`, and the quotas and priorities.
+pub const SHARING: u8 = SHARING_FORMAT;
+
+pub const NEWEST: u8 = SHARING;
 
 /// A decoding error. `what` names the value being decoded.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +57,9 @@ pub fn encode_entry<T: Serialize>(entry: &T, command: Option<&CommandBody>) -> V
 
 /// Returns the oldest version that has the command.
 pub fn version_of(command: &CommandBody) -> u8 {
-    if matches!(command.unwrapped(), CommandBody::Upkeep(_)) {
+    if matches!(command.unwrapped(), CommandBody::Sharing(_)) {
+        SHARING
+    } else if matches!(command.unwrapped(), CommandBody::Upkeep(_)) {
         UPKEEP
     } else if matches!(command.unwrapped(), CommandBody::Reshape { .. }) {
         RESHAPES
@@ -75,7 +80,9 @@ pub fn encode_state(state: &ClusterState) -> Vec<u8> {
     if state.upkeep.format > 0 || state.has_reshapes() {
         let reshapes: Vec<&Reshaping> = state.jobs.values().map(|job| &job.reshaping).collect();
         let parts = (state, &state.security, &state.operations, &state.job_keys, reshapes);
-        return if state.upkeep.format > 0 {
+        return if state.upkeep.format >= SHARING {
+            encode_as(SHARING, &((parts, &state.upkeep), &state.sharing))
+        } else if state.upkeep.format > 0 {
             encode_as(UPKEEP, &(parts, &state.upkeep))
         } else {
             encode_as(RESHAPES, &parts)
@@ -107,11 +114,14 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
 
 /// Reverses [`encode_state`].
 pub fn decode_state(what: &'static str, bytes: &[u8]) -> Result<ClusterState, Error> {
-    if let Some(&version @ (RESHAPES | UPKEEP)) = bytes.first() {
-        let (parts, upkeep) =
-            if version == UPKEEP { decode(what, bytes)? } else { (decode(what, bytes)?, UpkeepState::default()) };
+    if let Some(&version @ RESHAPES..=SHARING) = bytes.first() {
+        let ((parts, upkeep), sharing) = match version {
+            SHARING => decode(what, bytes)?,
+            UPKEEP => (decode(what, bytes)?, SharingState::default()),
+            _ => ((decode(what, bytes)?, UpkeepState::default()), SharingState::default()),
+        };
         let (state, security, operations, job_keys, reshapes): (_, _, _, _, Vec<Reshaping>) = parts;
-        let mut state = ClusterState { security, operations, job_keys, upkeep, ..state };
+        let mut state = ClusterState { security, operations, job_keys, upkeep, sharing, ..state };
         state.jobs.values_mut().zip(reshapes).for_each(|(job, reshaping)| job.reshaping = reshaping);
         return Ok(state);
     }

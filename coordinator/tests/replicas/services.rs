@@ -208,6 +208,7 @@ fn hello(cluster_id: Bytes) -> pb::TaskManagerMessage {
         reports_jobs: true,
         hands_over: true,
         mirrors: true,
+        zone: String::new(),
     };
     pb::TaskManagerMessage { message: Some(pb::task_manager_message::Message::Hello(hello)) }
 }

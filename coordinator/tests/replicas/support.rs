@@ -15,6 +15,7 @@ use tidemill_coordinator::runtime::server::{ChaosApiMode, Coordinator, Coordinat
 use tidemill_model::id::{ClusterId, JobId, JobVertexId};
 use tidemill_model::job::{JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{JobGraph, JobVertex, OperatorDescriptor, SlotSharingGroup};
+use tidemill_model::zone::Zone;
 use tidemill_proto::convert;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::membership_change::Change;
@@ -98,6 +99,7 @@ impl NodeFixture {
             name: Some(self.name.clone()),
             bind_host: "127.0.0.1".to_owned(),
             host: self.host.to_owned(),
+            zone: Zone::default(),
             client_port: self.port(0),
             raft_port: self.port(1),
             http_port: 0,

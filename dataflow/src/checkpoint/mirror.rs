@@ -7,6 +7,7 @@ use crossbeam_channel::Receiver;
 use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::id::{CheckpointId, ExecutionVertexId};
 use tidemill_model::job_graph::JobGraph;
+use tidemill_model::protocol::MirrorCopy;
 use tidemill_storage::{JobStorage, LocalCopy};
 
 use super::{Error, OpenedSavepoint, waiting_runtime};
@@ -23,24 +24,32 @@ pub(crate) struct Mirror<'a> {
 
 impl Mirror<'_> {
     /// Follows the newest order until the channel closes. Logs whenever the outcome changes.
-    pub(crate) fn run(&self) {
+    ///
+    /// Calls `report` with each complete copy, and with `None` after a failure.
+    pub(crate) fn run(&self, report: impl Fn(Option<MirrorCopy>)) {
         let mut was_complete = None;
         for order in &self.orders {
             let (checkpoint, subtasks) = self.orders.try_iter().last().unwrap_or(order);
             let outcome = self.copy(checkpoint, &subtasks);
+            match outcome {
+                Ok(true) => report(Some(MirrorCopy { checkpoint, subtasks: subtasks.into_iter().collect() })),
+                Err(_) if self.orders.is_empty() => report(None),
+                Ok(false) | Err(_) => {}
+            }
             // A newer checkpoint may have replaced the files meanwhile.
             if !self.orders.is_empty() || was_complete.replace(outcome.is_ok()) == Some(outcome.is_ok()) {
                 continue;
             }
             // A closed log must not end the mirror.
             let _ = match outcome {
-                Ok(()) => writeln!(std::io::stderr(), "the mirror has all files of checkpoint {checkpoint}"),
+                Ok(_) => writeln!(std::io::stderr(), "the mirror has all files of checkpoint {checkpoint}"),
                 Err(error) => writeln!(std::io::stderr(), "cannot mirror checkpoint {checkpoint}: {error}"),
             };
         }
     }
 
-    fn copy(&self, checkpoint: CheckpointId, subtasks: &[ExecutionVertexId]) -> Result<(), Error> {
+    /// Returns whether the copy is complete. A newer order interrupts it.
+    fn copy(&self, checkpoint: CheckpointId, subtasks: &[ExecutionVertexId]) -> Result<bool, Error> {
         let source = OpenedSavepoint::of_checkpoint(self.storage.clone(), checkpoint)?;
         let mut paths = BTreeSet::new();
         for (vertex, subtask) in subtasks.iter().filter_map(|id| Some((self.graph.vertex(id.vertex)?, id.subtask))) {
@@ -56,6 +65,6 @@ impl Mirror<'_> {
                 break;
             }
         }
-        Ok(())
+        Ok(paths.iter().all(|path| self.copies.find(path).is_some()))
     }
 }

@@ -4,12 +4,10 @@ use std::io;
 use std::net::TcpStream;
 
 use tidemill_model::id::{AttemptNumber, ClusterId, JobId, TaskManagerId};
+pub use tidemill_proto::version::DATA_PROTOCOL_VERSION as PROTOCOL_VERSION;
 use tidemill_proto::{convert, pb};
 
 use super::message;
-
-/// The version of the handshake and frame formats.
-pub const PROTOCOL_VERSION: u32 = 1;
 
 pub(super) const MAX_HANDSHAKE_BYTES: usize = 4 * 1024;
 
@@ -57,6 +55,7 @@ impl From<Handshake> for pb::DataHandshake {
             attempt: handshake.attempt.0,
             from_task_manager: convert::uuid_bytes(handshake.from.0),
             to_task_manager: convert::uuid_bytes(handshake.to.0),
+            ping: None,
         }
     }
 }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use crossbeam_channel::{Sender, bounded};
-use tidemill_model::protocol::ExecutorLaunchConfig;
+use tidemill_model::protocol::{ExecutorLaunchConfig, ExecutorMessage, Progress};
 use tidemill_storage::LocalCopy;
 
 use super::Error;
+use super::control::ControlSocket;
 use crate::checkpoint::{CheckpointConfig, CopyOrder, Mirror};
 use crate::flow::Flow;
 use crate::support::spawn::{TaskKind, spawn};
@@ -27,13 +28,19 @@ pub(super) fn local_copy(start: &ExecutorLaunchConfig, flow: &Flow) -> Option<Lo
 }
 
 /// Starts the thread that follows a mirror's orders.
-pub(super) fn start_mirror(start: &ExecutorLaunchConfig, flow: &Arc<Flow>) -> Result<Sender<CopyOrder>, Error> {
+pub(super) fn start_mirror(
+    start: &ExecutorLaunchConfig,
+    flow: &Arc<Flow>,
+    control: Arc<ControlSocket>,
+) -> Result<Sender<CopyOrder>, Error> {
     let (Some(settings), Some(folder)) = (&start.spec.settings.checkpointing, &start.mirror_folder) else {
         return Err(Error::Protocol { reason: "the job has no checkpoints to mirror".into() });
     };
     let opened = CheckpointConfig::open(settings, start.spec.id).map_err(std::io::Error::other);
     let storage = opened.map_err(Error::set_up("open the checkpoint storage"))?.storage;
     let (copies, flow, (sender, orders)) = (LocalCopy::new(folder.join(OTHERS)), Arc::clone(flow), bounded(ORDERS));
-    let run = move || Mirror { graph: flow.graph(), storage, copies, orders }.run();
+    // A closed socket also ends the main loop.
+    let report = move |copy| drop(control.write(ExecutorMessage::Progress(Progress { copy, ..Progress::default() })));
+    let run = move || Mirror { graph: flow.graph(), storage, copies, orders }.run(report);
     spawn(TaskKind::Control, "mirror", run).map(|_| sender).map_err(Error::set_up("start a thread"))
 }

@@ -60,7 +60,8 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
     while let Some(command) = control.read()? {
         match command {
             ExecutorCommand::Mirror { checkpoint, subtasks } => {
-                let orders = mirror.take().map_or_else(|| start_mirror(&service.start, &service.flow), Ok)?;
+                let start = || start_mirror(&service.start, &service.flow, Arc::clone(&control));
+                let orders = mirror.take().map_or_else(start, Ok)?;
                 // A full queue gets a newer order soon.
                 let _ = mirror.insert(orders).try_send((checkpoint, subtasks));
             }

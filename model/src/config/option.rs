@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::value::Value;
 use crate::checkpoint::{CheckpointingMode, ExternalizedRetention};
 use crate::job::RuntimeMode;
+use crate::sharing::Priority;
 
 /// The kind of process that reads an option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -245,6 +246,10 @@ pub(super) const fn state_backend(default: &'static str) -> TypedValueSyntax<Sta
     TypedValueSyntax::new(ValueSyntax::Choice(&["heap", "rocksdb"]), OptionDefault::Value(default))
 }
 
+pub(super) const fn priority(default: &'static str) -> TypedValueSyntax<Priority> {
+    TypedValueSyntax::new(ValueSyntax::Choice(&["low", "normal", "high"]), OptionDefault::Value(default))
+}
+
 pub(super) const fn checkpointing_mode(default: &'static str) -> TypedValueSyntax<CheckpointingMode> {
     TypedValueSyntax::new(ValueSyntax::Choice(&["exactly-once", "at-least-once"]), OptionDefault::Value(default))
 }
@@ -310,6 +315,7 @@ config_values! {
         "retain-on-cancellation" => Some(Self::RetainOnEnd),
         _ => None,
     };
+    Priority: Value::Choice(word) => word.parse().ok();
     bool: Value::Choice(word) => match *word {
         "false" => Some(false),
         "true" => Some(true),

@@ -5,12 +5,13 @@ use std::time::Duration;
 use super::option::{
     ConfigOption, OptionDeclaration, Permille, RestartStrategyKind, Scope, StateBackendKind, addresses,
     checkpointing_mode, count, decimal, duration, duration_from, externalized_retention, flag, memory_size,
-    optional_count, optional_duration, optional_flag, optional_memory_size, optional_text, pause, port, required_text,
-    restart_strategy, runtime_mode, state_backend, text,
+    optional_count, optional_duration, optional_flag, optional_memory_size, optional_text, pause, port, priority,
+    required_text, restart_strategy, runtime_mode, state_backend, text,
 };
 use crate::checkpoint::{CheckpointingMode, ExternalizedRetention};
 use crate::job::RuntimeMode;
 use crate::key_group::MAX_PARALLELISM_LIMIT;
+use crate::sharing::Priority;
 
 const COORDINATOR: &[Scope] = &[Scope::Coordinator];
 const TASK_MANAGER: &[Scope] = &[Scope::TaskManager];
@@ -45,6 +46,8 @@ options! {
     COORDINATOR_BIND_HOST: String = "coordinator.bind-host", COORDINATOR, text("127.0.0.1");
     /// Host that this coordinator advertises to other processes.
     COORDINATOR_HOST: Option<String> = "coordinator.host", COORDINATOR, optional_text("`coordinator.bind-host`, or for a wildcard the machine's host name");
+    /// Name of the group of machines that may fail together with this coordinator, such as a rack or a data centre.
+    COORDINATOR_ZONE: Option<String> = "coordinator.zone", COORDINATOR, optional_text("the machine's host name");
     /// Further names or addresses in this coordinator's certificate, with commas between them, such as a load balancer's.
     COORDINATOR_ALTERNATIVE_NAMES: Option<String> = "coordinator.alternative-names", COORDINATOR, optional_text("none");
     /// Port for clients, the command line and task managers.
@@ -65,7 +68,7 @@ options! {
     COORDINATOR_JOIN: Vec<String> = "coordinator.join", COORDINATOR, addresses("");
     /// Client addresses of all coordinators. One reachable address is enough to find the leader.
     COORDINATOR_ADDRESSES: Vec<String> = "coordinator.addresses", COORDINATOR_CALLERS, addresses(DEFAULT_COORDINATOR);
-    /// Time that a new leader waits for a task manager's report before it fails over that task manager's tasks.
+    /// Longest time that a new leader waits for a task manager's report before it fails over that task manager's tasks. A dead or silent one is given up sooner.
     COORDINATOR_RECONCILE_TIMEOUT: Duration = "coordinator.reconcile-timeout", SERVERS, duration("10 s");
     /// Whether a job that has lost slots restarts in the slots that are left. Otherwise it waits for all of them.
     COORDINATOR_SHRINK_JOBS: bool = "coordinator.shrink-jobs", COORDINATOR, flag("true");
@@ -129,8 +132,10 @@ options! {
     HEARTBEAT_INTERVAL: Duration = "heartbeat.interval", SERVERS, duration("500 ms");
     /// Time without messages after which the leader or a task manager considers the other side lost. Task managers wait as long for each other, but at least 3 s.
     HEARTBEAT_TIMEOUT: Duration = "heartbeat.timeout", SERVERS, duration("3 s");
-    /// Time that a disconnected task manager has to reconnect before the leader checks whether it is alive.
+    /// Time that a disconnected task manager has to reconnect before a refusal by its data port proves its death. A port that has answered this coordinator before gets none.
     HEARTBEAT_GRACE: Duration = "heartbeat.grace", SERVERS, pause("300 ms");
+    /// Time without an answer to the leader's pings after which a job moves to the current copies of its mirrors.
+    HEARTBEAT_SUSPICION_TIMEOUT: Option<Duration> = "heartbeat.suspicion-timeout", COORDINATOR, optional_duration("a sixth of `heartbeat.timeout`");
     /// Time between a server's checks of its disk, the checkpoint folders and its peers.
     HEALTH_CHECK_INTERVAL: Duration = "health.check-interval", SERVERS, duration_from(Duration::from_millis(100), "1 s");
     /// Time without an answer after which such a check has failed.
@@ -145,7 +150,9 @@ options! {
     TASKMANAGER_BIND_HOST: String = "taskmanager.bind-host", TASK_MANAGER, text("127.0.0.1");
     /// Host that this task manager advertises to other task managers.
     TASKMANAGER_HOST: Option<String> = "taskmanager.host", TASK_MANAGER, optional_text("`taskmanager.bind-host`, or for a wildcard the machine's host name");
-    /// Port for records from other task managers.
+    /// Name of the group of machines that may fail together with this task manager. A job is packed into one named zone, and mirrored in another.
+    TASKMANAGER_ZONE: Option<String> = "taskmanager.zone", TASK_MANAGER, optional_text("the machine's host name, without packing");
+    /// Port for records from other task managers, and for the coordinators' pings.
     TASKMANAGER_DATA_PORT: u16 = "taskmanager.data.port", TASK_MANAGER, port("6121");
     /// Port for health checks and metrics.
     TASKMANAGER_HTTP_PORT: u16 = "taskmanager.http.port", TASK_MANAGER, port("8082");
@@ -191,6 +198,8 @@ options! {
     CLIENT_JOB_KEY: Option<String> = "client.job-key", JOB, optional_text("none");
     /// Names of environment variables that travel with the job, with commas between them. `tidemill run --env` sets it.
     CLIENT_VARIABLES: Option<String> = "client.variables", JOB, optional_text("only `TIDEMILL_JOB_*`, the locale and Rust's logging");
+    /// Claim to slots. A job takes the slots that it lacks from jobs with a lower priority.
+    JOB_PRIORITY: Priority = "job.priority", JOB, priority("normal");
     /// Parallelism of a job that does not set its own.
     PARALLELISM_DEFAULT: u32 = "parallelism.default", JOB, count(1, MAX_PARALLELISM_LIMIT, "1");
     /// Number of key groups. It limits the parallelism of any operator that restores the job's keyed state.
@@ -235,7 +244,7 @@ options! {
     STATE_MEMORY_FIXED_PER_SLOT: Option<u64> = "state.memory.fixed-per-slot", JOB, optional_memory_size(1, "60 % of the memory limit beyond 32 MiB; with `rocksdb`, that backend's memory");
     /// Policy for restarting a job or failover region after a recoverable failure.
     RESTART_STRATEGY_TYPE: RestartStrategyKind = "restart-strategy.type", JOB, restart_strategy("exponential-delay");
-    /// Initial delay before a restart.
+    /// Initial delay before a restart. With the default, a job that has lost a task manager restarts at once.
     RESTART_STRATEGY_EXPONENTIAL_DELAY_INITIAL_BACKOFF: Duration = "restart-strategy.exponential-delay.initial-backoff", JOB, duration("100 ms");
     /// Maximum delay before a restart.
     RESTART_STRATEGY_EXPONENTIAL_DELAY_MAX_BACKOFF: Duration = "restart-strategy.exponential-delay.max-backoff", JOB, duration("1 min");

@@ -1,6 +1,6 @@
 //! Messages between a task manager and its executors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -53,7 +53,8 @@ pub enum ExecutorCommand {
         schedule: Schedule,
         checkpoint: CheckpointId,
     },
-    /// Copy the files of these subtasks in a completed checkpoint, and discard other copies. There is no answer.
+    /// Copy the files of these subtasks in a completed checkpoint, and discard other copies. [`Progress::copy`]
+    /// tells the outcome.
     Mirror {
         checkpoint: CheckpointId,
         subtasks: Vec<ExecutionVertexId>,
@@ -126,6 +127,15 @@ pub struct Progress {
     pub figures: Vec<Arc<ExecutorFigures>>,
     /// Whether the program has set `state.mirror`.
     pub wants_mirror: bool,
+    /// What the job's mirror has; `None` without a mirror, or if its last order has failed.
+    pub copy: Option<MirrorCopy>,
+}
+
+/// The files of some subtasks in one checkpoint, which a mirror has completely.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MirrorCopy {
+    pub checkpoint: CheckpointId,
+    pub subtasks: BTreeSet<ExecutionVertexId>,
 }
 
 /// How far event time has advanced at a chain's inputs.

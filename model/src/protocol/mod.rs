@@ -6,7 +6,8 @@ mod task_manager;
 mod text;
 
 pub use executor::{
-    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark, Progress,
+    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark,
+    MirrorCopy, Progress,
 };
 pub use preparation::{JobPlan, PlanningRun, Preload, Preparation, PreparationOutcome, PreparationReport};
 pub use task_manager::{

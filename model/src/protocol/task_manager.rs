@@ -9,11 +9,13 @@ use crate::id::{
 };
 use crate::job::JobSpec;
 use crate::slot::SlotOffer;
+use crate::zone::Zone;
 
 /// A task manager's first message in a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskManagerHello {
     pub location: TaskManagerLocation,
+    pub zone: Zone,
     pub slots: SlotOffer,
     /// The agent's process id.
     pub process_id: u32,

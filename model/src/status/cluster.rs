@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::ZoneStatus;
 use crate::id::{ClusterId, JobId, LeaderEpoch, NodeId, TaskManagerId, TaskManagerName};
 
 /// One coordinator's view of the cluster.
@@ -35,6 +36,8 @@ pub struct ClusterStatus {
     pub heard: Option<Duration>,
     /// `host:port` of the node's dashboard; `None` in an earlier release.
     pub http_address: Option<String>,
+    /// What the loss of each zone would stop; only the leader reports it. Empty on one machine without named zones.
+    pub zones: Vec<ZoneStatus>,
 }
 
 impl ClusterStatus {

@@ -6,12 +6,13 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::reshape::{AutoscalerStatus, Reshape};
-use super::{CheckpointOverview, ProcessFigures, SubtaskFigures};
+use super::{CheckpointOverview, JobZones, ProcessFigures, SubtaskFigures};
 use crate::execution::{AttemptReport, ExecutionState, TerminalState};
 use crate::id::{AttemptNumber, CheckpointId, JobId, JobVertexId, TaskManagerName};
 use crate::job::{HistoryEntry, JobStatus};
 use crate::job_graph::JobGraph;
 use crate::protocol::InputWatermark;
+use crate::sharing::Priority;
 use crate::time::Timestamp;
 
 /// An entry in the job list.
@@ -63,6 +64,10 @@ pub struct JobDetails {
     pub autoscaler: Option<AutoscalerStatus>,
     /// What the program has warned of when the cluster planned it.
     pub warnings: Vec<String>,
+    /// The priority in force.
+    pub priority: Priority,
+    /// `None` unless the job has running subtasks and the leader answers.
+    pub zones: Option<JobZones>,
 }
 
 /// Status and placement of a subtask's attempt.

@@ -8,6 +8,7 @@ mod job;
 mod programs;
 mod reshape;
 mod vertex;
+mod zones;
 
 pub use checkpoints::{
     CheckpointActivity, CheckpointFailure, CheckpointOverview, PendingCheckpoint, RetainedCheckpoint,
@@ -23,3 +24,4 @@ pub use job::{AttemptDetails, ExecutorDetails, JobDetails, JobSummary};
 pub use programs::{StoredProgram, StoredPrograms};
 pub use reshape::{AutoscalerStatus, Reshape, ReshapeKind, ReshapePhase};
 pub use vertex::{Spread, VertexFigures};
+pub use zones::{AffectedJob, JobZones, LossEffect, ZoneStatus};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidemill_model::id::{LeaderEpoch, NodeId, TaskManagerName};
 use tidemill_model::status::{ClusterStatus, NodeStatus, Takeover, TaskManagerStatus};
 
-use super::{Error, all, cluster_id, job_id, millis, task_manager_id, uuid_bytes};
+use super::{Error, all, cluster_id, job_id, list, millis, task_manager_id, uuid_bytes};
 use crate::pb;
 
 /// The service adds `read` and `program`.
@@ -25,6 +25,7 @@ impl From<ClusterStatus> for pb::ClusterStatusResponse {
             alarms: status.alarms,
             job_defaults: status.job_defaults,
             http_address: status.http_address,
+            zones: all(status.zones),
             read: None,
             program: 0,
         }
@@ -92,6 +93,7 @@ impl TryFrom<pb::ClusterStatusResponse> for ClusterStatus {
             job_defaults: status.job_defaults,
             heard: status.read.and_then(|read| read.age_ms).map(Duration::from_millis),
             http_address: status.http_address,
+            zones: list(status.zones)?,
         })
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tidemill_model::id::{CheckpointId, SubtaskIndex};
 use tidemill_model::protocol::{
-    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark, Progress,
+    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark,
+    MirrorCopy, Progress,
 };
 
 use super::task_manager::{kind_from_pb, kind_to_pb};
@@ -133,7 +134,9 @@ impl From<ExecutorMessage> for pb::ExecutorEvent {
                 watermarks,
                 figures,
                 wants_mirror,
+                copy,
             }) => Event::Progress(executor_event::Progress {
+                copy: copy.map(Into::into),
                 records_in,
                 records_out,
                 outage,
@@ -176,7 +179,9 @@ impl TryFrom<pb::ExecutorEvent> for ExecutorMessage {
                 watermarks,
                 figures,
                 wants_mirror,
+                copy,
             }) => Self::Progress(Progress {
+                copy: copy.map(TryInto::try_into).transpose()?,
                 records_in,
                 records_out,
                 outage,
@@ -185,6 +190,20 @@ impl TryFrom<pb::ExecutorEvent> for ExecutorMessage {
                 figures: super::figures::shared(figures)?,
             }),
         })
+    }
+}
+
+impl From<MirrorCopy> for pb::MirrorCopy {
+    fn from(copy: MirrorCopy) -> Self {
+        Self { checkpoint: copy.checkpoint.0, subtasks: copy.subtasks.into_iter().map(Into::into).collect() }
+    }
+}
+
+impl TryFrom<pb::MirrorCopy> for MirrorCopy {
+    type Error = Error;
+
+    fn try_from(copy: pb::MirrorCopy) -> Result<Self, Error> {
+        Ok(Self { checkpoint: CheckpointId(copy.checkpoint), subtasks: list(copy.subtasks)?.into_iter().collect() })
     }
 }
 

@@ -40,6 +40,8 @@ impl From<JobDetails> for pb::JobDetails {
             reshapes: all(job.reshapes),
             autoscaler: job.autoscaler.map(Into::into),
             warnings: job.warnings,
+            priority: job.priority.name().to_owned(),
+            zones: job.zones.map(Into::into),
             read: None,
         }
     }
@@ -120,6 +122,8 @@ impl TryFrom<pb::JobDetails> for JobDetails {
             reshapes: list(details.reshapes)?,
             autoscaler: details.autoscaler.map(TryInto::try_into).transpose()?,
             warnings: details.warnings,
+            priority: details.priority.parse().unwrap_or_default(),
+            zones: details.zones.map(Into::into),
         })
     }
 }

@@ -21,6 +21,7 @@ mod programs;
 mod reshape;
 mod security;
 mod settings;
+mod sharing;
 mod status;
 mod task_manager;
 

@@ -10,6 +10,7 @@ use tidemill_model::protocol::{
     TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
 };
 use tidemill_model::slot::SlotOffer;
+use tidemill_model::zone::Zone;
 
 use super::{
     Error, cluster_id, finalization_from_pb, finalization_to_pb, job_id, list, millis, required, task_manager_id,
@@ -39,6 +40,7 @@ pub fn hello_to_pb(
         reports_jobs: hello.reports_jobs,
         hands_over: hello.hands_over,
         mirrors: hello.mirrors,
+        zone: hello.zone.given_name().unwrap_or_default().to_owned(),
         installation: Some(installation),
     };
     pb::TaskManagerMessage { message: Some(ToLeader::Hello(hello)) }
@@ -46,6 +48,10 @@ pub fn hello_to_pb(
 
 /// Decodes a hello and the cluster that it expects. The caller checks the protocol version first.
 pub fn hello_from_pb(hello: pb::Hello) -> Result<(Option<ClusterId>, TaskManagerHello), Error> {
+    // Earlier releases do not name their machine.
+    let host = hello.data_address.rsplit_once(':').map_or("", |(host, _)| host);
+    let machine = hello.installation.as_ref().map(|it| it.host_name.as_str()).filter(|name| !name.is_empty());
+    let zone = Zone::new(&hello.zone, machine.unwrap_or(host));
     let cluster =
         if hello.cluster_id.is_empty() { None } else { Some(cluster_id(&hello.cluster_id, "Hello.cluster_id")?) };
     let location = TaskManagerLocation {
@@ -61,6 +67,7 @@ pub fn hello_from_pb(hello: pb::Hello) -> Result<(Option<ClusterId>, TaskManager
         cluster,
         TaskManagerHello {
             location,
+            zone,
             slots,
             process_id,
             fence,
@@ -183,10 +190,11 @@ impl From<TaskManagerMessage> for pb::TaskManagerMessage {
             }
             TaskManagerMessage::Heartbeat { sequence, progress } => {
                 let progress = progress.into_iter().map(
-                    |(job, Progress { records_in, records_out, outage, watermarks, figures, wants_mirror })| {
+                    |(job, Progress { records_in, records_out, outage, watermarks, figures, wants_mirror, copy })| {
                         pb::JobProgress {
                             outage,
                             wants_mirror,
+                            copy: copy.map(Into::into),
                             figures: figures.iter().map(|figures| figures.as_ref().into()).collect(),
                             job: uuid_bytes(job.0),
                             records_in,
@@ -222,7 +230,16 @@ impl TryFrom<pb::TaskManagerMessage> for TaskManagerMessage {
             }
             ToLeader::Heartbeat(heartbeat) => {
                 let progress = heartbeat.progress.into_iter().map(
-                    |pb::JobProgress { job, records_in, records_out, outage, watermarks, figures, wants_mirror }| {
+                    |pb::JobProgress {
+                         job,
+                         records_in,
+                         records_out,
+                         outage,
+                         watermarks,
+                         figures,
+                         wants_mirror,
+                         copy,
+                     }| {
                         Ok((
                             job_id(&job, "JobProgress.job")?,
                             Progress {
@@ -230,6 +247,7 @@ impl TryFrom<pb::TaskManagerMessage> for TaskManagerMessage {
                                 records_out,
                                 outage,
                                 wants_mirror,
+                                copy: copy.map(TryInto::try_into).transpose()?,
                                 figures: super::figures::shared(figures)?,
                                 watermarks: watermarks.into_iter().map(Into::into).collect(),
                             },

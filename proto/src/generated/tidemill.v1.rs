@@ -565,6 +565,14 @@ pub struct InputWatermark {
     #[prost(string, optional, tag = "3")]
     pub held_by: ::core::option::Option<::prost::alloc::string::String>,
 }
+/// The files of some subtasks in one checkpoint, which a mirror has completely.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorCopy {
+    #[prost(uint64, tag = "1")]
+    pub checkpoint: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub subtasks: ::prost::alloc::vec::Vec<ExecutionVertexId>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Partitioning {
@@ -1363,6 +1371,90 @@ pub struct AutoscalerStatus {
     #[prost(string, optional, tag = "2")]
     pub reason: ::core::option::Option<::prost::alloc::string::String>,
 }
+/// A zone's servers, and the effects of losing them all at once.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ZoneStatus {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub coordinators: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub task_managers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "4")]
+    pub slots: u32,
+    #[prost(bool, tag = "5")]
+    pub loses_quorum: bool,
+    #[prost(message, repeated, tag = "6")]
+    pub jobs: ::prost::alloc::vec::Vec<AffectedJob>,
+    /// The task managers whose data port does not answer the leader.
+    #[prost(string, repeated, tag = "7")]
+    pub unreached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AffectedJob {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// `fails`, `waits`, `starts-over`, `shrinks`, `restarts` or `moves`.
+    #[prost(string, tag = "3")]
+    pub effect: ::prost::alloc::string::String,
+}
+/// Where a job runs, and where its state is mirrored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobZones {
+    #[prost(string, repeated, tag = "1")]
+    pub running: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub copies: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "3")]
+    pub is_protected: bool,
+    #[prost(string, repeated, tag = "4")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetPriorityRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job_id: ::prost::bytes::Bytes,
+    /// `low`, `normal` or `high`.
+    #[prost(string, tag = "2")]
+    pub priority: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quota {
+    #[prost(uint32, optional, tag = "1")]
+    pub slots: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "2")]
+    pub jobs: ::core::option::Option<u32>,
+    #[prost(string, optional, tag = "3")]
+    pub priority: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaRequest {
+    /// Absent for the default quota.
+    #[prost(string, optional, tag = "1")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// The limits to change. Absent to remove the quota.
+    #[prost(message, optional, tag = "2")]
+    pub quota: ::core::option::Option<Quota>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaUsage {
+    /// Absent for the default quota.
+    #[prost(string, optional, tag = "1")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "2")]
+    pub quota: ::core::option::Option<Quota>,
+    #[prost(uint32, tag = "3")]
+    pub slots: u32,
+    #[prost(uint32, tag = "4")]
+    pub jobs: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQuotasResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub quotas: ::prost::alloc::vec::Vec<QuotaUsage>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckVerdict {
     #[prost(enumeration = "check_verdict::Subject", tag = "1")]
@@ -1498,6 +1590,9 @@ pub struct Hello {
     /// Whether the task manager supports MirrorOrder.
     #[prost(bool, tag = "13")]
     pub mirrors: bool,
+    /// `taskmanager.zone`; empty if it is not set.
+    #[prost(string, tag = "14")]
+    pub zone: ::prost::alloc::string::String,
 }
 /// A task manager's release and machine.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1588,6 +1683,8 @@ pub struct JobProgress {
     /// Whether the program has set `state.mirror`.
     #[prost(bool, tag = "7")]
     pub wants_mirror: bool,
+    #[prost(message, optional, tag = "8")]
+    pub copy: ::core::option::Option<MirrorCopy>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Heartbeat {
@@ -2529,6 +2626,11 @@ pub struct JobDetails {
     /// What the program has warned of when the cluster planned it.
     #[prost(string, repeated, tag = "21")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty in earlier releases.
+    #[prost(string, tag = "22")]
+    pub priority: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "23")]
+    pub zones: ::core::option::Option<JobZones>,
     #[prost(message, optional, tag = "30")]
     pub read: ::core::option::Option<ReadInfo>,
 }
@@ -2790,6 +2892,9 @@ pub struct ClusterStatusResponse {
     /// `host:port` of the coordinator's dashboard.
     #[prost(string, optional, tag = "15")]
     pub http_address: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only the leader reports them.
+    #[prost(message, repeated, tag = "16")]
+    pub zones: ::prost::alloc::vec::Vec<ZoneStatus>,
 }
 /// One operation on a register or a list of the chaos harness.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3915,6 +4020,73 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "ReadLog"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn set_priority(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetPriorityRequest>,
+        ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/SetPriority",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "SetPriority"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn set_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetQuotaRequest>,
+        ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/SetQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "SetQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists all quotas for an administrator, and else the caller's own.
+        pub async fn list_quotas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::Empty>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/ListQuotas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "ListQuotas"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn list_programs(
             &mut self,
             request: impl tonic::IntoRequest<super::Empty>,
@@ -4185,6 +4357,22 @@ pub mod client_server {
             &self,
             request: tonic::Request<super::ReadLogRequest>,
         ) -> std::result::Result<tonic::Response<super::LogPiece>, tonic::Status>;
+        async fn set_priority(
+            &self,
+            request: tonic::Request<super::SetPriorityRequest>,
+        ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status>;
+        async fn set_quota(
+            &self,
+            request: tonic::Request<super::SetQuotaRequest>,
+        ) -> std::result::Result<tonic::Response<super::Empty>, tonic::Status>;
+        /// Lists all quotas for an administrator, and else the caller's own.
+        async fn list_quotas(
+            &self,
+            request: tonic::Request<super::Empty>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        >;
         async fn list_programs(
             &self,
             request: tonic::Request<super::Empty>,
@@ -5422,6 +5610,137 @@ pub mod client_server {
                     };
                     Box::pin(fut)
                 }
+                "/tidemill.v1.Client/SetPriority" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetPrioritySvc<T: Client>(pub Arc<T>);
+                    impl<
+                        T: Client,
+                    > tonic::server::UnaryService<super::SetPriorityRequest>
+                    for SetPrioritySvc<T> {
+                        type Response = super::Empty;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetPriorityRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::set_priority(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetPrioritySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.Client/SetQuota" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetQuotaSvc<T: Client>(pub Arc<T>);
+                    impl<T: Client> tonic::server::UnaryService<super::SetQuotaRequest>
+                    for SetQuotaSvc<T> {
+                        type Response = super::Empty;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::set_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetQuotaSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.Client/ListQuotas" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQuotasSvc<T: Client>(pub Arc<T>);
+                    impl<T: Client> tonic::server::UnaryService<super::Empty>
+                    for ListQuotasSvc<T> {
+                        type Response = super::ListQuotasResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Empty>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::list_quotas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQuotasSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/tidemill.v1.Client/ListPrograms" => {
                     #[allow(non_camel_case_types)]
                     struct ListProgramsSvc<T: Client>(pub Arc<T>);
@@ -5751,6 +6070,9 @@ pub mod executor_event {
         /// Whether the program has set `state.mirror`.
         #[prost(bool, tag = "6")]
         pub wants_mirror: bool,
+        /// Set only by a mirror.
+        #[prost(message, optional, tag = "7")]
+        pub copy: ::core::option::Option<super::MirrorCopy>,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Event {
@@ -5790,6 +6112,19 @@ pub struct DataHandshake {
     pub from_task_manager: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "6")]
     pub to_task_manager: ::prost::bytes::Bytes,
+    /// Present if a coordinator only asks whether the task manager lives. It names no job, so every release answers
+    /// NOT_YET. A release that knows this field leaves the connection open for further pings.
+    #[prost(message, optional, tag = "7")]
+    pub ping: ::core::option::Option<Ping>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Ping {
+    /// The sender's epoch, or 0 for a coordinator that does not ask as the leader.
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// The sender's address for task managers.
+    #[prost(string, tag = "2")]
+    pub client_address: ::prost::alloc::string::String,
 }
 /// The response to a DataHandshake, in one frame.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5884,11 +6219,32 @@ pub struct Member {
     #[prost(bytes = "bytes", tag = "5")]
     pub directory_id: ::prost::bytes::Bytes,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentifyRequest {
     /// Whether to fill `health`, for which the member calls all others.
     #[prost(bool, tag = "1")]
     pub with_health: bool,
+    /// Set by a leader.
+    #[prost(message, optional, tag = "2")]
+    pub roster: ::core::option::Option<Roster>,
+}
+/// What a leader knows of the servers, and its successor needs at once.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Roster {
+    #[prost(message, repeated, tag = "1")]
+    pub task_managers: ::prost::alloc::vec::Vec<TaskManagerLocation>,
+    #[prost(message, repeated, tag = "2")]
+    pub zones: ::prost::alloc::vec::Vec<MemberZone>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberZone {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether `coordinator.zone` is set. Otherwise the name is the machine's.
+    #[prost(bool, tag = "3")]
+    pub is_named: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentifyResponse {
@@ -5944,6 +6300,9 @@ pub struct IdentifyResponse {
     /// Absent in earlier releases.
     #[prost(message, optional, tag = "20")]
     pub checks: ::core::option::Option<MachineHealth>,
+    /// Absent in earlier releases.
+    #[prost(message, optional, tag = "21")]
+    pub zone: ::core::option::Option<MemberZone>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FailedCheckpoints {

@@ -15,6 +15,8 @@ pub struct ExecutorStart {
     pub executor: ExecutorId,
     pub spec: Arc<JobSpec>,
     pub attempt: AttemptNumber,
+    /// The slots whose memory and processor time the executor gets; at least 1.
+    pub slots: u64,
     /// Managed memory of the executor's slots.
     pub memory_bytes: u64,
     /// `None`: unlimited.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidemill_model::id::{BlobId, ClusterId, ExecutionAttemptId, JobId, LeaderEpoch, TaskManagerId};
 use tidemill_model::job::JobSpec;
 use tidemill_model::mutant::{self, Mutant};
-use tidemill_model::protocol::{ExecutorProcess, FencedCommand, Progress, Report, TaskManagerMessage};
+use tidemill_model::protocol::{ExecutorProcess, FencedCommand, MirrorCopy, Progress, Report, TaskManagerMessage};
 use tidemill_model::slot::SlotOffer;
 use tidemill_model::time::Instant;
 
@@ -111,6 +111,12 @@ impl Agent {
             process_id: generation.phase.process_id(),
         };
         self.generations().filter(|generation| !generation.is_mirror()).map(overview).collect()
+    }
+
+    /// Returns what each running mirror has copied.
+    pub fn copies(&self) -> BTreeMap<JobId, Option<MirrorCopy>> {
+        let mirrors = self.generations().filter(|generation| generation.is_mirror());
+        mirrors.map(|mirror| (mirror.job(), mirror.phase.ready().and(mirror.progress.copy.clone()))).collect()
     }
 
     pub fn slots_used(&self) -> usize {

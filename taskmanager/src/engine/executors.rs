@@ -123,8 +123,17 @@ impl Agent {
             let plans = generation.plans();
             let new_job_timeout = generation.new_job_timeout();
             self.last_executor = executor.0;
-            let start =
-                ExecutorStart { executor, spec, attempt, memory_bytes, memory_limit, cluster, plans, new_job_timeout };
+            let start = ExecutorStart {
+                executor,
+                spec,
+                attempt,
+                slots,
+                memory_bytes,
+                memory_limit,
+                cluster,
+                plans,
+                new_job_timeout,
+            };
             outbox.push(Action::StartExecutor(start));
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tidemill_model::execution::{ExecutionState, TerminalState};
 use tidemill_model::id::{ClusterId, ExecutionAttemptId, JobId, LeaderEpoch};
-use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage, Progress};
+use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage, MirrorCopy, Progress};
 use tidemill_proto::pb;
 use tidemill_startup::block_on_disk;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -43,6 +43,8 @@ pub(crate) struct AgentStatus {
     pub(crate) connected: bool,
     pub(crate) slots_used: usize,
     pub(crate) generations: Vec<ExecutorGenerationStatus>,
+    /// The jobs that are mirrored here, each with its complete copy, if any.
+    pub(crate) copies: BTreeMap<JobId, Option<MirrorCopy>>,
 }
 
 impl AgentStatus {
@@ -252,6 +254,7 @@ impl AgentLoop {
             connected: self.agent.connected(),
             slots_used: self.agent.slots_used(),
             generations: self.agent.overview(),
+            copies: self.agent.copies(),
         };
         self.status.send_if_modified(|known| {
             let modified = *known != status;

@@ -24,6 +24,12 @@ const REMOVAL_TRIES: u32 = 200;
 
 const REMOVAL_PAUSE: Duration = Duration::from_millis(10);
 
+/// An executor's `cpu.weight` for each of its slots.
+const WEIGHT_PER_SLOT: u64 = 10;
+
+/// The highest `cpu.weight`. The agent has it, so that it answers the leader however busy its executors are.
+const WEIGHT_MAX: u64 = 10_000;
+
 /// The group below which the task manager may create groups.
 #[derive(Debug, Clone)]
 pub(crate) struct DelegatedCgroup(PathBuf);
@@ -42,6 +48,11 @@ impl DelegatedCgroup {
             warn!("cannot create executor cgroups in {folder:?}: {error}; enforcing limits by polling");
             return None;
         }
+        if let Err(error) = share_processors(folder) {
+            info!(
+                "executors get processor time by their threads, not by their slots: {error}; delegate the controller cpu"
+            );
+        }
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             if entry.file_name().as_encoded_bytes().starts_with(EXECUTOR.as_bytes()) {
                 ExecutorCgroup(entry.path()).remove().await;
@@ -51,10 +62,13 @@ impl DelegatedCgroup {
         Some(Self(folder.to_owned()))
     }
 
-    /// Creates a group with `limits`. Also returns the file into which a process writes `0` to enter the group.
-    pub(super) fn create(&self, name: &str, limits: ResourceLimits) -> io::Result<(ExecutorCgroup, File)> {
+    /// Creates a group with `limits`, and the weight of `slots`. Also returns the file into which a process writes `0` to
+    /// enter the group.
+    pub(super) fn create(&self, name: &str, limits: ResourceLimits, slots: u64) -> io::Result<(ExecutorCgroup, File)> {
         let group = ExecutorCgroup(self.0.join(format!("{EXECUTOR}{name}")));
         fs::create_dir(&group.0)?;
+        // The file is missing if the controller is not delegated.
+        let _no_weight = group.write("cpu.weight", slots.saturating_mul(WEIGHT_PER_SLOT).min(WEIGHT_MAX));
         if let Some(bytes) = limits.memory_bytes {
             group.write("memory.max", bytes)?;
             group.write("memory.oom.group", 1)?;
@@ -86,6 +100,11 @@ fn divide(folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder.join(AGENT))?;
     fs::write(folder.join(AGENT).join("cgroup.procs"), "0")?;
     fs::write(folder.join("cgroup.subtree_control"), "+memory +pids")
+}
+
+fn share_processors(folder: &Path) -> io::Result<()> {
+    fs::write(folder.join("cgroup.subtree_control"), "+cpu")?;
+    fs::write(folder.join(AGENT).join("cpu.weight"), WEIGHT_MAX.to_string())
 }
 
 /// Returns an empty string for a file that cannot be read.

@@ -8,7 +8,8 @@ use axum::http::HeaderMap;
 use tidemill_model::id::AttemptNumber;
 use tidemill_proto::data_socket::PEER_TIMEOUT_DEFAULT;
 use tidemill_proto::pb::data_handshake_answer::Answer;
-use tidemill_proto::{convert, pb};
+use tidemill_proto::version::DATA_PROTOCOL_VERSION;
+use tidemill_proto::{convert, frame, pb};
 use tidemill_security::access::RECORDS;
 use tidemill_security::{AcceptedConnection, AccessDenied, Port, Stream};
 use tokio::io::AsyncWriteExt;
@@ -21,38 +22,46 @@ use super::agent_loop::{AgentMessage, DataConnectionDecision};
 use super::executor::Connection;
 use super::gate::AccessGate;
 use super::metrics::{ConnectionRefusalReason, Metrics};
-use super::{frame, relay};
+use super::pings::PingResponder;
+use super::relay;
 use crate::engine::Handshake;
-
-/// Version of the handshake and the subsequent frames.
-const DATA_PROTOCOL_VERSION: u32 = 1;
 
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An encrypted connection, and the agent's end of the executor's socket.
-type RelayedConnection = (Stream, TcpStream);
+/// A connection that the agent serves after its handshake.
+enum OpenConnection {
+    /// An encrypted connection, and the agent's end of the executor's socket.
+    Relayed(Stream, TcpStream),
+    /// A coordinator's connection, with its first ping.
+    Pinged(Stream, pb::DataHandshake),
+}
 
 /// Accepts connections until the task is aborted.
 pub(crate) async fn run(
     listener: TcpListener,
     gate: AccessGate,
+    pings: PingResponder,
     inbox: mpsc::Sender<AgentMessage>,
     metrics: Arc<Metrics>,
 ) {
-    let connection = |accepted| serve(accepted, gate.clone(), inbox.clone(), Arc::clone(&metrics));
+    let connection = |accepted| serve(accepted, gate.clone(), pings.clone(), inbox.clone(), Arc::clone(&metrics));
     Port::new(listener, gate.guard.clone(), RECORDS).serve(std::future::pending(), connection).await;
 }
 
 async fn serve(
     accepted: AcceptedConnection,
     gate: AccessGate,
+    pings: PingResponder,
     inbox: mpsc::Sender<AgentMessage>,
     metrics: Arc<Metrics>,
 ) {
     let error = match timeout(HANDSHAKE_TIMEOUT, receive(accepted, &gate, &inbox, &metrics)).await {
         Ok(Ok(None)) => return,
         // The dialling side notices a cut sooner.
-        Ok(Ok(Some((remote, local)))) => return relay::copy(remote, local, PEER_TIMEOUT_DEFAULT).await,
+        Ok(Ok(Some(OpenConnection::Relayed(remote, local)))) => {
+            return relay::copy(remote, local, PEER_TIMEOUT_DEFAULT).await;
+        }
+        Ok(Ok(Some(OpenConnection::Pinged(socket, first)))) => return pings.serve(socket, first).await,
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no handshake within {HANDSHAKE_TIMEOUT:?}"),
     };
@@ -60,14 +69,14 @@ async fn serve(
     debug!("cannot receive data connection: {error}");
 }
 
-/// Handles one handshake. Returns `None` unless the agent must relay the connection.
+/// Handles one handshake. Returns `None` unless the agent must serve the connection further.
 /// Fails if no valid handshake arrives or the peer disconnects.
 async fn receive(
     accepted: AcceptedConnection,
     gate: &AccessGate,
     inbox: &mpsc::Sender<AgentMessage>,
     metrics: &Metrics,
-) -> io::Result<Option<RelayedConnection>> {
+) -> io::Result<Option<OpenConnection>> {
     let Some((mut socket, peer)) = accepted.open_for_records().await? else { return Ok(None) };
     let Some(handshake) = frame::read::<pb::DataHandshake>(&mut socket, frame::HANDSHAKE_LIMIT).await? else {
         return Ok(None);
@@ -86,6 +95,9 @@ async fn receive(
         warn!("refused a data connection: {reason}");
         return last_words(socket, Answer::Refused, &reason).await;
     }
+    if handshake.ping.is_some() {
+        return Ok(Some(OpenConnection::Pinged(socket, handshake)));
+    }
     match rule(&handshake, inbox).await {
         DataConnectionDecision::NotYet => last_words(socket, Answer::NotYet, "the executor is not there yet").await,
         DataConnectionDecision::Refused(reason) => {
@@ -101,7 +113,7 @@ async fn receive(
                 Stream::Left(plain) => (plain, None),
                 encrypted @ Stream::Right(_) => {
                     let (executors, own) = relay::socket_pair().await?;
-                    (executors, Some((encrypted, own)))
+                    (executors, Some(OpenConnection::Relayed(encrypted, own)))
                 }
             };
             let socket = socket.into_std()?;
@@ -126,7 +138,7 @@ async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<AgentMessage>)
 }
 
 /// Sends the answer and closes the connection. A disconnected peer is not an error.
-async fn last_words(mut socket: Stream, answer: Answer, reason: &str) -> io::Result<Option<RelayedConnection>> {
+async fn last_words(mut socket: Stream, answer: Answer, reason: &str) -> io::Result<Option<OpenConnection>> {
     let message = pb::DataHandshakeAnswer { answer: answer.into(), reason: reason.to_owned() };
     if let Err(error) = socket.write_all(&frame::encode(&message)?).await {
         debug!("cannot answer data connection: {error}");

@@ -13,7 +13,7 @@ use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::JobId;
 use tidemill_model::protocol::{ExecutorCommand, ExecutorMessage};
-use tidemill_proto::pb;
+use tidemill_proto::{frame, pb};
 use tidemill_security::local_user;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
@@ -29,7 +29,7 @@ use super::process::{LeaderProvidedConfig, Process, SpawnedExecutor, Spawner};
 use super::relay::Relay;
 use super::secrets::{self, Secrets};
 use super::spawn::{TaskKind, spawn};
-use super::{frame, planner, process};
+use super::{planner, process};
 use crate::engine::{Event, ExecutorExit, ExecutorId, ExecutorStart};
 
 /// A job has few commands in flight, so a full queue means that the executor has stopped reading.

@@ -45,7 +45,11 @@ fn fitted(mut figures: Vec<Arc<ExecutorFigures>>) -> (usize, Vec<Arc<ExecutorFig
 impl HeartbeatBuilder {
     pub(super) fn next(&mut self, status: &AgentStatus, health: &SharedHealth) -> pb::TaskManagerMessage {
         self.sequence += 1;
-        let mut jobs: Vec<_> = status.progress().into_iter().collect();
+        let mut jobs = status.progress();
+        for (job, copy) in &status.copies {
+            jobs.entry(*job).or_default().copy.clone_from(copy);
+        }
+        let mut jobs: Vec<_> = jobs.into_iter().collect();
         self.sent.retain(|job, _| jobs.binary_search_by_key(job, |(job, _)| *job).is_ok());
         // Jobs that found no room go first in the next heartbeat.
         jobs.sort_by_key(|(job, _)| self.sent.get(job).map(|(sequence, _)| *sequence));

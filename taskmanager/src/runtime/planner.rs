@@ -12,13 +12,12 @@ use tidemill_model::config::COORDINATOR_PLANNING_TIMEOUT;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::log::LogStream;
 use tidemill_model::protocol::ExecutorMessage;
-use tidemill_proto::pb;
+use tidemill_proto::{frame, pb};
 use tidemill_startup::block_on_disk;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 
-use super::frame;
 use super::masking::{SecretMasker, edit_texts};
 use super::process::{Process, masked_end};
 use crate::engine::{ExecutorExit, ExitStatus};

@@ -22,7 +22,7 @@ use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::{ArtifactProgram, Program};
 use tidemill_model::log::LogStream;
 use tidemill_model::protocol::ExecutorLaunchConfig;
-use tidemill_proto::pb;
+use tidemill_proto::{frame, pb};
 use tidemill_security::local_user;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -38,7 +38,7 @@ use super::masking::SecretMasker;
 use super::secrets::Secrets;
 use super::spawn::PanicGuard;
 use super::usage_watch::{ResourceLimits, ResourceMonitor};
-use super::{confinement, frame, process_tree};
+use super::{confinement, process_tree};
 use crate::engine::{ExecutorExit, ExecutorGenerationId, ExecutorStart, ExitStatus};
 
 /// The first bytes on descriptor 3: they tell a program that it is an executor.
@@ -227,7 +227,7 @@ fn spawn(
         ResourceLimits { memory_bytes: start.memory_limit.map(|limit| limit.bytes), threads: settings.threads_max };
     let tag = start.executor.0;
     let name = format!("{}-{tag}", start.spec.id);
-    let group = settings.delegated.as_ref().map(|delegated| delegated.create(&name, limits));
+    let group = settings.delegated.as_ref().map(|delegated| delegated.create(&name, limits, start.slots));
     let (group, entrance) = group.transpose().map_err(failed("make its control group"))?.unzip();
     confinement::apply(&mut command, settings.user.clone(), folders, &child_lifeline, (tag, entrance))
         .map_err(failed("confine it"))?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tidemill_model::execution::{Schedule, TaskManagerLocation};
 use tidemill_model::id::{JobId, TaskManagerId};
-use tidemill_proto::{convert, data_socket, pb};
+use tidemill_proto::{convert, data_socket, frame, pb};
 use tidemill_security::{AcceptedConnection, ExpectedMember, Port, SecurityContext, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::{TcpListener, TcpStream};
@@ -18,7 +18,6 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::data_port::HANDSHAKE_TIMEOUT;
-use super::frame;
 use super::spawn::{TaskKind, spawn};
 
 /// Four TLS records, which is also rustls's send buffer.

@@ -34,6 +34,7 @@ use super::health::SharedHealth;
 use super::heartbeats::HeartbeatBuilder;
 use super::logs::JobLogStore;
 use super::metrics::Metrics;
+use super::pings::LeaderAnnouncements;
 use super::{clock, log_service};
 use crate::engine::Event;
 
@@ -58,6 +59,8 @@ enum Error {
     Lost { address: String, reason: String },
     #[error("cannot register at coordinator {address}: this task manager rejects it as leader")]
     Left { address: String },
+    #[error("cannot register at coordinator {address}: another one leads now")]
+    Outdated { address: String },
 }
 
 /// Finds the leader and maintains a session with it.
@@ -78,6 +81,7 @@ pub(crate) struct LeaderConnector {
     pub(crate) backoff: Backoff,
     /// Starts the enrolment when a coordinator asks for a certificate.
     pub(crate) unauthenticated: Arc<Notify>,
+    pub(crate) announced: LeaderAnnouncements,
 }
 
 impl LeaderConnector {
@@ -101,6 +105,11 @@ impl LeaderConnector {
             let addresses = self.coordinators.addresses();
             names::prefetch(&addresses);
             let count = addresses.len();
+            // A leader's own address may lead nowhere, as behind a load balancer.
+            if let Some(leader) = self.announced.take(self.status.borrow().fence).filter(|it| addresses.contains(it)) {
+                hint = Some(leader);
+                through = None;
+            }
             // Never follow two leader hints in a row: two coordinators could redirect to each other.
             let is_forwarded = through.is_some();
             let followed = hint.is_some() || is_forwarded;
@@ -138,7 +147,9 @@ impl LeaderConnector {
                     welcome_timeout.reset();
                     misses = 0;
                     (through, unreached) = (self.coordinators.way_in(), None);
-                    pause(&mut self.backoff).await;
+                    // The lost leader may be frozen, so the search asks it last.
+                    turn = addresses.iter().position(|known| *known == address).unwrap_or(turn);
+                    self.pause().await;
                 }
                 error @ Error::Refused { .. } if !followed => {
                     debug!("{error}");
@@ -151,6 +162,7 @@ impl LeaderConnector {
                 error @ (Error::Connect { .. }
                 | Error::Refused { .. }
                 | Error::NoWelcome { .. }
+                | Error::Outdated { .. }
                 | Error::Left { .. }) => {
                     debug!("{error}");
                     misses += 1;
@@ -165,14 +177,34 @@ impl LeaderConnector {
                     warn!("{line}");
                 }
                 through = through.or_else(|| self.coordinators.way_in().filter(|_| !is_forwarded));
-                pause(&mut self.backoff).await;
+                self.pause().await;
             }
+        }
+    }
+
+    /// Waits before the next try, but only until a new leader announces itself.
+    async fn pause(&mut self) {
+        let fence = self.status.borrow().fence;
+        tokio::select! {
+            biased;
+            _ = self.announced.later_than(fence) => {}
+            () = pause(&mut self.backoff) => {}
         }
     }
 
     /// Registers with one coordinator and serves the session until it ends.
     async fn session(&self, address: &str, is_forwarded: bool, limit: Duration) -> Error {
-        match timeout(limit, self.open(address, is_forwarded)).await {
+        let fence = self.status.borrow().fence;
+        let is_outdated = async { self.announced.later_than(fence).await != address };
+        let opened = tokio::select! {
+            biased;
+            opened = timeout(limit, self.open(address, is_forwarded)) => opened,
+            true = is_outdated => {
+                let _agent_ended = self.inbox.send(AgentMessage::Event(Event::SessionLost)).await;
+                return Error::Outdated { address: address.to_owned() };
+            }
+        };
+        match opened {
             Err(_) => {
                 // The agent may already consider the session open.
                 let _agent_ended = self.inbox.send(AgentMessage::Event(Event::SessionLost)).await;
@@ -189,8 +221,10 @@ impl LeaderConnector {
             Ok(Ok(session)) => {
                 let id = convert::uuid_bytes(self.hello.location.id.0);
                 let logs = log_service::serve(session.client.clone(), id, Arc::clone(&self.logs));
+                let epoch = session.epoch;
                 let end = tokio::select! {
                     biased;
+                    leader = self.announced.later_than(epoch) => SessionEndReason::Lost(format!("{leader} leads now")),
                     end = session.serve(self) => end,
                     never = logs => match never {},
                 };
@@ -261,7 +295,7 @@ impl LeaderConnector {
         self.coordinators.set_forwarded(is_forwarded);
         self.coordinators.set_leader(Some(address));
         self.coordinators.set_heartbeat_timeout(welcome.heartbeat_timeout_ms);
-        Ok(Session { client, inbound, outbound, drop_signal, welcome, is_forwarded })
+        Ok(Session { client, inbound, outbound, drop_signal, epoch, welcome, is_forwarded })
     }
 }
 
@@ -288,6 +322,7 @@ struct Session {
     inbound: Streaming<pb::CoordinatorMessage>,
     outbound: mpsc::Sender<pb::TaskManagerMessage>,
     drop_signal: oneshot::Receiver<()>,
+    epoch: LeaderEpoch,
     welcome: pb::Welcome,
     is_forwarded: bool,
 }

@@ -17,13 +17,15 @@ use tidemill_model::config::{
     TASKMANAGER_DRAIN_TIMEOUT, TASKMANAGER_EXECUTOR_MAX_THREADS, TASKMANAGER_EXECUTOR_START_TIMEOUT,
     TASKMANAGER_EXECUTOR_USER, TASKMANAGER_HOST, TASKMANAGER_HTTP_PORT, TASKMANAGER_LOCAL_FOLDERS,
     TASKMANAGER_MEMORY_MANAGED_SIZE, TASKMANAGER_MEMORY_PROCESS_SIZE, TASKMANAGER_NUMBER_OF_TASK_SLOTS,
-    TASKMANAGER_ORPHAN_TIMEOUT, TASKMANAGER_REQUIRED_MOUNTS, TASKMANAGER_RESOURCE_ID, bare_host, with_port,
+    TASKMANAGER_ORPHAN_TIMEOUT, TASKMANAGER_REQUIRED_MOUNTS, TASKMANAGER_RESOURCE_ID, TASKMANAGER_ZONE, bare_host,
+    with_port,
 };
 use tidemill_model::event::ProcessRole;
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{LeaderEpoch, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::TaskManagerHello;
 use tidemill_model::slot::SlotOffer;
+use tidemill_model::zone::Zone;
 use tidemill_proto::pb;
 use tidemill_proto::version::RELEASE;
 use tidemill_security::SecurityContext;
@@ -43,6 +45,7 @@ use super::health::SharedHealth;
 use super::known_mounts::KnownMounts;
 use super::logs::JobLogStore;
 use super::metrics::Metrics;
+use super::pings::PingResponder;
 use super::process::{ExecutorSettings, Spawner};
 use super::session::LeaderConnector;
 use super::spawn::{TaskKind, failure, spawn};
@@ -98,6 +101,7 @@ pub enum Error {
 pub struct TaskManager {
     settings: Settings,
     name: TaskManagerName,
+    zone: Zone,
     data_address: String,
     http_address: SocketAddr,
     data_listener: TcpListener,
@@ -200,6 +204,7 @@ impl TaskManager {
             settings,
             events: EventLog::open(events_dir.as_deref(), ProcessRole::TaskManager, &name)?,
             name: TaskManagerName(name),
+            zone: Zone::new(&configuration.get(&TASKMANAGER_ZONE).unwrap_or_default(), &tidemill_startup::host_name()),
             data_address,
             http_address: http_listener.local_addr()?,
             data_listener,
@@ -239,6 +244,7 @@ impl TaskManager {
         };
         TaskManagerHello {
             location,
+            zone: self.zone.clone(),
             slots: self.settings.offer,
             process_id: std::process::id(),
             fence: LeaderEpoch(0),
@@ -310,7 +316,9 @@ impl TaskManager {
         let (avoided_sender, avoided) = watch::channel(None);
         let gate = self.enrolment.gate();
         let guard = gate.guard.clone();
+        let pings = PingResponder::new(self.settings.task_manager);
         let sessions = LeaderConnector {
+            announced: pings.announcements(),
             unauthenticated: self.enrolment.trigger(),
             coordinators: self.coordinators,
             hello,
@@ -331,7 +339,7 @@ impl TaskManager {
             spawn(
                 TaskKind::Service,
                 "data port",
-                data_port::run(self.data_listener, gate.clone(), sender, Arc::clone(&metrics)),
+                data_port::run(self.data_listener, gate.clone(), pings, sender, Arc::clone(&metrics)),
             ),
             spawn(TaskKind::Service, "http", http::run(self.http_listener, gate, metrics, status, avoided)),
             spawn(TaskKind::Service, "certificate files", guard.reload_files(self.enrolment.member())),

@@ -10,7 +10,7 @@ use super::process_trees::{failure_of, first_line};
 use super::standin::{Agent, Coordinator, Session, fake_executor, runs};
 use super::{EPOCH, deploy, release, spec};
 
-/// Names a group in which the tests may create groups with the controllers `memory` and `pids`.
+/// Names a group in which the tests may create groups with the controllers `memory`, `pids` and `cpu`.
 const PARENT: &str = "TIDEMILL_TEST_CGROUP";
 
 /// Creates a group. Returns `None` after reporting the test as skipped.
@@ -60,6 +60,14 @@ async fn executors_cgroup_is_removed_on_exit() {
     assert!(first_line(&agent).await.contains("/release/executor-"));
     session.send(EPOCH, release()).await;
     eventually("only the agent's group is left", async || (sub_groups(&folder) == ["agent"]).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cgroups_weigh_executors_by_their_slots() {
+    let Some(folder) = delegated("weights") else { return };
+    let (_leader, agent, _session) = start(&folder, "cat /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/cpu.weight", &[]).await;
+    assert_eq!(first_line(&agent).await.trim(), "10");
+    assert_eq!(fs::read_to_string(folder.join("agent/cpu.weight")).expect("a weight").trim(), "10000");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,6 +15,7 @@ fn handshake(session: &Session, number: u32) -> pb::DataHandshake {
         attempt: number,
         from_task_manager: uuid(1),
         to_task_manager: session.hello.task_manager_id.clone(),
+        ping: None,
     }
 }
 

@@ -4,9 +4,11 @@
 //! it. Violations include their evidence.
 
 pub mod acknowledged;
+pub mod apart;
 pub mod checkpoint_ids;
 pub mod converged;
 pub mod decided_first;
+pub mod entitled;
 pub mod fence;
 pub mod held_barrier;
 pub mod in_office;
@@ -23,6 +25,8 @@ pub mod replicas_agree;
 pub mod reshape_ends;
 pub mod restores;
 pub mod result_delivered;
+pub mod resumes;
+pub mod stays_warm;
 pub mod terminal;
 pub mod transactions;
 mod truth;
@@ -37,12 +41,16 @@ pub(crate) use truth::NewestReplicaState;
 pub enum Violation {
     #[error("acknowledged: {0}")]
     Acknowledged(#[from] acknowledged::Violation),
+    #[error("apart: {0}")]
+    Apart(#[from] apart::Violation),
     #[error("checkpoint-ids: {0}")]
     CheckpointIds(#[from] checkpoint_ids::Violation),
     #[error("converged: {0}")]
     Converged(#[from] converged::Violation),
     #[error("decided-first: {0}")]
     DecidedFirst(#[from] decided_first::Violation),
+    #[error("entitled: {0}")]
+    Entitled(#[from] entitled::Violation),
     #[error("fence: {0}")]
     Fence(#[from] fence::Violation),
     #[error("held-barrier: {0}")]
@@ -73,6 +81,10 @@ pub enum Violation {
     Restores(#[from] restores::Violation),
     #[error("result-delivered: {0}")]
     ResultDelivered(#[from] result_delivered::Violation),
+    #[error("resumes: {0}")]
+    Resumes(#[from] resumes::Violation),
+    #[error("stays-warm: {0}")]
+    StaysWarm(#[from] stays_warm::Violation),
     #[error("transactions: {0}")]
     Transactions(#[from] transactions::Violation),
     #[error("terminal: {0}")]
@@ -93,9 +105,11 @@ impl Violation {
     pub fn invariant(&self) -> &'static str {
         match self {
             Self::Acknowledged(_) => "acknowledged",
+            Self::Apart(_) => "apart",
             Self::CheckpointIds(_) => "checkpoint-ids",
             Self::Converged(_) => "converged",
             Self::DecidedFirst(_) => "decided-first",
+            Self::Entitled(_) => "entitled",
             Self::Fence(_) => "fence",
             Self::HeldBarrier(_) => "held-barrier",
             Self::InOffice(_) => "in-office",
@@ -112,6 +126,8 @@ impl Violation {
             Self::Restores(_) => "restores",
             Self::Transactions(_) => "transactions",
             Self::ResultDelivered(_) => "result-delivered",
+            Self::Resumes(_) => "resumes",
+            Self::StaysWarm(_) => "stays-warm",
             Self::Terminal(_) => "terminal",
             Self::Understood(_) => "understood",
             Self::Undisturbed(_) => "undisturbed",

@@ -1,4 +1,4 @@
-//! Guarantee `undisturbed`: failures of coordinators and their network links restart no task.
+//! Guarantee `undisturbed`: failures of coordinators, of their network links and of mirrors restart no task.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,9 @@ use tidemill_coordinator::engine::replicated::{CommandBody, Response};
 use tidemill_model::id::JobId;
 
 use crate::sim::fact::ObservedEvent;
+
+/// Words in the reason of a move to the mirrors.
+pub(crate) const SUSPICION: &str = "does not answer";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -34,6 +37,11 @@ impl NoSpuriousRestartInvariant {
             && cause.kind.recoverable()
         {
             return Err(Violation::Disturbed { job: *job, cause: cause.to_string() });
+        }
+        if let CommandBody::Relocate { job, reason, .. } = &command.body
+            && reason.contains(SUSPICION)
+        {
+            return Err(Violation::Disturbed { job: *job, cause: reason.clone() });
         }
         if let CommandBody::RecordTakeover { job, restarted, .. } = &command.body
             && *restarted > 0

@@ -1,4 +1,4 @@
-//! Periodic checks while the faults last: the jobs' deadlines, and the files of their checkpoints.
+//! Periodic checks while the faults last: the jobs' deadlines, zones and priorities, and the files of their checkpoints.
 
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
@@ -19,6 +19,12 @@ impl World {
         }
         self.after(AUDIT_INTERVAL, Event::Audit);
         if let Err(violation) = self.checkpoints_are_whole() {
+            self.watch.wrong(violation);
+        }
+        if let Err(violation) = self.audit_zones() {
+            self.watch.wrong(violation);
+        }
+        if let Err(violation) = self.audit_priorities() {
             self.watch.wrong(violation);
         }
         if self.plan.has_deadlines() {

@@ -20,6 +20,7 @@ use super::leader::Leadership;
 use super::network::Process;
 use super::raft::{Message, Node, ProposalId, Replica};
 use super::random::SplitMix64;
+use super::roster::Roster;
 use super::verdicts::CHECK_INTERVAL;
 use super::world::{ProcessState, World, node_id};
 
@@ -72,6 +73,7 @@ pub(crate) struct Coordinator {
     pub(crate) applied: u64,
     pub(crate) shell: LeadershipLoop,
     pub(crate) succession: Succession,
+    pub(crate) roster: Roster,
     waiting: BTreeMap<ProposalId, PendingProposal>,
     reads: Vec<PendingRead>,
     /// Time at which the FIFO proposal queue becomes idle.
@@ -90,6 +92,7 @@ impl Coordinator {
             applied: 0,
             shell: LeadershipLoop::Idle { retry_at: 0 },
             succession: Succession::new(Duration::from_micros(CHECK_INTERVAL)),
+            roster: Roster::default(),
             waiting: BTreeMap::new(),
             reads: Vec::new(),
             queue_free_at: 0,
@@ -112,6 +115,7 @@ impl Coordinator {
         self.applied = 0;
         self.shell = LeadershipLoop::Idle { retry_at: 0 };
         self.succession = Succession::new(Duration::from_micros(CHECK_INTERVAL));
+        self.roster = Roster::default();
         self.waiting.clear();
         self.reads.clear();
         self.queue_free_at = now;

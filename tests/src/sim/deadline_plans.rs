@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use tidemill_model::checkpoint::CheckpointSettings;
+use tidemill_model::job::Program;
 use tidemill_model::job_graph::Partitioning;
 use tidemill_model::reshape::ReshapeTarget;
 use tidemill_model::restart::RestartStrategy;
+use tidemill_model::sharing::{PRIORITY_VARIABLE, Priority};
 
 use super::change::{PlannedChange, upgrade};
 use super::clock::SECOND;
@@ -19,7 +21,10 @@ use super::strike::Strike;
 
 impl SimulationPlan {
     pub(super) fn has_deadlines(&self) -> bool {
-        matches!(self.scenario, Some(Scenario::Sick(_) | Scenario::Pair(_) | Scenario::QueueBesideRecovery))
+        matches!(
+            self.scenario,
+            Some(Scenario::Sick(_) | Scenario::Pair(_) | Scenario::Outage(_) | Scenario::QueueBesideRecovery)
+        )
     }
 
     /// Lets one deadline pass, then rescales one job and stops the other.
@@ -57,6 +62,32 @@ impl SimulationPlan {
         self.jobs.push(queued);
     }
 
+    /// Gives each of three zones two task managers, and room for the job.
+    pub(super) fn arrange_zones(&mut self, has_mirrors: bool) {
+        self.task_managers = 6;
+        self.zones = Some(3);
+        self.has_mirrors = has_mirrors;
+        self.cancellation_timeout = Duration::from_secs(30);
+        self.slot_wait = Some(Duration::from_secs(2));
+        self.duration = 24 * SECOND;
+        self.jobs = vec![tolerant_job(0)];
+    }
+
+    /// Fills each of three task managers with a job. The youngest job has the highest priority.
+    pub(super) fn arrange_priorities(&mut self) {
+        self.task_managers = 3;
+        self.zones = Some(3);
+        self.has_priorities = true;
+        self.jobs.clear();
+        for (number, priority) in (0..).zip([Priority::Low, Priority::Normal, Priority::High]) {
+            let mut job = Job { submit_at: (1 + number) * SECOND, ..tolerant_job(number) };
+            if let Program::Artifact(program) = &mut job.spec.program {
+                program.environment.insert(PRIORITY_VARIABLE.to_owned(), priority.to_string());
+            }
+            self.jobs.push(job);
+        }
+    }
+
     /// Leaves enough slots for both jobs after any two faults.
     fn arrange_two_jobs(&mut self) {
         self.task_managers = 4;
@@ -78,5 +109,14 @@ fn default_job(number: u64) -> Job {
     job.spec.settings.restart = RestartStrategy::default();
     job.spec.settings.checkpointing =
         Some(CheckpointSettings { directory: folder(number), ..CheckpointSettings::default() });
+    job
+}
+
+/// Returns a default job that no failed checkpoint restarts.
+fn tolerant_job(number: u64) -> Job {
+    let mut job = default_job(number);
+    if let Some(checkpointing) = &mut job.spec.settings.checkpointing {
+        checkpointing.failures_tolerable = u32::MAX;
+    }
     job
 }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::rc::Rc;
 
-use tidemill_coordinator::engine::leader::{JobMasterEvent, ResourceManagerEvent, SharedFolderMarkers};
+use tidemill_coordinator::engine::leader::{JobMasterEvent, PingOutcome, ResourceManagerEvent, SharedFolderMarkers};
 use tidemill_coordinator::engine::replicated::{Command, Garbage};
 use tidemill_model::health::MachineHealth;
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch, TaskManagerId};
@@ -108,6 +108,17 @@ pub(crate) enum StorageRequest {
     Describe(CheckpointId, Metadata, SharedFolderMarkers),
 }
 
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ping {
+    /// Counts the pings of one coordinator process.
+    pub(crate) number: u64,
+    pub(crate) node: Node,
+    pub(crate) boot: u64,
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) task_manager: TaskManagerId,
+    pub(crate) place: usize,
+}
+
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
     Raft {
@@ -170,13 +181,9 @@ pub(crate) enum Event {
         /// The time of the first try.
         since: Time,
     },
-    PortProbed {
-        node: Node,
-        boot: u64,
-        epoch: LeaderEpoch,
-        task_manager: TaskManagerId,
-        place: usize,
-    },
+    PingArrives(Ping),
+    /// An answer arrives, or the wait for it ends.
+    PingEnds(Ping, PingOutcome),
     Pump {
         connection: ConnectionId,
         direction: Direction,
@@ -230,6 +237,8 @@ pub(crate) enum Event {
     },
     /// An operator starts or stops draining a task manager.
     Operator,
+    /// An operator changes a job's priority.
+    Priorities,
     Fault,
 
     /// A fault that is aimed at a step of a reshape.

@@ -11,17 +11,21 @@ use tidemill_model::execution::{
 };
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, JobId, TaskManagerId};
 use tidemill_model::job::{JobSpec, JobStatus};
-use tidemill_model::protocol::{ExecutorCommand, ExecutorEvent, ExecutorMessage, FinalizationKind};
+use tidemill_model::protocol::{
+    ExecutorCommand, ExecutorEvent, ExecutorMessage, FinalizationKind, MirrorCopy, Progress,
+};
 use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorExit, ExecutorId, ExecutorStart, ExitStatus};
 
 use super::clock::{MILLISECOND, Time};
 use super::event::{Event, ExecutorTimer};
 use super::fact::ObservedEvent;
 use super::plan::{FaultScope, SINKS};
+use super::scenario::Scenario;
 use super::sickness::{SLOW_ACCESS, StorageFault};
 use super::storage::PublishOutcome;
 use super::task::{Task, expected_output};
 use super::world::World;
+use crate::invariants::stays_warm;
 
 const STEP: Time = 40 * MILLISECOND;
 
@@ -56,6 +60,11 @@ impl World {
         let id = self.places[place].id;
         let job = start.spec.id;
         self.storage.local.insert((id, job));
+        let has_lost_leader =
+            self.plan.scenario == Some(Scenario::LeaderDiesBesideMirrors) && self.watch.struck_at.is_some();
+        if start.attempt == AttemptNumber::MIRROR && has_lost_leader {
+            self.watch.wrong(stays_warm::Violation { job, task_manager: id });
+        }
         let executor = Executor {
             spec: start.spec,
             attempt: start.attempt,
@@ -221,8 +230,13 @@ impl World {
                 let message = ExecutorMessage::Loaded { checkpoint, obstacle };
                 self.say(place, executor, AgentEvent::ExecutorSent { executor, message });
             }
-            // Copies only speed up a restore.
-            ExecutorCommand::Mirror { .. } => {}
+            ExecutorCommand::Mirror { checkpoint, subtasks } => {
+                let job = self.places[place].executors[&executor].spec.id;
+                self.storage.copies.extend(subtasks.iter().map(|subtask| (job, *subtask, place)));
+                let copy = Some(MirrorCopy { checkpoint, subtasks: subtasks.into_iter().collect() });
+                let message = ExecutorMessage::Progress(Progress { copy, ..Progress::default() });
+                self.say(place, executor, AgentEvent::ExecutorSent { executor, message });
+            }
             ExecutorCommand::Cancel(attempts) => self.cancel(place, executor, &attempts),
             ExecutorCommand::Checkpoint(command) => self.checkpoint_command(place, executor, &command),
             ExecutorCommand::Finalize(finalization) => self.finalize(place, executor, finalization),

@@ -5,6 +5,7 @@ use super::event::{ConnectionId, Event};
 use super::executor::io_failure;
 use super::fact::ObservedEvent;
 use super::network::Process;
+use super::outage::ZoneFault;
 use super::plan::{FaultScope, SimulationPlan};
 use super::raft::Node;
 use super::random::SplitMix64;
@@ -50,6 +51,8 @@ enum WorkerFaultKind {
     PauseTaskManager,
     CutTaskManager,
     CutTaskManagerFromOne,
+    /// A task manager's whole zone, with a coordinator.
+    LoseZone,
     KillExecutor,
     FailTask,
     /// Any sickness, because even a sick coordinator may fail checkpoints.
@@ -74,11 +77,12 @@ const COORDINATOR_FAULTS: [(FaultKind, u64); 15] = [
     (FaultKind::PanicMaster, 8),
 ];
 
-const WORKER_FAULTS: [(WorkerFaultKind, u64); 7] = [
+const WORKER_FAULTS: [(WorkerFaultKind, u64); 8] = [
     (WorkerFaultKind::CrashTaskManager, 22),
     (WorkerFaultKind::PauseTaskManager, 12),
     (WorkerFaultKind::CutTaskManager, 12),
     (WorkerFaultKind::CutTaskManagerFromOne, 10),
+    (WorkerFaultKind::LoseZone, 16),
     (WorkerFaultKind::KillExecutor, 18),
     (WorkerFaultKind::FailTask, 14),
     (WorkerFaultKind::Sicken, 24),
@@ -252,6 +256,11 @@ impl World {
                 let node = self.some_leader();
                 let cut = both_ways(Process::TaskManager(place), Process::Coordinator(node));
                 self.open_fault(Fault::Cut(cut), length);
+            }
+            WorkerFaultKind::LoseZone => {
+                let node = if self.nemesis.random.chance(500) { self.some_leader() } else { self.some_coordinator() };
+                let fault = self.nemesis.random.pick(&ZoneFault::ALL).expect("not empty");
+                self.lose_zone(self.plan.zone_of(place), node, fault, length);
             }
             WorkerFaultKind::KillExecutor => {
                 let executors: Vec<_> = self.places[place].executors.keys().copied().collect();

@@ -29,6 +29,7 @@ impl World {
         life.verdicts.update(now, faults);
         self.after(CHECK_INTERVAL, Event::HealthCheck { process, boot });
         if let Process::Coordinator(node) = process {
+            self.share_roster(node, self.followers_of(node).into_iter());
             self.hand_over_if_unfit(node);
         }
     }
@@ -44,19 +45,23 @@ impl World {
         }
     }
 
-    fn hand_over_if_unfit(&mut self, node: Node) {
-        let fitness = |node: Node| CoordinatorFitness {
-            health: self.coordinators[node].life.verdicts.health.clone(),
-            ..CoordinatorFitness::default()
-        };
+    /// Lists the coordinators that answer a leader; none if `node` does not lead.
+    fn followers_of(&self, node: Node) -> Vec<Node> {
         let leads = self.coordinators[node].leads().is_some();
         let answers = |other: Node| {
             let life = &self.coordinators[other].life;
             life.up && !life.paused && self.answers(Process::Coordinator(node), Process::Coordinator(other))
         };
+        (0..self.coordinators.len()).filter(|other| leads && *other != node && answers(*other)).collect()
+    }
+
+    fn hand_over_if_unfit(&mut self, node: Node) {
+        let fitness = |node: Node| CoordinatorFitness {
+            health: self.coordinators[node].life.verdicts.health.clone(),
+            ..CoordinatorFitness::default()
+        };
         let mut nodes = 0..self.coordinators.len();
-        let followers = nodes.clone().filter(|other| leads && *other != node && answers(*other));
-        let followers = followers.map(|other| (node_id(other), fitness(other))).collect();
+        let followers = self.followers_of(node).into_iter().map(|other| (node_id(other), fitness(other))).collect();
         let own = fitness(node);
 
         let coordinator = &mut self.coordinators[node];

@@ -26,9 +26,11 @@ use super::world::{World, node_id};
 
 const TICK: Time = 100 * MILLISECOND;
 
-/// Failure detection with the server's default timeout and grace.
+/// Failure detection with the server's default timers.
 const DETECTOR: FailureDetectorSettings = FailureDetectorSettings {
     timeout: Duration::from_secs(3),
+    interval: Duration::from_millis(500),
+    suspicion: Duration::from_millis(500),
     grace: Duration::from_millis(300),
     tick: Duration::from_micros(TICK),
 };
@@ -89,7 +91,11 @@ impl World {
     /// Builds the leader's engines once `LeaderStarted` is applied.
     pub(crate) fn lead(&mut self, node: Node, term: u64, epoch: LeaderEpoch) {
         let state = &self.coordinators[node].state;
+        let known =
+            self.coordinators[node].roster.task_managers.values().map(|it| (it.location.clone(), it.is_reached));
         let resource_manager = ResourceManager::new(DETECTOR, state.scheduled_slots())
+            .with_expected(known.chain(state.scheduled_task_managers().map(|location| (location.clone(), false))))
+            .with_shrinking(self.plan.slot_wait.is_some())
             .with_scheduled(state.scheduled_task_managers().cloned())
             .with_draining(state.draining.keys().copied());
         let began = self.coordinators[node].life.clock.instant(self.now);
@@ -114,6 +120,7 @@ impl World {
         for job in unfinished {
             self.start_missing_master(node, epoch, job);
         }
+        self.post(node, epoch, Actor::ResourceManager, ActorMessage::Resources(ResourceManagerEvent::Opened));
         self.tick_later(node, epoch, Actor::ResourceManager);
     }
 
@@ -253,7 +260,13 @@ impl World {
                 if let ResourceManagerEvent::JobEnded { job } = event {
                     leadership.known.retain(|known| *known != job);
                 }
+                let reads_standings =
+                    matches!(event, ResourceManagerEvent::JobStarted { .. } | ResourceManagerEvent::Tick);
                 self.step_resource_manager(node, epoch, event);
+                if reads_standings {
+                    let standings = self.coordinators[node].state.standings();
+                    self.step_resource_manager(node, epoch, ResourceManagerEvent::StandingsRead(standings));
+                }
             }
         }
     }

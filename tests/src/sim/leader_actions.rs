@@ -1,22 +1,16 @@
-//! Performs the leader's actions: messages, session closes and port probes.
+//! Performs the leader's actions: messages, session closes and pings.
 
-use tidemill_coordinator::engine::leader::{
-    CheckpointTransition, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId,
-};
+use tidemill_coordinator::engine::leader::{CheckpointTransition, JobMasterEvent, ResourceManagerAction, SessionId};
 use tidemill_coordinator::engine::replicated::{CommandBody, JobState};
 use tidemill_model::checkpoint::CheckpointKind;
 use tidemill_model::id::{JobId, LeaderEpoch, TaskManagerId};
 use tidemill_model::protocol::{FencedCommand, TaskManagerCommand};
 
-use super::clock::{MILLISECOND, Time};
 use super::coordinator::Proposer;
-use super::event::{Actor, ActorMessage, Event, MessageToTaskManager};
+use super::event::{Actor, ActorMessage, MessageToTaskManager};
 use super::fact::ObservedEvent;
-use super::network::Process;
 use super::raft::Node;
 use super::world::World;
-
-const PROBE_TIMEOUT: Time = 500 * MILLISECOND;
 
 impl World {
     pub(super) fn act(&mut self, node: Node, epoch: LeaderEpoch, action: ResourceManagerAction) {
@@ -45,12 +39,7 @@ impl World {
                     self.propose(node, epoch, CommandBody::RecordStraggler { job }, Proposer::Master { epoch, job });
                 }
             }
-            ResourceManagerAction::ProbePort { task_manager, data_address } => {
-                let Some(place) = self.places.iter().position(|place| place.address == data_address) else { return };
-                let delay = self.random.between(1, PROBE_TIMEOUT / MILLISECOND) * MILLISECOND;
-                let boot = self.coordinators[node].life.boot;
-                self.after(delay, Event::PortProbed { node, boot, epoch, task_manager, place });
-            }
+            ResourceManagerAction::Ping(location) => self.ping(node, epoch, &location),
         }
     }
 
@@ -58,17 +47,6 @@ impl World {
         if let CheckpointTransition::Aborted(_, reason) = note {
             self.note(&ObservedEvent::CheckpointAborted { job, reason });
         }
-    }
-
-    /// Completes a port probe. Only a refused connection proves that the process died; a timeout does not.
-    pub(crate) fn port_probed(&mut self, node: Node, boot: u64, epoch: LeaderEpoch, id: TaskManagerId, place: usize) {
-        if !self.coordinators[node].life.is(boot) {
-            return;
-        }
-        let there = self.answers(Process::Coordinator(node), Process::TaskManager(place));
-        let refused = there && !self.places[place].life.up;
-        let event = ResourceManagerEvent::PortProbed { task_manager: id, refused };
-        self.post(node, epoch, Actor::ResourceManager, ActorMessage::Resources(event));
     }
 
     fn tell(&mut self, node: Node, epoch: LeaderEpoch, job: JobId, event: JobMasterEvent) {

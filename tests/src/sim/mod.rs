@@ -30,17 +30,21 @@ mod leader_storage;
 pub mod matrix;
 mod network;
 mod operator;
+mod outage;
 mod pair;
 mod panicking;
+mod pings;
 mod plan;
 mod program;
 mod raft;
 mod random;
 mod reshape_paths;
 mod restore;
+mod roster;
 mod scenario;
 mod session;
 mod settle;
+mod sharing;
 mod sick_machines;
 mod sickness;
 mod startup;
@@ -53,6 +57,7 @@ mod trace;
 mod verdicts;
 mod watch;
 mod world;
+mod zones;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -60,6 +65,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::invariants::{Invariants, Violation};
 
+pub use outage::{Outage, ZoneContent, ZoneFault};
 pub use pair::FaultPair;
 pub use plan::FaultScope;
 pub use scenario::Scenario;

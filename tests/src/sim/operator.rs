@@ -68,14 +68,17 @@ impl World {
         }
     }
 
-    /// Sends the request to the leader, or drops it if there is none.
     fn drain(&mut self, task_manager: TaskManagerId, draining: bool) {
+        self.propose_as_operator(CommandBody::SetDraining { task_manager, draining });
+    }
+
+    /// Sends the request to the leader, or drops it if there is none.
+    pub(super) fn propose_as_operator(&mut self, body: CommandBody) {
         let leads = self.coordinators.iter().enumerate().find_map(|(node, coordinator)| {
             let epoch = coordinator.leads().filter(|_| coordinator.life.up && !coordinator.life.paused)?;
             Some((node, epoch))
         });
         if let Some((node, epoch)) = leads {
-            let body = CommandBody::SetDraining { task_manager, draining };
             self.propose(node, epoch, body, Proposer::Operator { epoch });
         }
     }

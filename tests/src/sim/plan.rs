@@ -65,6 +65,14 @@ pub(crate) struct SimulationPlan {
     pub(crate) outdated_coordinator_until: Time,
     /// `None`: jobs never double up.
     pub(crate) slot_wait: Option<Duration>,
+    /// The number of named zones; `None`: each machine is a zone.
+    pub(crate) zones: Option<usize>,
+    /// Whether the programs set `state.mirror`.
+    pub(crate) has_mirrors: bool,
+    /// Whether the cluster records the format that priorities need.
+    pub(crate) has_priorities: bool,
+    /// Whether a firewall refuses the coordinators' connections to the data ports.
+    pub(crate) has_firewall: bool,
     /// The directed scenario; `None` means random faults.
     pub(crate) scenario: Option<Scenario>,
     /// Slots left after placing all unbounded jobs and one other job.
@@ -107,13 +115,24 @@ impl SimulationPlan {
             }),
             cancellation_timeout: Duration::from_secs(4),
             outdated: random.chance(200),
+            zones: None,
+            has_mirrors: false,
+            has_priorities: false,
+            has_firewall: false,
             scenario: None,
             spare: capacity.saturating_sub(endless + PARALLELISM),
             outdated_coordinator_until: if random.chance(150) { random.between(8, 20) * SECOND } else { 0 },
             slot_wait: random.chance(600).then(|| Duration::from_millis(random.below(1500))),
         };
         plan.add_changes(capacity, &mut random);
+        plan.zones = random.chance(500).then(|| 2 + random.index(2));
+        plan.has_mirrors = random.chance(400);
+        plan.has_priorities = random.chance(400);
         plan
+    }
+
+    pub(crate) fn zone_of(&self, place: usize) -> usize {
+        self.zones.map_or(place, |zones| place * zones / self.task_managers)
     }
 
     fn add_changes(&mut self, capacity: u64, random: &mut SplitMix64) {

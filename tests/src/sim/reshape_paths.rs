@@ -1,4 +1,4 @@
-//! Names the paths and outcomes of reshapes, for the totals.
+//! Names the paths and outcomes of reshapes and moves, for the totals.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use tidemill_model::execution::Schedule;
 use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
 
 use super::program::{Flaw, Version};
+use crate::invariants::undisturbed::SUSPICION;
 
 /// Words in the reason of an abandonment, and the path's name. The first match counts.
 const ABANDONED: [(&str, &str); 11] = [
@@ -41,6 +42,10 @@ pub(super) fn taken(body: &CommandBody, before: &JobState, after: &JobState) -> 
     }
     if matches!(body, CommandBody::RecordSchedule { .. }) && after.schedule.iter().any(is_doubled_up) {
         paths.push("doubled up");
+    }
+    if let CommandBody::Relocate { reason, .. } = body {
+        paths.extend(reason.contains(SUSPICION).then_some("left a suspect"));
+        paths.extend(reason.contains("has the priority").then_some("gave way"));
     }
     paths
 }

@@ -18,6 +18,7 @@ use super::coordinator::LeadershipLoop;
 use super::event::{ActorMessage, Event};
 use super::fact::ObservedEvent;
 use super::network::Process;
+use super::outage::{Outage, ZoneContent};
 use super::pair::FaultPair;
 use super::plan::{FaultScope, SimulationPlan};
 use super::program::{Flaw, Version};
@@ -57,6 +58,13 @@ pub enum Scenario {
     StuckAfterCheck,
     /// A task manager of a full cluster crashes and returns, while another job waits for slots.
     QueueBesideRecovery,
+    /// A full cluster loses the slots of its most important job.
+    PrioritiesAfterLoss,
+    /// The leader dies beside a mirrored job.
+    LeaderDiesBesideMirrors,
+    /// The leader dies, and a firewall refuses all pings.
+    LeaderDiesBehindFirewall,
+    Outage(Outage),
     /// Two jobs run beside a lasting sickness. Later, one is rescaled and the other is stopped.
     Sick(Sickness),
     /// Two faults hit a job around its reshape.
@@ -64,7 +72,7 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    const SCRIPTED: [Self; 17] = [
+    const SCRIPTED: [Self; 20] = [
         Self::LeaderStopped,
         Self::JobEndedMeanwhile,
         Self::MasterPanicsOverGrant,
@@ -82,11 +90,15 @@ impl Scenario {
         Self::SlotsLost,
         Self::StuckAfterCheck,
         Self::QueueBesideRecovery,
+        Self::PrioritiesAfterLoss,
+        Self::LeaderDiesBesideMirrors,
+        Self::LeaderDiesBehindFirewall,
     ];
 
     /// Lists all scenarios but the pairs.
     pub fn all() -> Vec<Self> {
-        Self::SCRIPTED.into_iter().chain(Sickness::all().into_iter().map(Self::Sick)).collect()
+        let sick = Sickness::all().into_iter().map(Self::Sick);
+        Self::SCRIPTED.into_iter().chain(sick).chain(Outage::all().into_iter().map(Self::Outage)).collect()
     }
 }
 
@@ -105,6 +117,10 @@ impl fmt::Display for Scenario {
             Self::SlotsLost => "slots-lost",
             Self::StuckAfterCheck => "stuck-after-check",
             Self::QueueBesideRecovery => "queue-beside-recovery",
+            Self::PrioritiesAfterLoss => "priorities-after-loss",
+            Self::LeaderDiesBesideMirrors => "leader-dies-beside-mirrors",
+            Self::LeaderDiesBehindFirewall => "leader-dies-behind-firewall",
+            Self::Outage(outage) => return write!(f, "{outage}"),
             Self::Sick(sickness) => return write!(f, "{sickness}"),
             Self::Pair(pair) => return write!(f, "{pair}"),
         })
@@ -129,6 +145,10 @@ impl SimulationPlan {
             | Scenario::FinishedSinkDropped
             | Scenario::SlotsLost
             | Scenario::QueueBesideRecovery
+            | Scenario::PrioritiesAfterLoss
+            | Scenario::LeaderDiesBesideMirrors
+            | Scenario::LeaderDiesBehindFirewall
+            | Scenario::Outage(_)
             | Scenario::Sick(_)
             | Scenario::Pair(_)
             | Scenario::StuckAfterCheck => (3, FaultScope::Coordinators),
@@ -141,6 +161,9 @@ impl SimulationPlan {
         plan.outdated = false;
         plan.outdated_coordinator_until = 0;
         plan.slot_wait = None;
+        plan.zones = None;
+        plan.has_mirrors = false;
+        plan.has_priorities = false;
         plan.coordinators = coordinators;
         plan.profile = profile;
         plan.task_managers = 2;
@@ -178,6 +201,10 @@ impl SimulationPlan {
                 plan.jobs[0].changes[1].request.unclaimed = UnclaimedStatePolicy::Leave;
             }
             Scenario::QueueBesideRecovery => plan.arrange_queue(),
+            Scenario::PrioritiesAfterLoss => plan.arrange_priorities(),
+            Scenario::LeaderDiesBesideMirrors => plan.arrange_zones(true),
+            Scenario::LeaderDiesBehindFirewall => plan.has_firewall = true,
+            Scenario::Outage(outage) => plan.arrange_zones(outage.content != ZoneContent::Job),
             Scenario::Sick(sickness) => plan.arrange_sickness(sickness),
             Scenario::Pair(pair) => plan.arrange_pair(pair),
             Scenario::SlotsLost => plan.slot_wait = Some(Duration::from_secs(1)),
@@ -257,6 +284,9 @@ impl World {
                 self.panic_when(scenario, 3, |_, mailbox, pending| (pending && !mailbox.is_empty()).then_some(1));
             }
             Scenario::QueueBesideRecovery => self.strike_now(Strike::TaskManagerDies),
+            Scenario::PrioritiesAfterLoss => self.lose_important_slots(scenario),
+            Scenario::LeaderDiesBesideMirrors | Scenario::LeaderDiesBehindFirewall => self.lose_leader(scenario),
+            Scenario::Outage(outage) => self.enact_outage(outage),
             Scenario::Sick(sickness) => self.strike_now(Strike::Sickens(sickness)),
             Scenario::Pair(pair) => self.enact_pair(pair),
             Scenario::DestinationAway => self.keep_destination_away(scenario),

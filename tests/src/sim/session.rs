@@ -2,6 +2,9 @@
 //!
 //! Models `taskmanager/src/runtime/session.rs`.
 
+use std::collections::BTreeMap;
+
+use tidemill_model::id::{JobId, LeaderEpoch};
 use tidemill_model::protocol::{FencedCommand, Progress, TaskManagerCommand, TaskManagerMessage};
 
 use super::clock::{MILLISECOND, SECOND, Time};
@@ -36,6 +39,8 @@ pub(crate) struct LeaderDiscovery {
     generation: u64,
     turn: Node,
     hint: Option<Node>,
+    /// The newest leader that has pinged.
+    announced: LeaderEpoch,
     followed: bool,
     misses: usize,
     timeout: Time,
@@ -47,7 +52,17 @@ impl LeaderDiscovery {
         let session = Session::Pausing;
         let timeout = WELCOME_TIMEOUTS.0;
         let backoff = BACKOFF.0;
-        Self { session, generation: 0, turn, hint: None, followed: false, misses: 0, timeout, backoff }
+        Self {
+            session,
+            generation: 0,
+            turn,
+            hint: None,
+            announced: LeaderEpoch::default(),
+            followed: false,
+            misses: 0,
+            timeout,
+            backoff,
+        }
     }
 }
 
@@ -151,6 +166,27 @@ impl World {
         self.pause_search(place);
     }
 
+    /// Handles a ping. A new leader's first one leads the search to it.
+    pub(super) fn leader_announced(&mut self, place: usize, node: Node, epoch: LeaderEpoch) {
+        let here = &mut self.places[place];
+        if here.is_outdated || epoch <= here.search.announced.max(here.agent.fence()) {
+            return;
+        }
+        here.search.announced = epoch;
+        match here.search.session {
+            Session::Opening { connection } if self.connections.get(&connection).is_some_and(|it| it.node == node) => {
+                return;
+            }
+            Session::Opening { connection } | Session::Serving { connection, .. } => {
+                self.leave(place, connection);
+                self.session_lost(place);
+            }
+            Session::Pausing => {}
+        }
+        self.places[place].search.hint = Some(node);
+        self.search(place, 0);
+    }
+
     /// Closes the task manager's half.
     fn leave(&mut self, place: usize, connection: ConnectionId) {
         if self.places[place].handle == Some(connection) {
@@ -234,10 +270,14 @@ impl World {
     }
 
     fn heartbeat(&self, place: usize) -> TaskManagerMessage {
-        let progress = self.places[place].agent.overview().into_iter();
-        // The programs of some seeds set `state.mirror`.
-        let wants_mirror = self.plan.seed % 8 == 7;
-        let progress = progress.map(|job| (job.generation.job, Progress { wants_mirror, ..job.progress })).collect();
-        TaskManagerMessage::Heartbeat { sequence: self.now, progress }
+        let agent = &self.places[place].agent;
+        let mut progress: BTreeMap<JobId, Progress> = BTreeMap::new();
+        for job in agent.overview() {
+            progress.insert(job.generation.job, Progress { wants_mirror: self.plan.has_mirrors, ..job.progress });
+        }
+        for (job, copy) in agent.copies() {
+            progress.entry(job).or_default().copy = copy;
+        }
+        TaskManagerMessage::Heartbeat { sequence: self.now, progress: progress.into_iter().collect() }
     }
 }

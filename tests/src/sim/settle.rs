@@ -86,7 +86,7 @@ impl World {
         Ok(())
     }
 
-    fn running(&self) -> BTreeSet<ExecutionAttemptId> {
+    pub(super) fn running(&self) -> BTreeSet<ExecutionAttemptId> {
         let executors = self.places.iter().flat_map(|place| place.executors.values());
         executors.flat_map(|executor| executor.tasks.values()).map(|task| task.attempt).collect()
     }

@@ -74,6 +74,8 @@ pub(crate) struct Storage {
     pub(crate) away_until: Time,
     /// Folders of jobs on task managers' own disks.
     pub(crate) local: BTreeSet<(TaskManagerId, JobId)>,
+    /// The subtasks that each machine has ever mirrored. Copies only speed up a restore, so their content is left out.
+    pub(crate) copies: BTreeSet<(JobId, ExecutionVertexId, usize)>,
 }
 
 impl Storage {

@@ -11,6 +11,7 @@ use tidemill_model::protocol::{
     FencedCommand, FinalizationKind, FinalizationReport, TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
 };
 use tidemill_model::slot::SlotOffer;
+use tidemill_model::zone::Zone;
 use tidemill_taskmanager::engine::{Action, Agent, Event as AgentEvent, ExecutorId, Settings};
 use uuid::Uuid;
 
@@ -40,6 +41,7 @@ pub(crate) struct TaskManagerMachine {
     pub(crate) is_outdated: bool,
     /// `None` while the agent has a session, and before its first.
     pub(crate) leaderless_since: Option<Time>,
+    zone: Zone,
     offer: SlotOffer,
     pub(crate) agent: Agent,
     /// The agent's end of a session.
@@ -68,6 +70,7 @@ impl TaskManagerMachine {
             id,
             is_outdated,
             leaderless_since: None,
+            zone: Zone { name: format!("zone-{}", plan.zone_of(place)), is_named: plan.zones.is_some() },
             offer,
             agent,
             handle,
@@ -91,6 +94,7 @@ impl TaskManagerMachine {
         let location = TaskManagerLocation { id: self.id, name, data_address: self.address.clone() };
         TaskManagerHello {
             location,
+            zone: self.zone.clone(),
             slots: self.offer,
             process_id: 100,
             fence: self.agent.fence(),

@@ -9,7 +9,7 @@ use super::clock::{MILLISECOND, ProcessClock, SECOND, Time};
 use super::connection::Connection;
 use super::coordinator::Coordinator;
 use super::echo::ProposalReplayBuffer;
-use super::event::{ConnectionId, Event, ScheduledEvent};
+use super::event::{ConnectionId, Event, Ping, ScheduledEvent};
 use super::fact::ObservedEvent;
 use super::fault::Nemesis;
 use super::network::{Network, Process};
@@ -138,6 +138,9 @@ impl World {
             self.start_client(client);
         }
         self.start_operator();
+        if self.plan.has_priorities {
+            self.after(0, Event::Priorities);
+        }
         if self.plan.outdated {
             self.note(&ObservedEvent::StreamsDisturbed);
         }
@@ -196,9 +199,8 @@ impl World {
             Event::AskStorage { node, boot, epoch, job, request, since } => {
                 self.access_storage(node, boot, epoch, job, request, since);
             }
-            Event::PortProbed { node, boot, epoch, task_manager, place } => {
-                self.port_probed(node, boot, epoch, task_manager, place);
-            }
+            Event::PingArrives(ping) => self.ping_arrives(ping),
+            Event::PingEnds(ping, outcome) => self.ping_ends(ping, outcome),
             Event::Pump { connection, direction } => self.pump(connection, direction),
             Event::Gone { connection, direction } => self.gone(connection, direction),
             Event::AgentTick { place, boot } => self.agent_ticked(place, boot),
@@ -216,6 +218,7 @@ impl World {
             Event::Restart(process) => self.restart(process),
             Event::Resume(process) => self.resume(process),
             Event::Operator => self.operate(),
+            Event::Priorities => self.set_priorities(),
             Event::HealthCheck { process, boot } => self.check_health(process, boot),
             Event::Audit => self.audit(),
             Event::Look => self.look(),
@@ -235,11 +238,12 @@ impl World {
             | Event::MasterPanics { node, .. }
             | Event::Strike { node, .. }
             | Event::MasterBeginsAgain { node, .. }
-            | Event::PortProbed { node, .. }
+            | Event::PingEnds(Ping { node, .. }, _)
             | Event::Request { to: node, .. } => Some(Process::Coordinator(*node)),
             Event::AgentTick { place, .. }
             | Event::Agent { place, .. }
             | Event::Session { place, .. }
+            | Event::PingArrives(Ping { place, .. })
             | Event::Late { place, .. } => Some(Process::TaskManager(*place)),
             Event::Pump { connection, direction } | Event::Gone { connection, direction } => {
                 Some(self.connections.get(connection)?.receiver(*direction))
@@ -251,6 +255,7 @@ impl World {
             | Event::ClientTimer { .. }
             | Event::ClientCancels { .. }
             | Event::Operator
+            | Event::Priorities
             | Event::Fault
             | Event::Heal(_)
             | Event::Restart(_)

@@ -77,8 +77,15 @@ fn handshake(input: &[u8]) -> bool {
 
 fn handshake_seeds() -> Vec<Vec<u8>> {
     let [cluster_id, job, from_task_manager, to_task_manager] = [1, 2, 3, 4].map(|byte| vec![byte; 16].into());
-    let seed =
-        pb::DataHandshake { protocol_version: 1, cluster_id, job, attempt: 5, from_task_manager, to_task_manager };
+    let seed = pb::DataHandshake {
+        protocol_version: 1,
+        cluster_id,
+        job,
+        attempt: 5,
+        from_task_manager,
+        to_task_manager,
+        ping: None,
+    };
     vec![seed.encode_to_vec()]
 }
 

@@ -287,6 +287,18 @@ impl Client for FakeCoordinator {
         Ok(Response::new(pb::PutBlobResponse {}))
     }
 
+    async fn set_priority(&self, _: Request<pb::SetPriorityRequest>) -> Answer<pb::Empty> {
+        Err(Status::unimplemented("sharing"))
+    }
+
+    async fn set_quota(&self, _: Request<pb::SetQuotaRequest>) -> Answer<pb::Empty> {
+        Err(Status::unimplemented("sharing"))
+    }
+
+    async fn list_quotas(&self, _: Request<pb::Empty>) -> Answer<pb::ListQuotasResponse> {
+        Err(Status::unimplemented("sharing"))
+    }
+
     async fn list_programs(&self, _: Request<pb::Empty>) -> Result<Response<pb::StoredPrograms>, Status> {
         Err(Status::unimplemented("programs"))
     }

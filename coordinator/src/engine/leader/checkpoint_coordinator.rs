@@ -113,6 +113,11 @@ impl CheckpointCoordinator {
         }
     }
 
+    /// Lets the next checkpoint wait only for the minimum pause.
+    pub(super) fn skip_interval(&mut self) {
+        self.last_trigger = None;
+    }
+
     /// Makes the next checkpoint a savepoint, due as soon as possible.
     pub(super) fn want_savepoint(&mut self) {
         self.savepoint = SavepointRequestState::Next;

@@ -12,6 +12,7 @@ mod ending;
 mod event;
 mod failover;
 mod folders;
+mod giving_way;
 mod hosts;
 mod mirror_hosts;
 mod mirrors;
@@ -24,9 +25,11 @@ mod scheduling;
 mod shortage;
 mod shrinking;
 mod slots;
+mod suspicion;
 #[cfg(test)]
 mod tests;
 mod unfit_hosts;
+mod zones;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,6 +53,7 @@ use self::committing::CommitProgress;
 use self::ending::TeardownProgress;
 use self::folders::SharedFolderCheck;
 pub use self::folders::SharedFolderMarkers;
+use self::giving_way::SharingProgress;
 use self::hosts::JobTaskManagers;
 use self::mirror_hosts::JobMirrors;
 use self::patience::HostPatience;
@@ -60,6 +64,7 @@ use self::reshaping::ReshapeProgress;
 use self::scaling_progress::ScalingProgress;
 use self::shortage::ShrinkProgress;
 use self::slots::JobSlots;
+use self::suspicion::SuspicionProgress;
 use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopyLeases};
 use crate::engine::replicated::{CommandBody, JobState, ReshapeCommand, Response};
 
@@ -75,6 +80,8 @@ pub struct JobMaster {
     deciding: bool,
     slots: JobSlots,
     mirrors: JobMirrors,
+    suspicion: SuspicionProgress,
+    sharing: SharingProgress,
     reconciliation: Option<ReconciliationProgress>,
     /// `None`: checkpointing is disabled.
     checkpoints: Option<CheckpointCoordinator>,
@@ -104,6 +111,8 @@ impl JobMaster {
             deciding: false,
             slots: JobSlots::inherit(&job),
             mirrors: JobMirrors::default(),
+            suspicion: SuspicionProgress::default(),
+            sharing: SharingProgress::default(),
             reconciliation,
             checkpoints: checkpoints.map(|wanted| {
                 CheckpointCoordinator::new(
@@ -124,6 +133,7 @@ impl JobMaster {
             job,
         };
         master.shrinking.measure(&master.job);
+        master.mirrors.note_checkpoint(now, master.job.checkpoints.latest().unwrap_or_default());
         master.inherit_failure();
         if inherits && mutant::active(Mutant::RestartsAtTakeover) {
             for vertex in master.attempts.vertices() {
@@ -138,7 +148,15 @@ impl JobMaster {
     pub fn step(&mut self, now: Instant, event: JobMasterEvent) -> Vec<JobMasterAction> {
         let mut actions = Vec::new();
         match event {
-            JobMasterEvent::Started | JobMasterEvent::Tick => {}
+            JobMasterEvent::Started => {}
+            JobMasterEvent::Tick => self.watch_hosts(now, &mut actions),
+            JobMasterEvent::HostsSilent(silent) => self.note_silence(silent),
+            JobMasterEvent::RollCall { is_open } => self.slots.awaits_roll_call = is_open,
+            JobMasterEvent::SlotsReclaimed { slots, reason } => {
+                self.sharing.reclaim(slots, reason);
+                self.return_surplus(&mut actions);
+            }
+            JobMasterEvent::AllowanceChanged(allowance) => self.sharing.allowance = allowance,
             JobMasterEvent::TaskManagerRegistered { location, report } => {
                 self.registered(now, location, report, &mut actions);
             }
@@ -160,8 +178,10 @@ impl JobMaster {
                 self.hosts.note_process(task_manager, executor.attempt, executor.process_id);
             }
             JobMasterEvent::Progressed { task_manager, progress } => {
-                self.mirrors.observe(task_manager, &progress);
-                if self.hosts.note_progress(now, task_manager, progress) {
+                self.observe_mirror(task_manager, &progress);
+                let is_only_mirror =
+                    self.mirrors.copies.contains_key(&task_manager) && !self.hosts.is_used(task_manager);
+                if !is_only_mirror && self.hosts.note_progress(now, task_manager, progress) {
                     self.checkpoints.iter_mut().for_each(|checkpoints| checkpoints.records_flow(now));
                 }
             }
@@ -178,6 +198,7 @@ impl JobMaster {
         }
         self.drive(now, &mut actions);
         self.claim_slots(&mut actions);
+        self.report_spare_slots(&mut actions);
         actions
     }
 
@@ -239,6 +260,10 @@ impl JobMaster {
             return self.end_foreign(reason, actions);
         }
         self.leave_unfit_hosts(now);
+        // A failure may restart the same subtasks anyway.
+        if !self.attempts.have_failures() && (self.give_way(actions) || self.leave_suspects(now, actions)) {
+            return;
+        }
         match self.job.status.clone() {
             JobStatus::Created => self.drive_scheduling(now, actions),
             JobStatus::Running | JobStatus::Restarting => self.drive_running(now, actions),
@@ -348,6 +373,7 @@ impl JobMaster {
                 if self.shrinking.shortage > 0 {
                     self.slots.follow_schedule(&self.job);
                 }
+                self.note_restart(now);
                 self.deploy_all(schedule, actions);
             }
             CommandBody::RecordTerminal { ended, .. } => {
@@ -387,6 +413,7 @@ impl JobMaster {
             | CommandBody::Security(_)
             | CommandBody::Operation(_)
             | CommandBody::Upkeep(_)
+            | CommandBody::Sharing(_)
             | CommandBody::Called { .. }
             | CommandBody::Chaos(_) => {}
         }

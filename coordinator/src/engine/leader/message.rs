@@ -1,10 +1,13 @@
 //! The leader's view of a task manager's session and reports.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use tidemill_model::checkpoint::CheckpointReport;
 use tidemill_model::execution::AttemptReport;
+use tidemill_model::id::TaskManagerId;
 use tidemill_model::protocol::FinalizationReport;
+use tidemill_model::zone::Zone;
 
 /// One connection of a task manager to this leader; a reconnected task manager has a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,4 +29,16 @@ pub struct JobReport {
     pub checkpoints: Vec<CheckpointReport>,
     /// Whether the task manager takes part in hand-overs.
     pub hands_over: bool,
+    pub zone: Zone,
+}
+
+/// A job's task managers whose subtasks all have current copies, each with the task managers of those copies.
+pub type CopyHosts = BTreeMap<TaskManagerId, BTreeSet<TaskManagerId>>;
+
+/// How long a task manager has left the leader's pings unanswered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Silence {
+    /// For half of `heartbeat.suspicion-timeout`. No job moves to its copies there.
+    Late,
+    Suspected,
 }

@@ -12,6 +12,7 @@ mod placement;
 mod resource_manager;
 mod slot_pool;
 mod succession;
+mod zone_loss;
 
 pub use checkpoint_coordinator::{CheckpointActivity, SavepointLease};
 pub use job_master::{
@@ -19,12 +20,14 @@ pub use job_master::{
     ReshapeObservation, SharedFolderMarkers, StorageResponse,
 };
 pub use leader_clock::LeaderClock;
-pub use message::{JobReport, SessionId};
+pub use message::{CopyHosts, JobReport, SessionId, Silence};
 pub use panic_response::{JobMasterPanicPolicy, calls_for_master};
 #[cfg(test)]
 pub(crate) use placement::place;
 pub use resource_manager::{
-    FailureDetectorSettings, ResourceManager, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation,
+    FailureDetectorSettings, PingOutcome, ResourceManager, ResourceManagerAction, ResourceManagerEvent,
+    TaskManagerObservation,
 };
-pub use slot_pool::{SlotGrant, SlotPlacement, SlotPool, SlotRequestId};
+pub use slot_pool::{SlotGrant, SlotPlacement, SlotPool, SlotReclaim, SlotRequestId, SlotWait, SlotWish};
 pub use succession::{CoordinatorFitness, Succession};
+pub use zone_loss::{JobFootprint, LossForecast};

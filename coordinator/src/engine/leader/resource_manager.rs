@@ -4,7 +4,9 @@ mod draining;
 mod event;
 mod fitness;
 mod names;
+mod pings;
 mod reports;
+mod roll_call;
 #[cfg(test)]
 mod tests;
 
@@ -18,11 +20,17 @@ use tidemill_model::slot::SlotId;
 use tidemill_model::time::Instant;
 
 use self::names::TaskManagerNameOwners;
-pub use event::{FailureDetectorSettings, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation};
+use self::pings::PortWatch;
+use self::roll_call::RollCall;
+pub use event::{
+    FailureDetectorSettings, PingOutcome, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation,
+};
 
 use super::job_master::JobMasterEvent;
-use super::message::SessionId;
-use super::slot_pool::{SlotGrant, SlotPlacement, SlotPool};
+use super::message::{CopyHosts, SessionId, Silence};
+use super::slot_pool::{SlotGrant, SlotPlacement, SlotPool, SlotReclaim};
+use super::zone_loss::JobFootprint;
+use crate::engine::replicated::JobStanding;
 
 #[derive(Debug, Clone)]
 enum SessionState {
@@ -30,8 +38,8 @@ enum SessionState {
     Greeting { session: SessionId },
     /// The task manager has reported, so its slots are available.
     Registered { session: SessionId },
-    /// The session broke. The task manager may reconnect within the grace period.
-    Broken { since: Instant, probing: bool },
+    /// The session broke. The task manager may reconnect.
+    Broken { since: Instant },
 }
 
 #[derive(Debug, Clone)]
@@ -67,6 +75,13 @@ pub struct ResourceManager {
     /// The task managers that no other reaches.
     unreached: BTreeSet<TaskManagerId>,
     names: TaskManagerNameOwners,
+    /// The task managers with a session, and those that a new leader expects.
+    ports: BTreeMap<TaskManagerId, PortWatch>,
+    roll_call: RollCall,
+    /// Invariant: no entry is empty.
+    copies: BTreeMap<JobId, CopyHosts>,
+    /// As the jobs with copies know them.
+    silent: BTreeMap<TaskManagerId, Silence>,
     last_tick: Option<Instant>,
 }
 
@@ -89,6 +104,10 @@ impl ResourceManager {
             default_folder: None,
             unreached: BTreeSet::new(),
             names: TaskManagerNameOwners::default(),
+            ports: BTreeMap::new(),
+            roll_call: RollCall::default(),
+            copies: BTreeMap::new(),
+            silent: BTreeMap::new(),
             last_tick: None,
         }
     }
@@ -99,17 +118,32 @@ impl ResourceManager {
         self
     }
 
+    /// Says whether jobs can double up in fewer slots.
+    #[must_use]
+    pub fn with_shrinking(mut self, shrinks_jobs: bool) -> Self {
+        self.pool.set_shrinking(shrinks_jobs);
+        self
+    }
+
     pub fn step(&mut self, now: Instant, event: ResourceManagerEvent) -> Vec<ResourceManagerAction> {
         let mut actions = Vec::new();
         match event {
             ResourceManagerEvent::Hello { session, hello } => self.greet(now, session, hello, &mut actions),
             ResourceManagerEvent::Message { session, message } => self.hear(now, session, message, &mut actions),
-            ResourceManagerEvent::SessionClosed { session } => self.session_closed(now, session),
-            ResourceManagerEvent::PortProbed { task_manager, refused } => {
-                self.port_probed(task_manager, refused, &mut actions);
+            ResourceManagerEvent::Opened => {
+                self.roll_call.begin(now);
+                self.send_pings(now, &mut actions);
             }
-            ResourceManagerEvent::SlotsRequested { job, request, requirements, former } => {
-                self.pool.request(job, request, requirements, former);
+            ResourceManagerEvent::SessionClosed { session } => {
+                self.session_closed(now, session);
+                self.send_pings(now, &mut actions);
+            }
+            ResourceManagerEvent::Pinged { task_manager, outcome } => self.pinged(task_manager, outcome, &mut actions),
+            ResourceManagerEvent::CopiesChanged { job, copies } => self.note_copies(job, copies, &mut actions),
+            ResourceManagerEvent::StandingsRead(standings) => self.note_standings(standings, &mut actions),
+            ResourceManagerEvent::SpareSlotsChanged { job, slots } => self.pool.set_spare(job, slots),
+            ResourceManagerEvent::SlotsRequested { job, request, requirements, wish } => {
+                self.pool.request(job, request, requirements, wish);
             }
             ResourceManagerEvent::FewerSlotsSuffice { job, count } => self.pool.accept_fewer(job, count),
             ResourceManagerEvent::SlotsReturned { job, slots } => self.pool.give_back(job, &slots),
@@ -136,6 +170,7 @@ impl ResourceManager {
                 self.judge_all(&mut actions);
             }
         }
+        self.end_roll_call(now, &mut actions);
         self.grant(&mut actions);
         actions
     }
@@ -164,6 +199,8 @@ impl ResourceManager {
     pub fn observe(&self, now: Instant) -> Vec<TaskManagerObservation> {
         let observe = |(&id, task_manager): (&TaskManagerId, &TaskManager)| TaskManagerObservation {
             location: task_manager.hello.location.clone(),
+            zone: task_manager.hello.zone.clone(),
+            is_unreached: self.ports.get(&id).is_some_and(PortWatch::is_unreached),
             slots: task_manager.hello.slots,
             free_slots: self.pool.free_of(id),
             heartbeat_age: now.since(task_manager.heard),
@@ -181,6 +218,37 @@ impl ResourceManager {
         self.task_managers.iter().map(observe).collect()
     }
 
+    /// Returns the slots and the current copies of each job that holds slots.
+    pub fn footprints(&self) -> BTreeMap<JobId, JobFootprint> {
+        let mut footprints: BTreeMap<JobId, JobFootprint> = BTreeMap::new();
+        for (slot, job) in
+            self.pool.allocations().filter(|(slot, _)| self.task_managers.contains_key(&slot.task_manager))
+        {
+            let new = || JobFootprint {
+                copies: self.copies.get(&job).cloned().unwrap_or_default(),
+                ..JobFootprint::default()
+            };
+            *footprints.entry(job).or_insert_with(new).slots.entry(slot.task_manager).or_default() += 1;
+        }
+        footprints
+    }
+
+    fn note_standings(&mut self, standings: BTreeMap<JobId, JobStanding>, actions: &mut Vec<ResourceManagerAction>) {
+        for (job, standing) in standings {
+            let known = self.pool.standing(job);
+            if !self.jobs.contains_key(&job) || known == Some(&standing) {
+                continue;
+            }
+            if known.and_then(|known| known.allowance.as_ref()) != standing.allowance.as_ref() {
+                actions.push(ResourceManagerAction::Tell(
+                    job,
+                    JobMasterEvent::AllowanceChanged(standing.allowance.clone()),
+                ));
+            }
+            self.pool.set_standing(job, Some(standing));
+        }
+    }
+
     fn greet(
         &mut self,
         now: Instant,
@@ -190,23 +258,30 @@ impl ResourceManager {
     ) {
         let id = hello.location.id;
         let superseded: Vec<TaskManagerId> = self
-            .task_managers
+            .ports
             .iter()
-            .filter(|(other, known)| **other != id && known.hello.location.name == hello.location.name)
+            .filter(|(other, port)| **other != id && port.location.name == hello.location.name)
             .map(|(&other, _)| other)
             .collect();
         for other in superseded {
             if mutant::active(Mutant::ComparedByName) {
                 self.task_managers.remove(&other);
+                self.ports.remove(&other);
                 continue;
             }
-            self.names.taken(&hello.location.name, other);
-            self.lose(other, "a new process with its name has registered".to_owned(), actions);
+            if self.task_managers.contains_key(&other) {
+                self.names.taken(&hello.location.name, other);
+            }
+            self.lose(other, "a new process with its name has registered", actions);
         }
         if let Some(known) = self.task_managers.get(&id) {
             actions.extend(known.link.session().map(|session| ResourceManagerAction::Close { session }));
         }
         self.pool.suspend(id);
+        if let Some(zone) = hello.zone.given_name() {
+            self.pool.set_zone(id, zone);
+        }
+        self.ports.entry(id).or_insert_with(|| PortWatch::new(hello.location.clone(), false)).note_life();
         let known = TaskManager {
             hello,
             link: SessionState::Greeting { session },
@@ -228,26 +303,17 @@ impl ResourceManager {
         }
     }
 
-    fn port_probed(&mut self, id: TaskManagerId, refused: bool, actions: &mut Vec<ResourceManagerAction>) {
-        let Some(TaskManager { link: SessionState::Broken { probing, .. }, .. }) = self.task_managers.get_mut(&id)
-        else {
-            return;
-        };
-        *probing = false;
-        if refused {
-            self.lose(id, "its stream broke and its port refuses connections".to_owned(), actions);
-        }
-    }
-
     fn tick(&mut self, now: Instant, actions: &mut Vec<ResourceManagerAction>) {
         // During a gap in its own ticks (suspended host, SIGSTOP), the detector could not receive heartbeats. Every
         // task manager therefore gets a full timeout again.
-        let gap = self.last_tick.is_some_and(|last| now.since(last) > self.settings.tick * 5);
-        self.last_tick = Some(now);
-        if gap && !mutant::active(Mutant::ExpiryAfterPause) {
+        let elapsed = now.since(self.last_tick.replace(now).unwrap_or(now));
+        if elapsed > self.settings.tick * 5 && !mutant::active(Mutant::ExpiryAfterPause) {
+            for port in self.ports.values_mut() {
+                port.note_life();
+            }
             for known in self.task_managers.values_mut() {
                 known.heard = now;
-                if let SessionState::Broken { since, .. } = &mut known.link {
+                if let SessionState::Broken { since } = &mut known.link {
                     *since = now;
                 }
             }
@@ -258,23 +324,21 @@ impl ResourceManager {
         let lost: Vec<TaskManagerId> =
             self.task_managers.iter().filter(|(_, known)| silent(known)).map(|(&id, _)| id).collect();
         for id in lost {
-            self.lose(id, format!("no heartbeat for {} ms", settings.timeout.as_millis()), actions);
+            self.lose(id, &format!("no heartbeat for {} ms", settings.timeout.as_millis()), actions);
         }
-        for (&id, known) in &mut self.task_managers {
-            let SessionState::Broken { since, probing } = &mut known.link else { continue };
-            if !*probing && now.since(*since) >= settings.grace {
-                *probing = true;
-                let data_address = known.hello.location.data_address.clone();
-                actions.push(ResourceManagerAction::ProbePort { task_manager: id, data_address });
-            }
-        }
+        self.count_silence(elapsed, actions);
+        self.forget_expected(now);
+        self.send_pings(now, actions);
+        self.publish_silence(now, actions);
     }
 
-    fn lose(&mut self, id: TaskManagerId, reason: String, actions: &mut Vec<ResourceManagerAction>) {
-        let Some(known) = self.task_managers.remove(&id) else { return };
+    fn lose(&mut self, id: TaskManagerId, reason: &str, actions: &mut Vec<ResourceManagerAction>) {
+        let Some(port) = self.ports.remove(&id) else { return };
         self.pool.withdraw(id);
-        actions.extend(known.link.session().map(|session| ResourceManagerAction::Close { session }));
-        let reason = format!("task manager {} is lost: {reason}", known.hello.location.name);
+        self.roll_call.tick_off(id);
+        let session = self.task_managers.remove(&id).and_then(|known| known.link.session());
+        actions.extend(session.map(|session| ResourceManagerAction::Close { session }));
+        let reason = format!("task manager {} is lost: {reason}", port.location.name);
         actions.push(ResourceManagerAction::Lost { task_manager: id, reason });
     }
 
@@ -289,13 +353,16 @@ impl ResourceManager {
             let locations = slots.iter().filter_map(location).map(|location| (location.id, location)).collect();
             actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::SlotsGranted { request, slots, locations }));
         }
+        for SlotReclaim { job, slots, reason } in self.pool.reclaim() {
+            actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::SlotsReclaimed { slots, reason }));
+        }
     }
 }
 
 impl TaskManager {
     /// Marks the session as broken and discards its unanswered report requests.
     fn break_off(&mut self, now: Instant) {
-        self.link = SessionState::Broken { since: now, probing: false };
+        self.link = SessionState::Broken { since: now };
         self.asked.clear();
     }
 }

@@ -19,6 +19,7 @@ use super::job_state::JobState;
 use super::operations::Operations;
 use super::reshaping::{ReshapeCommand, requested_artifact};
 use super::security::{SecurityCommand, SecurityState};
+use super::sharing::SharingState;
 use super::upkeep::UpkeepState;
 
 const TAKEOVERS_KEPT: usize = 64;
@@ -90,9 +91,12 @@ pub struct ClusterState {
     /// The codec stores them next, as format version 5, if there are any.
     #[serde(skip)]
     pub job_keys: IdempotencyKeys,
-    /// The codec stores it last, as format version 7, once a version is recorded.
+    /// The codec stores it next, as format version 7, once a version is recorded.
     #[serde(skip)]
     pub upkeep: UpkeepState,
+    /// The codec stores it last, once format version 8 is recorded. Until then it is empty.
+    #[serde(skip)]
+    pub sharing: SharingState,
 }
 
 impl ClusterState {
@@ -116,17 +120,19 @@ impl ClusterState {
         }
         self.now = self.now.max(command.stamp);
         let body = command.body.unwrapped();
-        let response = self.change(body);
-        if let (CommandBody::Called { origin, .. }, Response::Submitted { created: true }) = (&command.body, &response)
+        let caller =
+            if let CommandBody::Called { origin, .. } = &command.body { Some(origin.caller.as_str()) } else { None };
+        let response = self.change(body, caller);
+        if let (Some(caller), Response::Submitted { created: true }) = (caller, &response)
             && let (Some(security), Some(job)) = (&mut self.security, body.job())
         {
-            security.add_job(job, &origin.caller);
+            security.add_job(job, caller);
         }
         response
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the job's state lists all other commands")]
-    fn change(&mut self, body: &CommandBody) -> Response {
+    fn change(&mut self, body: &CommandBody, caller: Option<&str>) -> Response {
         match body {
             CommandBody::LeaderStarted { .. } => Response::Lingered,
             CommandBody::RegisterBlob { blob, size_bytes, holders } => {
@@ -135,8 +141,8 @@ impl ClusterState {
                 self.blobs.insert(*blob, BlobState { size_bytes, holders, registered: self.now });
                 Response::Done
             }
-            CommandBody::SubmitJob { spec } => self.submit(spec),
-            CommandBody::SubmitKeyedJob { spec, key } => self.submit_keyed(spec, key),
+            CommandBody::SubmitJob { spec } => self.submit(spec, caller),
+            CommandBody::SubmitKeyedJob { spec, key } => self.submit_keyed(spec, key, caller),
             CommandBody::Operation(command) => self.operations.apply(command, &self.jobs, self.now),
             CommandBody::Reshape { job, command: ReshapeCommand::Request(request) } => {
                 let missing = requested_artifact(request).filter(|artifact| !self.blobs.contains_key(artifact));
@@ -145,6 +151,10 @@ impl ClusterState {
                 self.forget_unused_blobs();
                 response
             }
+            CommandBody::Reshape { command: ReshapeCommand::HandOver { successor, .. }, .. } => {
+                self.hand_over(&successor.spec, body)
+            }
+            CommandBody::Sharing(command) => self.apply_sharing(command, caller),
             CommandBody::Upkeep(command) => self.apply_upkeep(command),
             CommandBody::CompleteCheckpoint { job, .. } => {
                 self.upkeep.unmarked.remove(job);
@@ -156,13 +166,36 @@ impl ClusterState {
             CommandBody::EndJob { job, history_size, .. } | CommandBody::EndUnpublished { job, history_size, .. } => {
                 self.end_job(*job, *history_size, body)
             }
-            CommandBody::Security(SecurityCommand::GiveJob { job, .. }) if !self.jobs.contains_key(job) => {
-                Response::UnknownJob
-            }
-            CommandBody::Security(command) => SecurityState::apply(&mut self.security, command, self.now)
-                .map_or_else(Response::Rejected, |()| Response::Done),
+            CommandBody::Security(command) => self.change_security(command),
             body => body.job().map_or(Response::UnknownJob, |job| self.apply_to_job(job, body)),
         }
+    }
+
+    fn change_security(&mut self, command: &SecurityCommand) -> Response {
+        if let SecurityCommand::GiveJob { job, user, .. } = command {
+            let Some(job) = self.jobs.get(job) else { return Response::UnknownJob };
+            if let Some(reason) = self.gift_refusal(job, user) {
+                return Response::Rejected(reason);
+            }
+        }
+        if let SecurityCommand::RemoveUser { name } = command {
+            self.sharing.quotas.remove(name);
+        }
+        SecurityState::apply(&mut self.security, command, self.now).map_or_else(Response::Rejected, |()| Response::Done)
+    }
+
+    /// The job master checks the quota too, but another of the owner's jobs may have come first.
+    fn hand_over(&mut self, successor: &JobSpec, body: &CommandBody) -> Response {
+        let Some(job) = body.job() else { return Response::UnknownJob };
+        if self.outgrows_quota(successor) {
+            return Response::Superseded;
+        }
+        let has_other_priority = self.jobs.get(&job).is_some_and(|state| state.spec.priority() != successor.priority());
+        let response = self.apply_to_job(job, body);
+        if response == Response::Done && has_other_priority {
+            self.sharing.priorities.retain(|other, given| *other != job || given.is_by_admin);
+        }
+        response
     }
 
     fn start_leadership(&mut self, index: u64, term: u64, node: NodeId, elected: u64, stamp: Timestamp) -> Response {
@@ -175,7 +208,7 @@ impl ClusterState {
         Response::Started(self.epoch)
     }
 
-    fn submit(&mut self, spec: &JobSpec) -> Response {
+    fn submit(&mut self, spec: &JobSpec, owner: Option<&str>) -> Response {
         if let Some(known) = self.jobs.get(&spec.id) {
             return if known.spec == *spec { Response::Submitted { created: false } } else { Response::Conflict };
         }
@@ -188,17 +221,20 @@ impl ClusterState {
         if let Some(artifact) = spec.artifact().filter(|artifact| !self.blobs.contains_key(artifact)) {
             return Response::BlobMissing(artifact);
         }
+        if let Some(reason) = owner.and_then(|owner| self.quota_refusal(spec, owner)) {
+            return Response::Rejected(reason);
+        }
         self.jobs.insert(spec.id, JobState::new(spec.clone(), self.now));
         Response::Submitted { created: true }
     }
 
     /// Answers `Done` if the key has a job already.
-    fn submit_keyed(&mut self, spec: &JobSpec, key: &IdempotencyKey) -> Response {
+    fn submit_keyed(&mut self, spec: &JobSpec, key: &IdempotencyKey, owner: Option<&str>) -> Response {
         let response = match self.job_keys.find(key) {
             Err(reason) => Response::Rejected(reason),
             Ok(Some(_)) => Response::Done,
             Ok(None) if self.jobs.contains_key(&spec.id) => Response::Conflict,
-            Ok(None) => self.submit(spec),
+            Ok(None) => self.submit(spec, owner),
         };
         if matches!(response, Response::Submitted { .. }) {
             self.job_keys.add(key, spec.id);
@@ -265,6 +301,7 @@ impl ClusterState {
         for job in forgettable {
             self.jobs.remove(&job);
             self.upkeep.unmarked.remove(&job);
+            self.sharing.priorities.remove(&job);
             if let Some(security) = &mut self.security {
                 security.forget_job(job);
             }

@@ -20,6 +20,7 @@ use super::job_keys::IdempotencyKey;
 use super::operations::OperationCommand;
 use super::reshaping::ReshapeCommand;
 use super::security::{RequestOrigin, SecurityCommand};
+use super::sharing::SharingCommand;
 use super::upkeep::UpkeepCommand;
 
 /// A log entry's payload.
@@ -133,10 +134,11 @@ pub enum CommandBody {
         task_manager: TaskManagerId,
         draining: bool,
     },
-    /// Replaces the regions on draining task managers, once slots are available for them. Does not count as a failure.
+    /// Replaces the regions on draining or suspected task managers, or in slots that another job has reclaimed. Does not
+    /// count as a failure.
     Relocate {
         job: JobId,
-        /// Subtasks on draining task managers.
+        /// The subtasks that must leave their slots.
         leaving: BTreeSet<ExecutionVertexId>,
         /// Text for the job's history.
         reason: String,
@@ -180,6 +182,8 @@ pub enum CommandBody {
     },
     /// Format version 7.
     Upkeep(UpkeepCommand),
+    /// Changes a quota or a job's priority. Format version 8.
+    Sharing(SharingCommand),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,6 +215,8 @@ impl CommandBody {
             Self::Upkeep(UpkeepCommand::RaiseFormat(_)) => ("RaiseFormat", CommandScope::Cluster),
             Self::Upkeep(UpkeepCommand::DeleteProgram(_)) => ("DeleteProgram", CommandScope::Cluster),
             Self::Upkeep(UpkeepCommand::RecordMounts(_)) => ("RecordMounts", CommandScope::Cluster),
+            Self::Sharing(SharingCommand::SetQuota { .. }) => ("SetQuota", CommandScope::Cluster),
+            Self::Sharing(SharingCommand::SetPriority { .. }) => ("SetPriority", CommandScope::Cluster),
             Self::Security(_) => ("Security", CommandScope::Cluster),
             Self::Called { body, .. } => body.describe(),
             Self::SetDraining { .. } => ("SetDraining", CommandScope::TaskManager),

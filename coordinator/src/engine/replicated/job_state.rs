@@ -147,6 +147,7 @@ impl JobState {
             | CommandBody::Security(_)
             | CommandBody::Operation(_)
             | CommandBody::Upkeep(_)
+            | CommandBody::Sharing(_)
             | CommandBody::Called { .. }
             | CommandBody::Chaos(_) => self.refused(),
         }
@@ -279,8 +280,10 @@ impl JobState {
     }
 
     /// Replaces the regions of the `leaving` subtasks without consulting the restart strategy.
+    ///
+    /// Earlier releases refuse this during a restart. Only reclaimed slots call for it then, and they need format 8.
     fn relocate(&mut self, leaving: &BTreeSet<ExecutionVertexId>, reason: &str, now: Timestamp) -> Response {
-        if self.status != JobStatus::Running {
+        if !matches!(self.status, JobStatus::Running | JobStatus::Restarting) {
             return self.refused();
         }
         self.pause = Duration::ZERO;

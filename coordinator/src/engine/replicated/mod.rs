@@ -10,6 +10,7 @@ mod operations;
 mod programs;
 mod reshaping;
 mod security;
+mod sharing;
 mod upkeep;
 
 pub use chaos::{ChaosAnswer, ChaosCommand, ChaosState};
@@ -23,6 +24,7 @@ pub use reshaping::{
     CompletedUpgrade, PendingReshape, ReshapeCommand, Reshaping, Successor, Switch, requested_artifact,
 };
 pub use security::{ClusterKeyChange, EnrolledTaskManager, RequestOrigin, SecurityCommand, SecurityState, User};
+pub use sharing::{GivenPriority, JobStanding, SHARING_FORMAT, SharingCommand, SharingState, SlotAllowance};
 pub use upkeep::{UpkeepCommand, UpkeepState};
 
 #[cfg(test)]

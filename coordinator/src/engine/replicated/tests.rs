@@ -1,5 +1,7 @@
 //! Tests of the state machine's rules, using log entries that would violate them.
 
+mod sharing;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

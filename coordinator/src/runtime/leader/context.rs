@@ -10,6 +10,7 @@ use tidemill_model::time::{Instant, Timestamp};
 use tokio::sync::{Notify, watch};
 
 use super::handle::Error;
+use super::pinger::Pinger;
 use crate::engine::leader::{FailureDetectorSettings, JobMasterSettings, LeaderClock, SlotPlacement};
 use crate::engine::replicated::{ClusterState, Command, CommandBody, JobState, Response};
 use crate::runtime::clock::Clock;
@@ -30,8 +31,12 @@ pub struct LeaderSettings {
     pub heartbeat_interval: Duration,
     /// Silence after which a task manager is lost.
     pub heartbeat_timeout: Duration,
-    /// Time after a broken stream until the task manager is lost, if its port refuses connections.
+    /// Time after a broken stream until a refusal counts, from a port that has never answered.
     pub heartbeat_grace: Duration,
+    /// Time without an answer to pings after which a task manager is suspected; `None` for a sixth of the timeout.
+    pub suspicion_timeout: Option<Duration>,
+    /// `None` in an embedded cluster, whose task manager has no port.
+    pub pinger: Option<Arc<dyn Pinger>>,
     /// Time for which a new leader waits for task manager reports.
     pub reconcile_timeout: Duration,
     /// Number of ended jobs to retain.
@@ -55,6 +60,8 @@ impl Default for LeaderSettings {
             heartbeat_interval: Duration::from_millis(500),
             heartbeat_timeout: Duration::from_secs(3),
             heartbeat_grace: Duration::from_millis(300),
+            suspicion_timeout: None,
+            pinger: None,
             reconcile_timeout: Duration::from_secs(10),
             history_size: 100,
             late_writes: Duration::from_secs(2),
@@ -69,7 +76,13 @@ impl Default for LeaderSettings {
 
 impl LeaderSettings {
     pub(super) fn detector(&self) -> FailureDetectorSettings {
-        FailureDetectorSettings { timeout: self.heartbeat_timeout, grace: self.heartbeat_grace, tick: self.tick }
+        FailureDetectorSettings {
+            timeout: self.heartbeat_timeout,
+            interval: self.heartbeat_interval,
+            suspicion: self.suspicion_timeout.unwrap_or(self.heartbeat_timeout / 6),
+            grace: self.heartbeat_grace,
+            tick: self.tick,
+        }
     }
 
     pub(super) fn job_master(&self) -> JobMasterSettings {

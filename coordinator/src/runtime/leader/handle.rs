@@ -11,7 +11,8 @@ use tidemill_model::id::{BlobId, CheckpointId, JobId, LeaderEpoch, NodeId, TaskM
 use tidemill_model::job::{JobSpec, JobStatus, StopMode};
 use tidemill_model::protocol::{FencedCommand, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget, ScalingPolicy};
-use tidemill_model::status::{ExecutorFigures, Reshape};
+use tidemill_model::sharing::Priority;
+use tidemill_model::status::{ExecutorFigures, JobZones, Reshape};
 use tokio::sync::mpsc;
 
 use super::context::{LeaderContext, ProposalResult};
@@ -19,12 +20,12 @@ use super::dispatcher::{self, Dispatcher};
 use super::resource_manager::{self, ResourceManagerActor};
 use super::{job_master, storage};
 use crate::engine::leader::{
-    AttemptObservation, CheckpointActivity, JobMasterEvent, ReshapeObservation, ResourceManagerEvent, SavepointLease,
-    SessionId, TaskManagerObservation,
+    AttemptObservation, CheckpointActivity, JobFootprint, JobMasterEvent, ReshapeObservation, ResourceManagerEvent,
+    SavepointLease, SessionId, TaskManagerObservation,
 };
 use crate::engine::replicated::{
     ChaosAnswer, ChaosCommand, ClusterState, CommandBody, IdempotencyKey, OperationCommand, RequestOrigin,
-    ReshapeCommand, Response, SecurityCommand, UpkeepCommand,
+    ReshapeCommand, Response, SecurityCommand, SharingCommand, UpkeepCommand,
 };
 use crate::runtime::spawn::spawn;
 
@@ -58,6 +59,10 @@ pub struct JobObservation {
     pub attempts: Vec<AttemptObservation>,
     /// The reason why the job waits; `None` if it does not.
     pub waiting_reason: Option<String>,
+    /// Whether the job runs, and the reason is that it has too few slots.
+    pub lacks_slots: bool,
+    /// `None` unless the job runs.
+    pub zones: Option<JobZones>,
     /// `None` unless a reshape awaits its hand-over.
     pub reshape: Option<ReshapeObservation>,
     /// `None` unless the autoscaler runs.
@@ -113,6 +118,19 @@ impl LeaderHandle {
         self.change(action, CommandBody::Upkeep(command)).await
     }
 
+    /// Changes a quota or a job's priority.
+    pub async fn change_sharing(&self, action: &str, command: SharingCommand) -> Result<(), Error> {
+        if let Some(reason) = self.context.log.state().read(ClusterState::format_refusal) {
+            return Err(Error::Refused { message: format!("cannot {action}: {reason}") });
+        }
+        if let SharingCommand::SetPriority { job, .. } = command
+            && self.context.job(job).1.is_none()
+        {
+            return Err(Error::UnknownJob(job));
+        }
+        self.change(action, CommandBody::Sharing(command)).await
+    }
+
     /// Begins or ends a background operation.
     pub async fn change_operation(&self, action: &str, command: OperationCommand) -> Result<(), Error> {
         self.change(action, CommandBody::Operation(command)).await
@@ -153,6 +171,13 @@ impl LeaderHandle {
         spec.graph
             .validate()
             .map_err(|error| Error::Refused { message: format!("cannot submit job {id}: {error}") })?;
+        // A user whose highest priority is low may still submit a job that sets none.
+        if spec.priority() != Priority::Normal && self.context.job(id).1.is_none() {
+            let user = self.origin.as_ref().map(|origin| origin.caller.as_str());
+            if let Some(reason) = self.context.log.state().read(|state| state.priority_refusal(spec.priority(), user)) {
+                return Err(Error::Refused { message: format!("cannot submit job {id}: {reason}") });
+            }
+        }
         // Skip the storage check for a retry, which must succeed like the first submission. A server has claimed
         // the folder already.
         if let Some(settings) = &spec.settings.checkpointing
@@ -366,9 +391,10 @@ impl LeaderHandle {
         // A reshape and the autoscaler explain their own waits, during which the job runs.
         if observation.scaling_reason.is_none()
             && observation.reshape.is_none()
-            && let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::GetJobWaitReason(job)).await
+            && let Ok(Some(wait)) = self.resource_manager.ask(resource_manager::GetJobWaitReason(job)).await
+            && (observation.waiting_reason.is_none() || observation.lacks_slots)
         {
-            observation.waiting_reason.get_or_insert(waits_for_slots);
+            observation.waiting_reason.get_or_insert(wait.shortage).push_str(&wait.others);
         }
         Some(observation)
     }
@@ -386,6 +412,11 @@ impl LeaderHandle {
     /// Returns the registered task managers.
     pub async fn task_managers(&self) -> Vec<TaskManagerObservation> {
         self.resource_manager.ask(resource_manager::ListTaskManagers).await.unwrap_or_default()
+    }
+
+    /// Returns where the jobs hold slots and have copies.
+    pub async fn footprints(&self) -> BTreeMap<JobId, JobFootprint> {
+        self.resource_manager.ask(resource_manager::ListFootprints).await.unwrap_or_default()
     }
 
     /// Returns a task manager's session; `None` unless it is registered and connected.

@@ -9,6 +9,7 @@ mod dispatcher;
 mod handle;
 mod job_master;
 mod ownership;
+mod pinger;
 mod resource_manager;
 mod run;
 pub(crate) mod storage;
@@ -16,5 +17,6 @@ mod time;
 
 pub use context::LeaderSettings;
 pub use handle::{AcceptedJob, Error, JobObservation, LeaderHandle, SessionInbox};
+pub use pinger::Pinger;
 pub use run::run_leaderships;
 pub use tidemill_event_log::EventLog;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use kameo::Actor;
 use kameo::actor::{ActorRef, WeakActorRef};
 use kameo::error::{Infallible, SendError};
 use kameo::message::{Context, Message};
+use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::protocol::{FencedCommand, TaskManagerCommand, TaskManagerHello};
 use tokio::sync::mpsc;
@@ -16,15 +16,13 @@ use super::context::LeaderContext;
 use super::dispatcher::{Dispatcher, MailboxOverflow};
 use super::job_master::{EngineEvent, JobMasterActor, deliver, keeps_up};
 use crate::engine::leader::{
-    JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId, TaskManagerObservation,
+    JobFootprint, JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId, SlotWait,
+    TaskManagerObservation,
 };
 use crate::engine::replicated::ClusterState;
 use crate::engine::replicated::{CommandBody, JobState};
 use crate::runtime::clock::until_next;
 use crate::runtime::spawn::{AbortOnDropTask, spawn};
-
-/// Timeout for probing a task manager's data port. A timeout does not prove that the process died.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The leadership's view of its task managers.
 pub(super) struct ResourceManagerActor {
@@ -34,6 +32,8 @@ pub(super) struct ResourceManagerActor {
     /// Job masters that receive events.
     masters: BTreeMap<JobId, JobStarted>,
     last_session: u64,
+    /// The log index at which the engine last got all standings.
+    standings_at: u64,
     _ticks: AbortOnDropTask,
 }
 
@@ -72,6 +72,9 @@ pub(super) struct GetSession(pub(super) TaskManagerId);
 /// Asks for all task managers.
 pub(super) struct ListTaskManagers;
 
+/// Asks where the jobs hold slots and have copies.
+pub(super) struct ListFootprints;
+
 /// Asks for the number of slots that jobs hold or wait for.
 pub(super) struct GetSlotDemand;
 
@@ -81,7 +84,12 @@ impl Actor for ResourceManagerActor {
 
     async fn on_start(context: Arc<LeaderContext>, me: ActorRef<Self>) -> Result<Self, Infallible> {
         let engine = context.log.state().read(|state| {
+            let scheduled = || state.scheduled_task_managers().map(|location| (location.clone(), false));
+            let expected =
+                context.settings.pinger.iter().flat_map(|pinger| pinger.known().into_iter().chain(scheduled()));
             ResourceManager::new(context.settings.detector(), state.scheduled_slots())
+                .with_expected(expected)
+                .with_shrinking(context.settings.slot_wait.is_some())
                 .with_placement(context.settings.placement)
                 .with_default_folder(context.settings.default_folder.clone())
                 .with_scheduled(state.scheduled_task_managers().cloned())
@@ -90,7 +98,7 @@ impl Actor for ResourceManagerActor {
         let ticks = AbortOnDropTask::spawn("resource-manager-tick", tick(me.downgrade(), Arc::clone(&context)));
         let sessions = BTreeMap::new();
         let masters = BTreeMap::new();
-        Ok(Self { context, engine, sessions, masters, last_session: 0, _ticks: ticks })
+        Ok(Self { context, engine, sessions, masters, last_session: 0, standings_at: 0, _ticks: ticks })
     }
 }
 
@@ -112,6 +120,15 @@ impl ResourceManagerActor {
     fn step(&mut self, event: ResourceManagerEvent, me: &ActorRef<Self>) {
         for action in self.engine.step(self.context.clock.now(), event) {
             self.act(action, me);
+        }
+    }
+
+    /// Many commands change a standing, also of another job, so the engine gets them all after any entry.
+    fn read_standings(&mut self, me: &ActorRef<Self>) {
+        let read = |index, state: &ClusterState| (index != self.standings_at).then(|| (index, state.standings()));
+        if let Some((index, standings)) = self.context.log.state().read_with_index(read) {
+            self.standings_at = index;
+            self.step(ResourceManagerEvent::StandingsRead(standings), me);
         }
     }
 
@@ -147,8 +164,8 @@ impl ResourceManagerActor {
                     spawn("propose", async move { drop(context.propose(CommandBody::RecordStraggler { job }).await) });
                 }
             }
-            ResourceManagerAction::ProbePort { task_manager, data_address } => {
-                spawn("probe-port", probe(me.clone(), task_manager, data_address));
+            ResourceManagerAction::Ping(task_manager) => {
+                spawn("ping", ping(Arc::clone(&self.context), task_manager, me.downgrade()));
             }
         }
     }
@@ -172,10 +189,14 @@ impl ResourceManagerActor {
     }
 }
 
-async fn probe(me: ActorRef<ResourceManagerActor>, task_manager: TaskManagerId, data_address: String) {
-    let refused = tidemill_proto::dial::is_refused(&data_address, PROBE_TIMEOUT).await;
-    // An error means that the leadership is over.
-    let _ = me.tell(ForwardedEvent(ResourceManagerEvent::PortProbed { task_manager, refused })).await;
+async fn ping(context: Arc<LeaderContext>, location: TaskManagerLocation, me: WeakActorRef<ResourceManagerActor>) {
+    let Some(pinger) = &context.settings.pinger else { return };
+    let task_manager = location.id;
+    let outcome = pinger.ping(location, context.epoch).await;
+    if let Some(me) = me.upgrade() {
+        // An error means that the leadership is over.
+        let _ = me.tell(ForwardedEvent(ResourceManagerEvent::Pinged { task_manager, outcome })).await;
+    }
 }
 
 impl Message<OpenSession> for ResourceManagerActor {
@@ -218,6 +239,8 @@ impl Message<JobStarted> for ResourceManagerActor {
         self.masters.insert(job, started);
         let me = context.actor_ref().clone();
         self.step(ResourceManagerEvent::JobStarted { job }, &me);
+        let standing = self.context.log.state().read(|state| state.standing(job));
+        self.step(ResourceManagerEvent::StandingsRead(standing.map(|it| (job, it)).into_iter().collect()), &me);
     }
 }
 
@@ -250,14 +273,14 @@ impl Message<SendToTaskManager> for ResourceManagerActor {
 }
 
 impl Message<GetJobWaitReason> for ResourceManagerActor {
-    type Reply = Option<String>;
+    type Reply = Option<SlotWait>;
 
     async fn handle(
         &mut self,
         GetJobWaitReason(job): GetJobWaitReason,
         _: &mut Context<Self, Self::Reply>,
     ) -> Self::Reply {
-        self.engine.waiting().remove(&job)
+        self.engine.wait_of(job)
     }
 }
 
@@ -277,6 +300,14 @@ impl Message<ListTaskManagers> for ResourceManagerActor {
     }
 }
 
+impl Message<ListFootprints> for ResourceManagerActor {
+    type Reply = BTreeMap<JobId, JobFootprint>;
+
+    async fn handle(&mut self, _: ListFootprints, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+        self.engine.footprints()
+    }
+}
+
 impl Message<GetSlotDemand> for ResourceManagerActor {
     type Reply = u64;
 
@@ -289,6 +320,9 @@ impl Message<ForwardedEvent> for ResourceManagerActor {
     type Reply = ();
 
     async fn handle(&mut self, ForwardedEvent(event): ForwardedEvent, context: &mut Context<Self, ()>) {
+        if event == ResourceManagerEvent::Tick {
+            self.read_standings(context.actor_ref());
+        }
         self.step(event, context.actor_ref());
     }
 }

@@ -14,7 +14,8 @@ use tokio::sync::watch;
 use super::context::{LeaderContext, LeaderSettings, MAILBOX_CAPACITY};
 use super::dispatcher::Dispatcher;
 use super::handle::LeaderHandle;
-use super::resource_manager::ResourceManagerActor;
+use super::resource_manager::{ForwardedEvent, ResourceManagerActor};
+use crate::engine::leader::ResourceManagerEvent;
 use crate::engine::replicated::{Command, CommandBody, Response};
 use crate::runtime::clock::Clock;
 use crate::runtime::replicated_log::{ApplyResult, Leadership, ReplicatedLog};
@@ -102,6 +103,8 @@ async fn lead(handle: LeaderHandle, published: &watch::Sender<Option<LeaderHandl
     let context = handle.context.clone();
     let epoch = handle.epoch();
     published.send_replace(Some(handle));
+    // An error means that the resource manager has ended, which is noticed below.
+    let _ = resource_manager.tell(ForwardedEvent(ResourceManagerEvent::Opened)).await;
     tokio::select! {
         biased;
         () = context.over() => {}

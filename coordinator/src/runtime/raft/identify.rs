@@ -23,7 +23,7 @@ pub(crate) async fn identify_all(members: impl IntoIterator<Item = Member>, chan
 
 /// Also asks each member for its health.
 pub(crate) async fn survey_all(members: impl IntoIterator<Item = Member>, channels: &ChannelPool) -> Answers {
-    ask_all(members, channels, pb::IdentifyRequest { with_health: true }, ANSWER_TIMEOUT).await
+    ask_all(members, channels, pb::IdentifyRequest { with_health: true, roster: None }, ANSWER_TIMEOUT).await
 }
 
 /// Returns the names of the members that do not answer. Followers otherwise never call each other.
@@ -38,9 +38,10 @@ async fn ask_all(
     request: pb::IdentifyRequest,
     limit: Duration,
 ) -> Answers {
+    let request = &request;
     let identify = |address: String| async move {
         let mut client = RaftClient::new(channels.shared(&address).ok()?);
-        Some(tokio::time::timeout(limit, client.identify(request)).await.ok()?.ok()?.into_inner())
+        Some(tokio::time::timeout(limit, client.identify(request.clone())).await.ok()?.ok()?.into_inner())
     };
     let ask = |member: Member| async move { (member.name, identify(member.raft_address).await) };
     join_all(members.into_iter().map(ask)).await

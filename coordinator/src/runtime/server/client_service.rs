@@ -22,7 +22,7 @@ use super::node::Node;
 use super::reads::ReadView;
 use super::security::CallerContext;
 use super::status::{MetricsDetailLevel, summary};
-use super::{chaos, draining, logs, processes, programs, refusal, reshape, rest, submission};
+use super::{chaos, draining, logs, processes, programs, refusal, reshape, rest, sharing, submission};
 use crate::engine::leader::SavepointLease;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -275,6 +275,18 @@ impl pb::client_server::Client for ClientService {
             .await
             .map_err(|error| self.node.refused_by_leader(&error))?;
         Ok(Response::new(pb::Empty {}))
+    }
+
+    async fn set_priority(&self, request: Request<pb::SetPriorityRequest>) -> Result<Response<pb::Empty>, Status> {
+        sharing::set_priority(&self.node, &request).await.map(|()| Response::new(pb::Empty {}))
+    }
+
+    async fn set_quota(&self, request: Request<pb::SetQuotaRequest>) -> Result<Response<pb::Empty>, Status> {
+        sharing::set_quota(&self.node, &request).await.map(|()| Response::new(pb::Empty {}))
+    }
+
+    async fn list_quotas(&self, request: Request<pb::Empty>) -> Result<Response<pb::ListQuotasResponse>, Status> {
+        sharing::list_quotas(&self.node, &request).map(Response::new)
     }
 
     async fn cancel_job(&self, request: Request<pb::JobId>) -> Result<Response<pb::CancelJobResponse>, Status> {

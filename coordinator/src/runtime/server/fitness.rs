@@ -20,6 +20,7 @@ use super::disk_room;
 use super::live_cluster::directory_identity;
 use super::machine_alarms::{ClusterSurvey, MachineAlarms};
 use super::node::{Node, Replica};
+use super::roster::member_zone;
 use crate::engine::leader::{CoordinatorFitness, Succession};
 use crate::engine::replicated::ClusterState;
 use crate::runtime::clock::until_next;
@@ -93,18 +94,27 @@ async fn survey(node: &Node, replica: &Replica) -> ClusterSurvey {
         block_on_disk(|| free_bytes(dir))
     };
     replica.log.note_concern(HealthAlarm::Room, free.and_then(|free| disk_room::judge(&node.own().name, dir, free)));
-    // A healthy follower has nothing to compare.
-    let compares = replica.log.leads() || health.failures().next().is_some();
-    let peers = node.peers(replica).into_iter().filter(|_| compares);
-    let answers =
-        join_all(peers.map(|(id, member)| async move { Some((id, fitness_of(node, id, &member).await?)) })).await;
-    let mut coordinators: BTreeMap<NodeId, CoordinatorFitness> = answers.into_iter().flatten().collect();
-    coordinators
-        .insert(replica.node, CoordinatorFitness { health, has_room: disk_room::has_room(free), is_reached: None });
     let task_managers = match &handle {
         Some(handle) => handle.task_managers().await,
         None => Vec::new(),
     };
+    replica.roster.note_zone(member_zone(replica.node, node.settings().zone.clone()));
+    let roster = handle.as_ref().map(|_| replica.roster.compose(task_managers.iter().map(|it| it.location.clone())));
+    if let Some(roster) = &roster {
+        replica.roster.learn(roster.clone());
+    }
+    let request = &pb::IdentifyRequest { roster, ..pb::IdentifyRequest::default() };
+    // A healthy follower has nothing to compare.
+    let compares = replica.log.leads() || health.failures().next().is_some();
+    let peers = node.peers(replica).into_iter().filter(|_| compares);
+    let answers =
+        join_all(peers.map(|(id, member)| async move {
+            Some((id, fitness_of(node, replica, id, &member, request.clone()).await?))
+        }))
+        .await;
+    let mut coordinators: BTreeMap<NodeId, CoordinatorFitness> = answers.into_iter().flatten().collect();
+    coordinators
+        .insert(replica.node, CoordinatorFitness { health, has_room: disk_room::has_room(free), is_reached: None });
     let members = replica.log.member_views();
     let before = coordinators.clone();
     for (id, fitness) in &mut coordinators {
@@ -126,10 +136,19 @@ async fn survey(node: &Node, replica: &Replica) -> ClusterSurvey {
 }
 
 /// Returns `None` if the member does not answer.
-async fn fitness_of(node: &Node, id: NodeId, member: &Member) -> Option<CoordinatorFitness> {
+async fn fitness_of(
+    node: &Node,
+    replica: &Replica,
+    id: NodeId,
+    member: &Member,
+    request: pb::IdentifyRequest,
+) -> Option<CoordinatorFitness> {
     let mut client = raft_client(node.channels(), &member.raft_address)?;
-    let answer = timeout(node.settings().checks.interval, client.identify(pb::IdentifyRequest::default()));
+    let answer = timeout(node.settings().checks.interval, client.identify(request));
     let answer = answer.await.ok()?.ok()?.into_inner();
+    if let Some(zone) = answer.zone.filter(|zone| zone.node_id == id.0) {
+        replica.roster.note_zone(zone);
+    }
     // An earlier release checks nothing, but is a better leader than one without a disk.
     let health = answer.checks.map_or_else(|| MachineHealth([(CheckSubject::Disk, Ok(()))].into()), Into::into);
     (answer.node_id == id.0).then(|| CoordinatorFitness {

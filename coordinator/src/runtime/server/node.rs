@@ -15,13 +15,15 @@ use super::blob_store::BlobStore;
 use super::data_directory::{self, DataDirectory, Identity};
 use super::installations::TaskManagerInstallations;
 use super::log_readers::LogStreamRegistry;
+use super::ping_client::PingClient;
 use super::planners::Planners;
+use super::roster::ServerRoster;
 use super::security::{AuditDeduplicator, KeyStore, TaskManagerSecurityReports};
 use super::settings::CoordinatorSettings;
 use super::shared_health::SharedHealth;
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::clock::Clock;
-use crate::runtime::leader::{LeaderHandle, run_leaderships};
+use crate::runtime::leader::{LeaderHandle, LeaderSettings, run_leaderships};
 use crate::runtime::raft::{self, Member, RaftLog, Storage, StorageError};
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 use crate::runtime::spawn::{spawn, spawn_vital};
@@ -61,6 +63,7 @@ pub struct Replica {
     pub leader: watch::Receiver<Option<LeaderHandle>>,
     pub node: NodeId,
     pub cluster: ClusterId,
+    pub(super) roster: Arc<ServerRoster>,
 }
 
 /// State shared by all services of a coordinator.
@@ -269,9 +272,12 @@ impl Node {
         let events = self.events.clone();
         let log =
             RaftLog::start(storage, cluster, node, self.settings.raft, events, self.audit.clone(), channels).await?;
-        let leader = run_leaderships(log.clone(), self.settings.leader.clone(), Clock::default(), self.events.clone());
+        let pings = PingClient::new(self.keys.guard.clone(), self.own.client_address.clone());
+        let roster = Arc::new(ServerRoster::new(cluster, pings));
+        let settings = LeaderSettings { pinger: Some(roster.clone()), ..self.settings.leader.clone() };
+        let leader = run_leaderships(log.clone(), settings, Clock::default(), self.events.clone());
         spawn_vital("leader-changes", count_leaders(log.leadership(), node, self.leader_changes.clone()));
-        let replica = Replica { log, leader, node, cluster };
+        let replica = Replica { log, leader, node, cluster, roster };
         self.replica.send_replace(Some(replica));
         Ok(())
     }

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::blob_exchange::{check_cluster, chunks, receive};
 use super::folder_claim::FolderClaim;
 use super::node::{Error, Node, Replica};
+use super::roster::member_zone;
 use super::{data_directory, refusal};
 use crate::runtime::codec;
 use crate::runtime::raft::RaftLog;
@@ -97,6 +98,9 @@ impl pb::raft_server::Raft for RaftService {
             Some(replica) => Some(replica.log.member_health().await),
             None => None,
         };
+        if let (Some(replica), Some(roster)) = (self.node.replica(), request.into_inner().roster) {
+            replica.roster.learn(roster);
+        }
         let own = self.node.own().clone();
         let leading = self.node.replica().filter(|replica| replica.leader.borrow().is_some());
         let failed = leading.map(|replica| replica.log.state().failed_checkpoints().all()).unwrap_or_default();
@@ -124,6 +128,7 @@ impl pb::raft_server::Raft for RaftService {
             plain_uses: store.guard.plain_uses(),
             release: tidemill_proto::version::RELEASE.to_owned(),
             health,
+            zone: identity.member.map(|(_, node)| member_zone(node, self.node.settings().zone.clone())),
             checks: Some(self.node.health.verdicts.borrow().clone().into()),
         }))
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidemill_health::CheckSettings;
 use tidemill_model::config::{self, Configuration};
+use tidemill_model::zone::Zone;
 
 use crate::engine::leader::SlotPlacement;
 use crate::runtime::leader::LeaderSettings;
@@ -35,6 +36,7 @@ pub struct CoordinatorSettings {
     pub bind_host: String,
     /// Advertised host.
     pub host: String,
+    pub zone: Zone,
     /// Port for clients and task managers. For each port, 0 lets the system choose.
     pub client_port: u16,
     /// Port for the other coordinators.
@@ -135,6 +137,10 @@ impl CoordinatorSettings {
             name: configuration.get(&config::COORDINATOR_NAME),
             bind_host,
             host,
+            zone: Zone::new(
+                &configuration.get(&config::COORDINATOR_ZONE).unwrap_or_default(),
+                &tidemill_startup::host_name(),
+            ),
             client_port: configuration.get(&config::COORDINATOR_CLIENT_PORT),
             raft_port: configuration.get(&config::COORDINATOR_RAFT_PORT),
             http_port: configuration.get(&config::COORDINATOR_HTTP_PORT),
@@ -153,6 +159,7 @@ impl CoordinatorSettings {
                 heartbeat_interval: configuration.get(&config::HEARTBEAT_INTERVAL),
                 heartbeat_timeout: configuration.get(&config::HEARTBEAT_TIMEOUT),
                 heartbeat_grace: configuration.get(&config::HEARTBEAT_GRACE),
+                suspicion_timeout: configuration.get(&config::HEARTBEAT_SUSPICION_TIMEOUT),
                 reconcile_timeout: configuration.get(&config::COORDINATOR_RECONCILE_TIMEOUT),
                 slot_wait: configuration
                     .get(&config::COORDINATOR_SHRINK_JOBS)

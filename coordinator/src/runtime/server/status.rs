@@ -108,7 +108,9 @@ impl Replica {
                 .reshaping
                 .scaling
                 .map(|policy| AutoscalerStatus { policy, reason: observation.scaling_reason }),
-            warnings: job.spec.warnings(),
+            warnings: job.spec.warnings().into_iter().chain(cluster.priority_warning(job)).collect(),
+            priority: cluster.priority_of(job),
+            zones: observation.zones,
         }
     }
 
@@ -173,6 +175,8 @@ impl Replica {
     /// Returns the cluster as this coordinator sees it.
     pub(super) async fn cluster_status(&self, node: &Node) -> ClusterStatus {
         let task_managers = self.task_managers().await;
+        let nodes = self.nodes();
+        let zones = self.zones(node, &nodes).await;
         let log = self.log.status();
         let (applied_index, state_checksum) = self.log.state().checksum();
         let (epoch, takeovers) = self.log.state().read(|state| (state.epoch, state.takeovers.clone()));
@@ -185,7 +189,8 @@ impl Replica {
         ClusterStatus {
             cluster: self.cluster,
             epoch: log.leader.map(|_| epoch),
-            nodes: self.nodes(),
+            nodes,
+            zones,
             task_managers,
             takeovers: takeovers.collect(),
             node: self.node,

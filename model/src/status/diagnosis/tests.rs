@@ -63,6 +63,8 @@ fn job() -> JobDetails {
         reshapes: Vec::new(),
         autoscaler: None,
         warnings: Vec::new(),
+        priority: crate::sharing::Priority::Normal,
+        zones: None,
     }
 }
 

@@ -197,10 +197,13 @@ impl JobMaster {
     }
 
     pub(super) fn lost(&mut self, task_manager: TaskManagerId, reason: &str) {
+        self.slots.is_after_loss |= self.hosts.is_used(task_manager)
+            && (self.job.status == JobStatus::Restarting || !self.live_on(task_manager).is_empty());
+        self.suspicion.note_loss(task_manager);
         self.hosts.lose(task_manager);
         self.attempts.retain_stopping(task_manager, &[]);
         self.slots.lose(task_manager);
-        self.prefer_mirrors(task_manager);
+        self.mirrors.forget(task_manager);
         self.teardown.finalizing().lost(task_manager);
         self.lose_attempts(task_manager, reason);
     }

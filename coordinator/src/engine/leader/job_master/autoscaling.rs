@@ -42,6 +42,13 @@ impl JobMaster {
             return false;
         };
         let current = default_parallelism(&self.job.spec);
+        let refusal = |count: u32| self.quota_refusal(rescaled(&self.job.spec.graph, current, count).slots_needed());
+        let excess = refusal(wanted);
+        let wanted = (current..=wanted).take_while(|count| refusal(*count).is_none()).last().unwrap_or(wanted);
+        self.scaling.quota_refusal = excess;
+        if wanted == current && self.scaling.quota_refusal.is_some() {
+            return false;
+        }
         let mut parallelism = wanted;
         if wanted > current {
             self.successor_slots(slot_keys(&rescaled(&self.job.spec.graph, current, wanted)), 0, actions);
@@ -97,6 +104,9 @@ impl JobMaster {
     /// Explains the autoscaler's newest advice; `None` if it has none.
     pub fn scaling_reason(&self) -> Option<String> {
         let (advice, _) = self.scaling.advice.as_ref().filter(|_| self.job.status == JobStatus::Running)?;
+        if let Some(refusal) = self.scaling.quota_refusal.as_ref().filter(|_| advice.parallelism.is_some()) {
+            return Some(format!("{}; {refusal}", advice.reason));
+        }
         Some(match advice.parallelism.filter(|_| self.scaling.affordable.is_some()) {
             Some(wanted) => format!("{}; parallelism {wanted} needs more slots; add task managers", advice.reason),
             None => advice.reason.clone(),

@@ -47,6 +47,8 @@ impl JobMaster {
         {
             actions.push(JobMasterAction::Note(CheckpointTransition::Completed(*id)));
             self.patience.note_checkpoint();
+            self.slots.skipped_delay = None;
+            self.mirrors.note_checkpoint(now, *id);
             self.update_mirrors(actions);
         }
         self.fulfil(wishes, actions);

@@ -1,6 +1,6 @@
 //! The job master's events, actions and settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidemill_model::checkpoint::{AbortReason, CheckpointReport, SubtaskState};
@@ -12,10 +12,10 @@ use tidemill_model::time::Timestamp;
 
 use super::folders::SharedFolderMarkers;
 use crate::engine::leader::checkpoint_coordinator::SavepointLease;
-use crate::engine::leader::message::JobReport;
+use crate::engine::leader::message::{JobReport, Silence};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
-use crate::engine::replicated::{CommandBody, Garbage, Response};
+use crate::engine::replicated::{CommandBody, Garbage, Response, SlotAllowance};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JobMasterSettings {
@@ -50,6 +50,20 @@ pub enum JobMasterEvent {
     },
     /// All task managers that the job must avoid, with the reasons.
     UnfitHosts(BTreeMap<TaskManagerId, String>),
+    /// All task managers that leave the leader's pings unanswered.
+    HostsSilent(BTreeMap<TaskManagerId, Silence>),
+    /// A new leader begins or ends its wait for the task managers. Meanwhile the job asks for no slots.
+    RollCall {
+        is_open: bool,
+    },
+    /// The job must give up these slots for a job of a higher priority.
+    SlotsReclaimed {
+        slots: BTreeSet<SlotId>,
+        /// The text for the job's history.
+        reason: String,
+    },
+    /// `None`: no quota limits the job's slots.
+    AllowanceChanged(Option<SlotAllowance>),
     SlotsGranted {
         /// The request that this grant answers.
         request: SlotRequestId,

@@ -8,12 +8,17 @@ use tidemill_model::id::{AttemptNumber, TaskManagerId};
 use tidemill_model::protocol::Progress;
 use tidemill_model::status::ExecutorFigures;
 use tidemill_model::time::Instant;
+use tidemill_model::zone::Zone;
 
+use crate::engine::leader::message::Silence;
 use crate::engine::replicated::JobState;
 
 #[derive(Debug, Default)]
 pub(super) struct JobTaskManagers {
     registered: BTreeMap<TaskManagerId, TaskManagerLocation>,
+    zones: BTreeMap<TaskManagerId, Zone>,
+    /// Empty unless the job has current copies.
+    pub(super) silent: BTreeMap<TaskManagerId, Silence>,
     /// Registered task managers that take part in hand-overs.
     handing_over: BTreeSet<TaskManagerId>,
     /// Draining task managers, connected or not.
@@ -34,7 +39,8 @@ impl JobTaskManagers {
         Self { used, ..Self::default() }
     }
 
-    pub(super) fn register(&mut self, location: TaskManagerLocation, hands_over: bool) {
+    pub(super) fn register(&mut self, location: TaskManagerLocation, hands_over: bool, zone: Zone) {
+        self.zones.insert(location.id, zone);
         self.handing_over.extend(hands_over.then_some(location.id));
         self.registered.insert(location.id, location);
     }
@@ -42,6 +48,8 @@ impl JobTaskManagers {
     /// Discards all observations of a task manager. Draining is a decision and stays.
     pub(super) fn lose(&mut self, task_manager: TaskManagerId) {
         self.registered.remove(&task_manager);
+        self.zones.remove(&task_manager);
+        self.silent.remove(&task_manager);
         self.handing_over.remove(&task_manager);
         self.process_ids.retain(|(host, _), _| *host != task_manager);
         self.progress.remove(&task_manager);
@@ -80,7 +88,21 @@ impl JobTaskManagers {
     }
 
     pub(super) fn is_usable(&self, task_manager: TaskManagerId) -> bool {
-        self.is_registered(task_manager) && !self.is_draining(task_manager) && !self.unfit.contains_key(&task_manager)
+        let is_sound = !self.unfit.contains_key(&task_manager) && !self.is_suspected(task_manager);
+        self.is_registered(task_manager) && !self.is_draining(task_manager) && is_sound
+    }
+
+    pub(super) fn is_suspected(&self, task_manager: TaskManagerId) -> bool {
+        self.silent.get(&task_manager) == Some(&Silence::Suspected)
+    }
+
+    /// Returns `None` for an unregistered task manager.
+    pub(super) fn zone(&self, task_manager: TaskManagerId) -> Option<&Zone> {
+        self.zones.get(&task_manager)
+    }
+
+    pub(super) fn is_used(&self, task_manager: TaskManagerId) -> bool {
+        self.used.contains(&task_manager)
     }
 
     pub(super) fn any_draining(&self) -> bool {

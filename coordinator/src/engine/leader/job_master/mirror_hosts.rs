@@ -1,11 +1,16 @@
-//! Where a job's state is mirrored.
+//! Where a job's state is mirrored, and which copies are current.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
-use tidemill_model::id::TaskManagerId;
-use tidemill_model::protocol::Progress;
+use tidemill_model::id::{CheckpointId, ExecutionVertexId, TaskManagerId};
+use tidemill_model::protocol::{MirrorCopy, Progress};
+use tidemill_model::time::Instant;
 
 use crate::engine::leader::placement::SlotKey;
+
+/// Time that a mirror has for a checkpoint's new files, before its copy counts as outdated.
+const COPY_LAG_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct MirrorHost {
@@ -20,6 +25,12 @@ pub(super) struct JobMirrors {
     pub(super) hosts: BTreeMap<SlotKey, MirrorHost>,
     /// The task managers that can mirror, and have heard from this master.
     pub(super) told: BTreeSet<TaskManagerId>,
+    /// The complete copy that each mirror has reported last.
+    pub(super) copies: BTreeMap<TaskManagerId, MirrorCopy>,
+    /// The checkpoints of the last [`COPY_LAG_MAX`], with their times of completion.
+    recent: VecDeque<(Instant, CheckpointId)>,
+    /// The newest checkpoint before those. A current copy has it, or a later one.
+    due: CheckpointId,
 }
 
 impl JobMirrors {
@@ -28,5 +39,35 @@ impl JobMirrors {
         if progress.wants_mirror || (!progress.figures.is_empty() && self.told.contains(&task_manager)) {
             self.is_wanted = progress.wants_mirror;
         }
+        match &progress.copy {
+            Some(copy) => self.copies.insert(task_manager, copy.clone()),
+            None => self.copies.remove(&task_manager),
+        };
+    }
+
+    pub(super) fn note_checkpoint(&mut self, now: Instant, checkpoint: CheckpointId) {
+        self.recent.push_back((now, checkpoint));
+        self.age(now);
+    }
+
+    pub(super) fn age(&mut self, now: Instant) {
+        while let Some(&(_, checkpoint)) = self.recent.front().filter(|(at, _)| now.since(*at) >= COPY_LAG_MAX) {
+            self.due = checkpoint;
+            self.recent.pop_front();
+        }
+    }
+
+    /// Returns the slot's mirror if it has a current copy of these subtasks.
+    pub(super) fn current(&self, key: &SlotKey, subtasks: &[ExecutionVertexId]) -> Option<TaskManagerId> {
+        let mirror = self.hosts.get(key)?.task_manager;
+        let copy = self.copies.get(&mirror)?;
+        (copy.checkpoint >= self.due && subtasks.iter().all(|id| copy.subtasks.contains(id))).then_some(mirror)
+    }
+
+    /// Forgets a task manager that is lost, or has deleted the job's files.
+    pub(super) fn forget(&mut self, task_manager: TaskManagerId) {
+        self.told.remove(&task_manager);
+        self.hosts.retain(|_, mirror| mirror.task_manager != task_manager);
+        self.copies.remove(&task_manager);
     }
 }

@@ -45,7 +45,7 @@ impl JobMaster {
         let id = location.id;
         let acknowledged = std::mem::take(&mut report.checkpoints);
         self.lose_former_incarnation(&location);
-        self.hosts.register(location, report.hands_over);
+        self.hosts.register(location, report.hands_over, std::mem::take(&mut report.zone));
         self.reshape_reconnected(id);
         if let Some(finalized) = &report.finalized {
             self.finalized(now, id, finalized);

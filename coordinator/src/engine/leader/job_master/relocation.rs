@@ -81,7 +81,7 @@ impl JobMaster {
             return self.decide(CommandBody::Relocate { job, leaving, reason }, actions);
         }
         let all = missing.len();
-        self.request_missing(missing, all, actions);
+        self.request_missing(missing, all, false, actions);
     }
 
     pub(super) fn move_withheld(&mut self, now: Instant) {
@@ -132,7 +132,7 @@ impl JobMaster {
         drains.map(|(&vertex, _)| vertex).filter(live).collect()
     }
 
-    fn names_of(&self, leaving: &BTreeSet<ExecutionVertexId>) -> Vec<String> {
+    pub(super) fn names_of(&self, leaving: &BTreeSet<ExecutionVertexId>) -> Vec<String> {
         let attempts = self.job.schedule.iter().flat_map(|schedule| &schedule.attempts);
         let hosts: BTreeSet<TaskManagerId> =
             attempts.filter(|(vertex, _)| leaving.contains(vertex)).map(|(_, at)| at.slot.task_manager).collect();

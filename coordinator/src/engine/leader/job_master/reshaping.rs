@@ -155,7 +155,9 @@ impl JobMaster {
         let move_timeout = MOVE_TIMEOUT + Duration::from_secs(size_bytes / MOVE_BYTES_PER_SECOND);
         let timeout = pending.request.as_ref().map_or(move_timeout, |request| request.timeout);
         if now.since(*self.reshape.current.seen.get_or_insert(now)) < timeout {
-            return self.reshape.current.obstacle.clone().filter(|_| pending.switch.is_none());
+            let successor = self.reshape.current.successor.as_ref();
+            let excess = successor.and_then(|successor| self.quota_refusal(successor.spec.graph.slots_needed()));
+            return self.reshape.current.obstacle.clone().or(excess).filter(|_| pending.switch.is_none());
         }
         let detail = match self.observe_reshape() {
             Some(ReshapeObservation { reason: Some(reason), .. }) => reason,

@@ -18,4 +18,6 @@ pub(super) struct ScalingProgress {
     pub(super) affordable: Option<(u32, Instant)>,
     /// The autoscaler's last rescale under this policy; `None` before the first.
     pub(super) decided: Option<Instant>,
+    /// Why the owner's quota forbids the advised parallelism; `None` if it does not.
+    pub(super) quota_refusal: Option<String>,
 }

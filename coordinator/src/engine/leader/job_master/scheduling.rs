@@ -14,12 +14,15 @@ use tidemill_model::time::Instant;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::placement::{HeldSlots, SlotKey, place};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
-use crate::engine::leader::slot_pool::SlotRequestId;
+use crate::engine::leader::slot_pool::{SlotRequestId, SlotWish};
 use crate::engine::replicated::CommandBody;
 
 /// Time for which a job keeps unused slots while it waits for more. Without a limit, two jobs could deadlock on each
 /// other's slots. A job gets its returned slots back if no other job requested them.
 const HOLDS_IN_VAIN: Duration = Duration::from_secs(5);
+
+/// Time between two restarts without a delay, unless a checkpoint completes. The job itself may kill its machines.
+const SKIP_PAUSE: Duration = Duration::from_secs(60);
 
 impl JobMaster {
     pub(super) fn slots_granted(
@@ -55,7 +58,10 @@ impl JobMaster {
     /// Requests slots for the awaiting subtasks, then proposes a schedule. First waits for the restart delay and for
     /// replaced attempts to stop.
     pub(super) fn drive_scheduling(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
-        if self.slots.start_at.is_some_and(|start_at| now < start_at) || self.awaits_stops() {
+        if self.slots.awaits_roll_call {
+            return self.withdraw_request(actions);
+        }
+        if self.awaits_delay(now) || self.awaits_stops() {
             return;
         }
         let missing = self.missing_slots(&self.job.awaiting);
@@ -72,7 +78,27 @@ impl JobMaster {
             self.return_surplus(actions);
             return self.drive_scheduling(now, actions);
         }
-        self.request_missing(missing, at_least, actions);
+        let is_whole = self.job.schedule.as_ref().is_none_or(|schedule| schedule.attempts.is_empty());
+        self.request_missing(missing, at_least, is_whole, actions);
+    }
+
+    /// Tells whether the restart delay lasts. A lost task manager is not the job's fault, so waiting would not help.
+    fn awaits_delay(&self, now: Instant) -> bool {
+        let may_skip = self.job.spec.settings.restart.has_default_delay()
+            && self.slots.skipped_delay.is_none_or(|at| now.since(at) >= SKIP_PAUSE);
+        self.slots.start_at.is_some_and(|start_at| now < start_at) && !(self.slots.is_after_loss && may_skip)
+    }
+
+    /// Ends a restart. After a loss, the sinks' output should not also wait for the checkpoint interval.
+    pub(super) fn note_restart(&mut self, now: Instant) {
+        self.shrinking.skips_wait = false;
+        if std::mem::take(&mut self.slots.is_after_loss) {
+            self.slots.skipped_delay = Some(now);
+            self.slots.start_at = None;
+            if let Some(checkpoints) = &mut self.checkpoints {
+                checkpoints.skip_interval();
+            }
+        }
     }
 
     /// Tells the resource manager how many slots the job may claim before jobs that have lost none. A running job
@@ -104,11 +130,13 @@ impl JobMaster {
         self.decide(CommandBody::RecordSchedule { job: self.job.spec.id, schedule }, actions);
     }
 
-    /// Requests the slots, or `at_least` some of them, unless the same request is pending.
+    /// Requests the slots, or `at_least` some of them, unless the same request is pending. With `may_move`, the grant
+    /// may also replace the held slots, to keep the job in one zone.
     pub(super) fn request_missing(
         &mut self,
         missing: Vec<SlotKey>,
         at_least: usize,
+        may_move: bool,
         actions: &mut Vec<JobMasterAction>,
     ) {
         if missing.is_empty() {
@@ -121,8 +149,12 @@ impl JobMaster {
         for (group, _) in &missing {
             *requirements.0.entry(group.clone()).or_default() += 1;
         }
-        let former = missing.iter().map(|key| self.slots.former.get(key).copied()).collect();
-        self.request_slots(requirements, former, actions);
+        self.slots.movable = if may_move { self.movable_keys(&missing) } else { Vec::new() };
+        let wish = SlotWish {
+            missing: missing.iter().map(|key| self.host_with_state(key)).collect(),
+            movable: self.slots.movable.iter().map(|key| self.mirror_of(key)).collect(),
+        };
+        self.request_slots(requirements, wish, actions);
         if at_least < missing.len() {
             let job = self.job.spec.id;
             actions.push(JobMasterAction::Ask(ResourceManagerEvent::FewerSlotsSuffice { job, count: at_least }));
@@ -134,20 +166,15 @@ impl JobMaster {
     /// Withdraws the pending request, for example after a task manager with held slots returns or stops draining.
     pub(super) fn withdraw_request(&mut self, actions: &mut Vec<JobMasterAction>) {
         if self.slots.requested.take().is_some() {
-            self.request_slots(SlotRequirements::default(), Vec::new(), actions);
+            self.request_slots(SlotRequirements::default(), SlotWish::default(), actions);
         }
     }
 
-    fn request_slots(
-        &mut self,
-        requirements: SlotRequirements,
-        former: Vec<Option<TaskManagerId>>,
-        actions: &mut Vec<JobMasterAction>,
-    ) {
+    fn request_slots(&mut self, requirements: SlotRequirements, wish: SlotWish, actions: &mut Vec<JobMasterAction>) {
         let request = SlotRequestId(self.slots.last_request.0 + 1);
         self.slots.last_request = request;
         let job = self.job.spec.id;
-        actions.push(JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { job, request, requirements, former }));
+        actions.push(JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { job, request, requirements, wish }));
     }
 
     /// Returns the slots that the subtasks' next attempts need and the job lacks, ordered by slot sharing group.
@@ -188,6 +215,7 @@ impl JobMaster {
         let Some(schedule) = &self.job.schedule else { return };
         for task_manager in self.hosts.take_unused(schedule) {
             self.attempts.retain_stopping(task_manager, &[]);
+            self.mirrors.forget(task_manager);
             self.send(task_manager, TaskManagerCommand::Release { job: self.job.spec.id }, actions);
         }
     }

@@ -27,7 +27,7 @@ impl JobMaster {
             return Ok(held);
         }
         let doubled = double_up(usable, missing, &scheduled_slots(self.job.schedule.as_ref()))?;
-        if now.since(possible_since) >= wait {
+        if now.since(possible_since) >= wait || self.shrinking.skips_wait {
             return Ok(doubled);
         }
         self.shrinking.possible_since = Some(possible_since);
@@ -40,7 +40,7 @@ impl JobMaster {
     }
 
     /// Explains that the job runs in too few slots; `None` if it has all.
-    pub(super) fn shortage_reason(&self) -> Option<String> {
+    pub fn shortage_reason(&self) -> Option<String> {
         let needed = self.job.spec.graph.slots_needed();
         let when = if self.checkpoints.is_some() { "once slots are free" } else { "at its next restart" };
         let shortage = Some(self.shrinking.shortage).filter(|shortage| *shortage > 0)?;

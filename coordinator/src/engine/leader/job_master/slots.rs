@@ -25,6 +25,8 @@ pub(super) struct JobSlots {
     pub(super) locations: BTreeMap<TaskManagerId, TaskManagerLocation>,
     /// Requested slots, in grant order; `None`: no pending request.
     pub(super) requested: Option<Vec<SlotKey>>,
+    /// The held keys whose slots a grant may replace, in grant order after the requested ones.
+    pub(super) movable: Vec<SlotKey>,
     /// The smallest grant that the pending request accepts.
     pub(super) requested_min: usize,
     /// Whether `held` is meant for a successor, and may differ from the schedule.
@@ -36,6 +38,12 @@ pub(super) struct JobSlots {
     pub(super) waiting_since: Option<Instant>,
     /// End of the restart delay; `None`: this master has seen no failover.
     pub(super) start_at: Option<Instant>,
+    /// Whether the current or imminent restart follows the loss of a task manager.
+    pub(super) is_after_loss: bool,
+    /// The last restart after such a loss; `None` if a checkpoint has followed it.
+    pub(super) skipped_delay: Option<Instant>,
+    /// Whether a new leader still waits for the task managers.
+    pub(super) awaits_roll_call: bool,
     /// Task managers whose own faults failed an attempt. Replacements prefer other task managers.
     unfit: BTreeSet<TaskManagerId>,
     /// Pairs of task managers that could not reach each other, until the resource manager is told.
@@ -146,7 +154,7 @@ impl JobSlots {
         self.lost.retain(|slot| !slots.contains(slot));
         self.locations.extend(locations);
         let Some(requested) = self.requested.take_if(|_| request == self.last_request) else { return };
-        for (key, &slot) in requested.into_iter().zip(slots) {
+        for (key, &slot) in requested.into_iter().chain(std::mem::take(&mut self.movable)).zip(slots) {
             self.former.insert(key.clone(), slot.task_manager);
             self.held.insert(key, slot);
         }

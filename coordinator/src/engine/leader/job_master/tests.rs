@@ -16,6 +16,7 @@ mod scheduling;
 mod shrinking;
 mod slot_sharing;
 mod stopping;
+mod suspicion;
 mod takeover;
 mod unfit_hosts;
 
@@ -225,7 +226,9 @@ fn is_silent(action: &JobMasterAction) -> bool {
         action,
         JobMasterAction::Note(_)
             | JobMasterAction::Describe { .. }
-            | JobMasterAction::Ask(ResourceManagerEvent::EntitlementChanged { .. })
+            | JobMasterAction::Ask(
+                ResourceManagerEvent::EntitlementChanged { .. } | ResourceManagerEvent::SpareSlotsChanged { .. }
+            )
     )
 }
 
@@ -273,6 +276,9 @@ fn describe(action: &JobMasterAction) -> String {
         JobMasterAction::Note(note) => format!("note {note:?}"),
         JobMasterAction::Ask(ResourceManagerEvent::SlotsReleased { .. }) => "release slots".to_owned(),
         JobMasterAction::Ask(ResourceManagerEvent::MirrorHostsWanted { .. }) => "find mirrors".to_owned(),
+        JobMasterAction::Ask(ResourceManagerEvent::CopiesChanged { copies, .. }) => {
+            format!("watch {} hosts", copies.len())
+        }
         JobMasterAction::Ask(ResourceManagerEvent::HostLeft { task_manager, .. }) => {
             format!("leave {}", name(*task_manager))
         }

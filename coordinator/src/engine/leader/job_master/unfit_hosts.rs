@@ -37,7 +37,7 @@ impl JobMaster {
             if matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {
                 let failure = Failure { kind: FailureKind::TaskManagerLost, vertex: None, operator: None, message };
                 self.slots.mark_unfit(host);
-                self.prefer_mirrors(host);
+                self.mirrors.forget(host);
                 for vertex in self.live_on(host) {
                     self.attempts.failing().note(vertex, failure.clone());
                 }
@@ -56,7 +56,9 @@ impl JobMaster {
 
     /// Tells whether a replaced attempt must still stop.
     pub(super) fn awaits_stops(&self) -> bool {
-        self.attempts.stopping_hosts().any(|host| !self.patience.abandoned.contains(&host))
+        let has_left = |host| self.suspicion.left.contains(&host) && !mutant::active(Mutant::SuspectAwaited);
+        let is_given_up = |host| self.patience.abandoned.contains(&host) || has_left(host);
+        !self.attempts.stopping_hosts().all(is_given_up)
     }
 
     /// Tells whether a scheduled attempt must still end.

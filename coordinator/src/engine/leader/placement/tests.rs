@@ -10,7 +10,7 @@ use tidemill_model::slot::SlotId;
 
 use super::{double_up, slot_keys};
 use crate::engine::fixture::{place_all, spec, task_manager};
-use crate::engine::leader::slot_pool::{SlotPool, SlotRequestId};
+use crate::engine::leader::slot_pool::{SlotPool, SlotRequestId, SlotWish};
 
 /// Builds a graph of unconnected vertices, one for each group and parallelism.
 fn graph(vertices: &[(&str, u32)]) -> JobGraph {
@@ -28,7 +28,7 @@ fn graph(vertices: &[(&str, u32)]) -> JobGraph {
 fn schedule(graph: &JobGraph, hosts: u128, count: u32) -> Schedule {
     let mut pool = SlotPool::default();
     (1..=hosts).for_each(|n| pool.offer(task_manager(n).id, count));
-    pool.request(spec(5).id, SlotRequestId(1), graph.slot_requirements(), vec![]);
+    pool.request(spec(5).id, SlotRequestId(1), graph.slot_requirements(), SlotWish::default());
     let grants = pool.grant(|_| false);
     let locations = (1..=hosts).map(|n| (task_manager(n).id, task_manager(n))).collect();
     place_all(graph, AttemptNumber(0), &grants[0].slots, &locations)

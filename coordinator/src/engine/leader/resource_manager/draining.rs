@@ -1,11 +1,10 @@
 //! Tracks draining task managers, notifies job masters and explains why jobs wait for slots.
 
-use std::collections::BTreeMap;
-
 use tidemill_model::id::{JobId, TaskManagerId};
 
 use super::{ResourceManager, ResourceManagerAction};
 use crate::engine::leader::job_master::JobMasterEvent;
+use crate::engine::leader::slot_pool::SlotWait;
 
 impl ResourceManager {
     #[must_use]
@@ -17,9 +16,14 @@ impl ResourceManager {
         self
     }
 
-    /// Returns the reason why each waiting job lacks slots. A running job waits for slots to leave draining task
+    /// Explains why a job lacks slots; `None` if it waits for none. A running job waits for slots to leave draining task
     /// managers.
-    pub fn waiting(&self) -> BTreeMap<JobId, String> {
+    pub fn wait_of(&self, job: JobId) -> Option<SlotWait> {
+        let wait = self.pool.wait_of(job)?;
+        if self.lacks_first_verdict() && !self.folders.contains_key(&job) {
+            let shortage = "a new task manager is checking the default checkpoint folder".to_owned();
+            return Some(SlotWait { shortage, others: String::new() });
+        }
         let here = self.draining.iter().filter_map(|id| self.task_managers.get(id));
         let names: Vec<String> = here.map(|known| known.hello.location.name.to_string()).collect();
         let draining = match &names[..] {
@@ -27,16 +31,9 @@ impl ResourceManager {
             [name] => format!("; task manager {name} is draining and offers no slots"),
             _ => format!("; task managers {} are draining and offer no slots", names.join(", ")),
         };
-        let lacks_verdict = self.lacks_first_verdict();
-        let explain = |(job, missing): (JobId, String)| {
-            if lacks_verdict && !self.folders.contains_key(&job) {
-                return (job, "a new task manager is checking the default checkpoint folder".to_owned());
-            }
-            let unfit = self.unfit.get(&job).and_then(|unfit| unfit.values().next());
-            let unfit = unfit.map(|reason| format!("; {reason}")).unwrap_or_default();
-            (job, missing + &draining + &unfit)
-        };
-        self.pool.missing().into_iter().map(explain).collect()
+        let unfit = self.unfit.get(&job).and_then(|unfit| unfit.values().next());
+        let unfit = unfit.map(|reason| format!("; {reason}")).unwrap_or_default();
+        Some(SlotWait { shortage: wait.shortage + &draining + &unfit, ..wait })
     }
 
     pub(super) fn set_draining(&mut self, id: TaskManagerId, draining: bool, actions: &mut Vec<ResourceManagerAction>) {

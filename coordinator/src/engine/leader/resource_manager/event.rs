@@ -9,17 +9,23 @@ use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::job_graph::SlotRequirements;
 use tidemill_model::protocol::{TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_model::slot::{SlotId, SlotOffer};
+use tidemill_model::zone::Zone;
 
 use crate::engine::leader::job_master::JobMasterEvent;
-use crate::engine::leader::message::SessionId;
-use crate::engine::leader::slot_pool::SlotRequestId;
+use crate::engine::leader::message::{CopyHosts, SessionId};
+use crate::engine::leader::slot_pool::{SlotRequestId, SlotWish};
+use crate::engine::replicated::JobStanding;
 
 /// Settings of the failure detector for task managers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FailureDetectorSettings {
     /// Time without a message after which a task manager is lost.
     pub timeout: Duration,
-    /// Time after a session closes until the data port is probed. A refused probe marks the task manager as lost.
+    /// Time between a task manager's heartbeats.
+    pub interval: Duration,
+    /// Time without an answer to pings after which a task manager is suspected.
+    pub suspicion: Duration,
+    /// Time after a session closes until a refusal counts, from a port that has never answered.
     pub grace: Duration,
     /// Interval of [`ResourceManagerEvent::Tick`].
     pub tick: Duration,
@@ -27,12 +33,30 @@ pub struct FailureDetectorSettings {
 
 impl Default for FailureDetectorSettings {
     fn default() -> Self {
-        Self { timeout: Duration::from_secs(3), grace: Duration::from_millis(300), tick: Duration::from_millis(100) }
+        Self {
+            timeout: Duration::from_secs(3),
+            interval: Duration::from_millis(500),
+            suspicion: Duration::from_millis(500),
+            grace: Duration::from_millis(300),
+            tick: Duration::from_millis(100),
+        }
     }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PingOutcome {
+    Answered,
+    /// A process lives there, but it rejects the coordinator or is another task manager.
+    Denied,
+    /// The host refused the connection, so no process listens on the port.
+    Refused,
+    Silent,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ResourceManagerEvent {
+    /// Task managers can open sessions from now on.
+    Opened,
     /// A task manager opened a session.
     Hello {
         session: SessionId,
@@ -46,11 +70,22 @@ pub enum ResourceManagerEvent {
     SessionClosed {
         session: SessionId,
     },
-    /// Result of [`ResourceManagerAction::ProbePort`].
-    PortProbed {
+    /// Result of [`ResourceManagerAction::Ping`].
+    Pinged {
         task_manager: TaskManagerId,
-        /// The host refused the connection, so no process listens on the port.
-        refused: bool,
+        outcome: PingOutcome,
+    },
+    /// Answered by [`JobMasterEvent::HostsSilent`], which is repeated at each change while `copies` has an entry.
+    CopiesChanged {
+        job: JobId,
+        copies: CopyHosts,
+    },
+    /// The standings of some or all active jobs.
+    StandingsRead(BTreeMap<JobId, JobStanding>),
+    /// All of the job's slots that are only meant for a successor.
+    SpareSlotsChanged {
+        job: JobId,
+        slots: BTreeSet<SlotId>,
     },
     SlotsRequested {
         job: JobId,
@@ -58,8 +93,7 @@ pub enum ResourceManagerEvent {
         request: SlotRequestId,
         /// Slots per slot sharing group. Empty requirements withdraw the pending request.
         requirements: SlotRequirements,
-        /// Last task manager of each slot's subtasks, in grant order; `None`: unknown.
-        former: Vec<Option<TaskManagerId>>,
+        wish: SlotWish,
     },
     /// The job's pending request may be granted in part, with at least `count` slots.
     FewerSlotsSuffice {
@@ -138,17 +172,17 @@ pub enum ResourceManagerAction {
     Straggled {
         job: JobId,
     },
-    /// Try to connect to a task manager's data port and report back.
-    ProbePort {
-        task_manager: TaskManagerId,
-        data_address: String,
-    },
+    /// Ping a task manager's data port and report back.
+    Ping(TaskManagerLocation),
 }
 
 /// One task manager, for `status` and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskManagerObservation {
     pub location: TaskManagerLocation,
+    pub zone: Zone,
+    /// Whether the data port has failed to answer this coordinator so far.
+    pub is_unreached: bool,
     pub slots: SlotOffer,
     pub free_slots: u32,
     /// Time since the task manager's last message.

@@ -25,6 +25,9 @@ impl ResourceManager {
             return;
         };
         known.heard = now;
+        if let Some(port) = self.ports.get_mut(&id) {
+            port.note_life();
+        }
         match message {
             TaskManagerMessage::Report(report) => {
                 known.link = SessionState::Registered { session };
@@ -42,6 +45,7 @@ impl ResourceManager {
             }
             TaskManagerMessage::Heartbeat { sequence, progress } => {
                 known.has_checks.get_or_insert(false);
+                self.roll_call.tick_off(id);
                 let command = TaskManagerCommand::HeartbeatAnswer { sequence, avoided: self.avoided(id) };
                 actions.push(ResourceManagerAction::Send { session, task_manager: id, command });
                 for (job, progress) in progress {
@@ -113,7 +117,7 @@ impl ResourceManager {
         }
         let Some(hello) = self.task_managers.get(&id).map(|known| &known.hello) else { return };
         for (job, report) in shares {
-            let report = JobReport { hands_over: hello.hands_over, ..report };
+            let report = JobReport { hands_over: hello.hands_over, zone: hello.zone.clone(), ..report };
             if self.jobs.contains_key(&job) {
                 actions.push(ResourceManagerAction::Tell(
                     job,
@@ -154,7 +158,15 @@ impl ResourceManager {
         };
         actions.extend(self.draining.iter().map(draining));
         self.judge_anew(job, actions);
+        if self.roll_call.is_open {
+            actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::RollCall { is_open: true }));
+        }
         if self.jobs.contains_key(&job) {
+            self.copies.remove(&job);
+            let allowance = self.pool.standing(job).and_then(|standing| standing.allowance.clone());
+            actions.extend(
+                allowance.map(|it| ResourceManagerAction::Tell(job, JobMasterEvent::AllowanceChanged(Some(it)))),
+            );
             let (slots, last_request) = self.pool.begin_again(job);
             actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::SlotsHeld { slots, last_request }));
             return self.ask_for_reports(now, job, actions);
@@ -163,7 +175,8 @@ impl ResourceManager {
         for known in self.task_managers.values() {
             if matches!(known.link, SessionState::Registered { .. }) {
                 let location = known.hello.location.clone();
-                let report = JobReport { hands_over: known.hello.hands_over, ..JobReport::default() };
+                let zone = known.hello.zone.clone();
+                let report = JobReport { hands_over: known.hello.hands_over, zone, ..JobReport::default() };
                 actions
                     .push(ResourceManagerAction::Tell(job, JobMasterEvent::TaskManagerRegistered { location, report }));
             }
@@ -192,6 +205,8 @@ impl ResourceManager {
     /// master's end, so the master may have missed that task manager.
     pub(super) fn job_ended(&mut self, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
         self.pool.release(job);
+        self.pool.set_standing(job, None);
+        self.copies.remove(&job);
         self.folders.remove(&job);
         self.unfit.remove(&job);
         self.task_managers.values_mut().for_each(|known| known.live.retain(|attempt| attempt.job != job));

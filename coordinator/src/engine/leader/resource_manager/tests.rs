@@ -1,5 +1,7 @@
 //! Tests of the resource manager that compare complete action lists.
 
+mod pings;
+
 use std::time::Duration;
 
 use tidemill_model::execution::{AttemptReport, ExecutionState, TaskManagerLocation, TerminalState};
@@ -9,8 +11,9 @@ use tidemill_model::job_graph::{SlotRequirements, SlotSharingGroup};
 use tidemill_model::protocol::{Report, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_model::slot::{SlotId, SlotOffer};
 use tidemill_model::time::Instant;
+use tidemill_model::zone::Zone;
 
-use super::super::{JobReport, SessionId, SlotRequestId};
+use super::super::{JobReport, SessionId, SlotRequestId, SlotWish};
 use super::{FailureDetectorSettings, ResourceManager, ResourceManagerAction as Action, ResourceManagerEvent as Event};
 use crate::engine::fixture::{attempt, job_id, report, spec, task_manager};
 use crate::engine::leader::job_master::JobMasterEvent;
@@ -33,6 +36,7 @@ fn hello(n: u128, session: u64) -> Event {
         reports_jobs: true,
         hands_over: false,
         mirrors: false,
+        zone: Zone::default(),
     };
     Event::Hello { session: SessionId(session), hello }
 }
@@ -49,7 +53,7 @@ fn reported(session: u64, attempts: Vec<AttemptReport>) -> Event {
 fn request(job: u64, groups: &[(&str, u32)]) -> Event {
     let group = |&(name, count): &(&str, u32)| (SlotSharingGroup(name.into()), count);
     let requirements = SlotRequirements(groups.iter().map(group).collect());
-    Event::SlotsRequested { job: job_id(job), request: SlotRequestId(1), requirements, former: vec![] }
+    Event::SlotsRequested { job: job_id(job), request: SlotRequestId(1), requirements, wish: SlotWish::default() }
 }
 
 fn heartbeat(session: u64) -> Event {
@@ -68,11 +72,12 @@ fn registered(location: TaskManagerLocation, attempts: Vec<AttemptReport>) -> Ac
     )
 }
 
-/// Ticks every 100 ms from `from` to `to`, and returns the last non-empty action list.
+/// Ticks every 100 ms from `from` to `to`, and returns the last non-empty action list, without pings.
 fn ticks(manager: &mut ResourceManager, from: u64, to: u64) -> Vec<Action> {
     (from..=to)
         .step_by(100)
         .map(|ms| manager.step(at(ms), Event::Tick))
+        .map(|actions| actions.into_iter().filter(|action| !matches!(action, Action::Ping(_))).collect::<Vec<_>>())
         .filter(|a| !a.is_empty())
         .last()
         .unwrap_or_default()
@@ -155,7 +160,7 @@ fn slot_shortage_names_the_draining_task_manager() {
     manager.step(at(0), reported(1, vec![]));
     manager.step(at(0), Event::DrainingSet { task_manager: task_manager(1).id, draining: true });
     assert_eq!(manager.step(at(0), request(5, &[("default", 1)])), vec![]);
-    let reason = &manager.waiting()[&job_id(5)];
+    let reason = manager.wait_of(job_id(5)).expect("it waits").shortage;
     assert!(reason.ends_with("; task manager tm-1 is draining and offers no slots"), "{reason}");
     let observed = manager.observe(at(0)).remove(0);
     assert!(observed.draining && observed.free_slots == 2 && observed.jobs.is_empty());
@@ -231,23 +236,6 @@ fn winner_of_a_duplicate_name_survives_a_leader_change() {
     assert_eq!(manager.refusal(&older), None, "the newer one has not come");
     manager.step(at(2), Event::Hello { session: SessionId(2), hello: newer });
     assert!(manager.refusal(&older).is_some(), "the newer one is here");
-}
-
-#[test]
-fn disconnected_task_manager_is_lost_once_its_port_refuses_connections() {
-    let mut manager = manager();
-    manager.step(at(0), hello(1, 1));
-    manager.step(at(0), reported(1, vec![]));
-    ticks(&mut manager, 0, 100);
-    assert_eq!(manager.step(at(100), Event::SessionClosed { session: SessionId(1) }), vec![]);
-    let id = task_manager(1).id;
-    let probe = Action::ProbePort { task_manager: id, data_address: task_manager(1).data_address };
-    assert_eq!(ticks(&mut manager, 200, 300), vec![]);
-    assert_eq!(ticks(&mut manager, 400, 600), vec![probe.clone()]);
-    assert_eq!(manager.step(at(700), Event::PortProbed { task_manager: id, refused: false }), vec![]);
-    assert_eq!(ticks(&mut manager, 700, 700), vec![probe]);
-    let lost = manager.step(at(800), Event::PortProbed { task_manager: id, refused: true });
-    assert!(matches!(&lost[..], [Action::Lost { task_manager, .. }] if *task_manager == id), "{lost:?}");
 }
 
 #[test]
@@ -374,7 +362,7 @@ fn job_reports_missing_slots_until_all_are_granted() {
     manager.step(at(0), hello(1, 1));
     manager.step(at(0), reported(1, vec![]));
     assert_eq!(manager.step(at(1), request(5, &[("default", 2), ("wide", 1)])), vec![]);
-    let reason = &manager.waiting()[&job_id(5)];
+    let reason = manager.wait_of(job_id(5)).expect("it waits").shortage;
     let expected = r#"needs 3 slots (2 for "default", 1 for "wide"); 2 of 2 are free on 1 task managers: "#;
     assert!(reason.starts_with(expected), "{reason}");
     manager.step(at(2), hello(2, 2));
@@ -389,7 +377,7 @@ fn job_reports_missing_slots_until_all_are_granted() {
         },
     );
     assert_eq!(actions, vec![registered(task_manager(2), vec![]), granted]);
-    assert!(manager.waiting().is_empty());
+    assert_eq!(manager.wait_of(job_id(5)), None);
 }
 
 #[test]
@@ -401,13 +389,13 @@ fn restarted_job_master_learns_its_held_slots() {
     manager.step(at(0), request(5, &[("default", 1)]));
     let more = SlotRequirements([(SlotSharingGroup("default".into()), 9)].into());
     let job = job_id(5);
-    let more = Event::SlotsRequested { job, request: SlotRequestId(2), requirements: more, former: vec![] };
+    let more = Event::SlotsRequested { job, request: SlotRequestId(2), requirements: more, wish: SlotWish::default() };
     manager.step(at(0), more);
-    assert_eq!(manager.waiting().len(), 1);
+    assert!(manager.wait_of(job).is_some());
     let again = manager.step(at(1), Event::JobStarted { job });
     let slots = [(SlotId { task_manager: task_manager(1).id, index: 0 }, SlotRequestId(1))].into();
     assert_eq!(again[0], Action::Tell(job, JobMasterEvent::SlotsHeld { slots, last_request: SlotRequestId(2) }));
-    assert_eq!(manager.waiting().len(), 0);
+    assert_eq!(manager.wait_of(job), None);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use tidemill_model::id::NodeId;
 use tidemill_model::protocol::{TaskManagerHello, TaskManagerMessage};
 use tidemill_model::slot::SlotOffer;
 use tidemill_model::time::Timestamp;
+use tidemill_model::zone::Zone;
 use tokio::sync::mpsc;
 
 use super::*;
@@ -146,6 +147,7 @@ async fn an_overloaded_job_master_does_not_end_the_leadership() {
         reports_jobs,
         hands_over: false,
         mirrors: false,
+        zone: Zone::default(),
     };
     let session = first.open_session(hello, outbound).await.expect("it leads");
     // One heartbeat produces more messages than the job master's mailbox holds.

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::context::{Answer, Context, job_id, not_found, ok, parse, segments, unsupported, with_status};
 use super::flink::{jars, rescaling, throwable};
-use super::{autoscaler, reshapes, submissions};
+use super::{autoscaler, priority, reshapes, submissions};
 use crate::engine::replicated::{JobState, OperationCommand, OperationKind, OperationOutcome};
 use crate::runtime::codec;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -70,6 +70,7 @@ pub(super) async fn route(context: &Context<'_>, path: &[&str]) -> Answer {
         ("PATCH", ["jobs", job, "rescaling"]) => rescaling::trigger(context, owned(job)?).await,
         ("PUT", ["jobs", job, "resource-requirements"]) => rescaling::require(context, owned(job)?).await,
         ("POST", ["tidemill", "jobs", job, "rescale"]) => reshapes::rescale(context, owned(job)?).await,
+        ("POST", ["tidemill", "jobs", job, "priority"]) => priority::set(context, owned(job)?).await,
         ("POST", ["tidemill", "jobs", job, "autoscale"]) => autoscaler::set(context, owned(job)?).await,
         ("POST", ["tidemill", "jobs", job, "upgrade"]) => reshapes::upgrade(context, owned(job)?).await,
         ("POST", ["tidemill", "jobs", job, "reshapes", number, "cancel"]) => {

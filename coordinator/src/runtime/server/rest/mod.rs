@@ -8,6 +8,7 @@ mod context;
 mod flink;
 mod logs;
 mod own;
+mod priority;
 mod programs;
 mod reshapes;
 mod submissions;

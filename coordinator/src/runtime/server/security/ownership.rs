@@ -17,7 +17,7 @@ use crate::runtime::server::{Node, Replica};
 
 impl CallerContext {
     /// Returns the user whose jobs limit this call, or `None` for administrators and members.
-    pub(super) fn limited_to(&self) -> Option<&String> {
+    pub(crate) fn limited_to(&self) -> Option<&String> {
         if let Caller::User { name, role: Role::Viewer | Role::Submitter } = &self.caller { Some(name) } else { None }
     }
 

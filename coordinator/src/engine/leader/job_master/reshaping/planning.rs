@@ -8,6 +8,7 @@ use tidemill_model::job_graph::{JobGraph, Partitioning};
 use tidemill_model::protocol::JobPlan;
 use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
 use tidemill_model::savepoint::SavepointRestore;
+use tidemill_model::sharing::PRIORITY_VARIABLE;
 
 use super::switching::has_same_chains;
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
@@ -123,6 +124,7 @@ fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<
     let settings = JobSettings { savepoint: job.spec.settings.savepoint.clone(), ..settings };
     let mut program = target_program(job, request);
     if let (Program::Artifact(program), Some(run)) = (&mut program, run) {
+        program.environment.remove(PRIORITY_VARIABLE);
         program.environment.extend(run.variables);
     }
     let spec = JobSpec { graph, settings, program, ..job.spec.clone() };

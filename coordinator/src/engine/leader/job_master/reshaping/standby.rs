@@ -72,7 +72,7 @@ impl JobMaster {
         self.return_surplus(actions);
         let lacking = enough.saturating_sub(self.slots.held.len()).min(missing.len());
         let held = double_up(self.slots.held.clone(), &missing, &BTreeSet::new()).ok().filter(|_| lacking == 0);
-        self.request_missing(missing, lacking.max(1), actions);
+        self.request_missing(missing, lacking.max(1), true, actions);
         held
     }
 

@@ -223,12 +223,12 @@ fn waiting_job_releases_its_idle_slots() {
     let actions = harness.master.step(Instant::from_origin(harness.now + Duration::from_secs(1)), event);
     let [
         JobMasterAction::Ask(ResourceManagerEvent::SlotsReturned { slots, .. }),
-        JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { former, requirements, .. }),
+        JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { wish, requirements, .. }),
     ] = &actions[..]
     else {
         panic!("{actions:?}");
     };
     assert_eq!(slots.keys().map(|slot| slot.task_manager).collect::<Vec<_>>(), [host(0)]);
-    assert_eq!((requirements.total(), &former[..]), (2, &[Some(host(0)), Some(host(1))][..]));
+    assert_eq!((requirements.total(), &wish.missing[..]), (2, &[Some(host(0)), Some(host(1))][..]));
     assert!(!harness.master.depends_on_time(), "others must do something first");
 }

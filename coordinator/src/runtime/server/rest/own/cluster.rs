@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tidemill_model::status::{ClusterStatus, NodeStatus};
+use tidemill_model::status::{AffectedJob, ClusterStatus, NodeStatus, ZoneStatus};
 use tidemill_proto::pb::{self, client_client::ClientClient};
 use tidemill_security::access::Caller;
 
@@ -31,6 +31,8 @@ pub(super) struct Cluster {
     /// The number of further voters that may fail without the loss of the quorum.
     tolerated_failures: usize,
     task_managers: Vec<TaskManager>,
+    /// Empty on one machine without named zones.
+    zones: Vec<Zone>,
     /// The number of jobs that have not ended.
     active_jobs: usize,
     /// The default folder for savepoints, if there is one.
@@ -67,6 +69,44 @@ struct TaskManager {
     is_draining: bool,
     /// The number of jobs that hold slots.
     jobs: usize,
+}
+
+/// A zone's servers, and the effects of losing them all at once.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Zone {
+    name: String,
+    coordinators: Vec<String>,
+    task_managers: Vec<String>,
+    slots: u32,
+    /// Whether the other zones lack a quorum.
+    loses_quorum: bool,
+    /// The jobs that the loss would disturb, the worst effect first.
+    jobs: Vec<ZoneJob>,
+    /// The effects in sentences.
+    consequences: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct ZoneJob {
+    id: String,
+    name: String,
+    /// `fails`, `waits`, `starts-over`, `shrinks`, `restarts` or `moves`.
+    effect: &'static str,
+}
+
+impl From<ZoneStatus> for Zone {
+    fn from(zone: ZoneStatus) -> Self {
+        let job = |job: AffectedJob| ZoneJob { id: job.id.to_string(), name: job.name, effect: job.effect.name() };
+        Self {
+            consequences: zone.consequences(),
+            name: zone.name,
+            coordinators: zone.coordinators,
+            task_managers: zone.task_managers,
+            slots: zone.slots,
+            loses_quorum: zone.loses_quorum,
+            jobs: zone.jobs.into_iter().map(job).collect(),
+        }
+    }
 }
 
 async fn status_of(context: &Context<'_>, own: &ClusterStatus, node: &NodeStatus) -> Option<ClusterStatus> {
@@ -145,6 +185,7 @@ pub(super) async fn cluster(context: &Context<'_>) -> Cluster {
         coordinators,
         tolerated_failures,
         task_managers: task_managers.collect(),
+        zones: own.zones.into_iter().map(Zone::from).collect(),
         active_jobs: context.replica.log.state().read(|state| state.jobs.len() - state.ended.len()),
         savepoint_dir: context.node.settings().savepoint_dir.clone(),
     }

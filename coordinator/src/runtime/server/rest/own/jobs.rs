@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tidemill_model::job::JobStatus;
-use tidemill_model::status::{Cause, JobDetails, ProcessFigures, VertexFigures, diagnose};
+use tidemill_model::status::{Cause, JobDetails, JobZones, ProcessFigures, VertexFigures, diagnose};
 
 use crate::runtime::server::rest::autoscaler::Autoscaler;
 use crate::runtime::server::rest::context::{Context, millis};
@@ -21,6 +21,8 @@ pub(super) struct JobRow {
     /// As in `tidemill status`.
     status: &'static str,
     owner: Option<String>,
+    /// `low`, `normal` or `high`.
+    priority: &'static str,
     submitted_ms: u64,
     /// Time since the status last changed.
     status_age_ms: u64,
@@ -53,6 +55,8 @@ pub(super) struct Job {
     autoscaler: Option<Autoscaler>,
     /// What the program has warned of when the cluster planned it.
     warnings: Vec<String>,
+    /// `None` unless the job runs.
+    zones: Option<JobZones>,
     vertices: Vec<Vertex>,
     edges: Vec<Edge>,
     executors: Vec<Executor>,
@@ -103,6 +107,7 @@ fn row(context: &Context<'_>, job: &JobDetails) -> JobRow {
         name: job.name.clone(),
         status: job.status.name(),
         owner: job.owner.clone(),
+        priority: job.priority.name(),
         submitted_ms: job.submitted.0,
         status_age_ms,
         subtasks: job.graph.subtask_count(),
@@ -158,6 +163,7 @@ pub(super) fn job(context: &Context<'_>, job: &JobDetails) -> Job {
         has_previous_program: context.read(job.id, |state| state.reshaping.last_upgrade.is_some()).unwrap_or(false),
         autoscaler: job.autoscaler.clone().map(Autoscaler::from),
         warnings: job.warnings.clone(),
+        zones: job.zones.clone(),
         vertices: vertices.collect(),
         edges: edges.collect(),
         executors: executors.collect(),

@@ -5,7 +5,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use super::{Page, cluster, history, jobs, subtasks};
-use crate::runtime::server::rest::{autoscaler, logs, programs, reshapes, submissions};
+use crate::runtime::server::rest::{autoscaler, logs, priority, programs, reshapes, submissions};
 
 fn query(name: &str, schema: &Value, description: &str) -> Value {
     json!({ "name": name, "in": "query", "schema": schema, "description": description })
@@ -95,11 +95,14 @@ pub(super) fn document() -> Value {
     let autoscaled = types.subschema_for::<autoscaler::AutoscaleResponse>();
     let submission = json!({ "application/json": { "schema": bodies.subschema_for::<submissions::SubmitRequest>() } });
     let submitted = types.subschema_for::<submissions::SubmittedJob>();
+    let wanted = json!({ "application/json": { "schema": bodies.subschema_for::<priority::JobPriority>() } });
+    let prioritized = types.subschema_for::<priority::JobPriority>();
     let actions = [
         ("/programs", "Stores an executable for a submission or an upgrade.", Some(executable), ("200", &program)),
         ("/jobs", "Plans a program or a script, and submits its job.", Some(submission), ("200", &submitted)),
         ("/jobs/{job}/rescale", "Begins a rescale.", Some(rescale), ("202", &reshape)),
         ("/jobs/{job}/autoscale", "Turns the autoscaler on or off.", Some(policy), ("200", &autoscaled)),
+        ("/jobs/{job}/priority", "Changes the job's priority.", Some(wanted), ("200", &prioritized)),
         ("/jobs/{job}/upgrade", "Begins an upgrade, or the way back.", Some(upgrade), ("202", &reshape)),
         ("/jobs/{job}/reshapes/{number}/cancel", "Withdraws a change, unless it has ended.", None, ("202", &reshape)),
     ];

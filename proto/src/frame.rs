@@ -7,12 +7,12 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Maximum frame size between agent and executor. Also bounds the result of one `collect()` subtask.
-pub(crate) const CONTROL_LIMIT: usize = 128 << 20;
+pub const CONTROL_LIMIT: usize = 128 << 20;
 
 /// Maximum handshake size on the data port. A handshake only holds a few ids.
-pub(crate) const HANDSHAKE_LIMIT: usize = 4 << 10;
+pub const HANDSHAKE_LIMIT: usize = 4 << 10;
 
-pub(crate) fn encode(message: &impl Message) -> io::Result<Bytes> {
+pub fn encode(message: &impl Message) -> io::Result<Bytes> {
     let length = message.encoded_len();
     let prefix = u32::try_from(length).ok().filter(|_| length <= CONTROL_LIMIT);
     let Some(prefix) = prefix else {
@@ -30,10 +30,7 @@ pub(crate) fn encode(message: &impl Message) -> io::Result<Bytes> {
 /// # Cancel safety
 ///
 /// Not cancel safe: cancellation loses a partially read frame.
-pub(crate) async fn read<M: Message + Default>(
-    reader: &mut (impl AsyncRead + Unpin),
-    limit: usize,
-) -> io::Result<Option<M>> {
+pub async fn read<M: Message + Default>(reader: &mut (impl AsyncRead + Unpin), limit: usize) -> io::Result<Option<M>> {
     let mut prefix = [0; 4];
     if reader.read(&mut prefix[..1]).await? == 0 {
         return Ok(None);
@@ -57,7 +54,7 @@ pub(crate) async fn read<M: Message + Default>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemill_proto::pb;
+    use crate::pb;
 
     #[tokio::test]
     async fn consecutive_frames_are_read_until_a_clean_end_of_stream() {

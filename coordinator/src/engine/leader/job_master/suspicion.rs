@@ -1,0 +1,95 @@
+//! Moves a job to its mirrors when one of its task managers stops answering.
+//!
+//! A suspicion may be wrong, so the move is cheap and safe. It needs current copies on task managers that answer. It is
+//! an ordinary restart from the newest checkpoint, which the restart strategy does not count. The suspect keeps its
+//! session, and finds the cancellation of its tasks there when it wakes. Nothing waits for that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
+use tidemill_model::job::JobStatus;
+use tidemill_model::restart::RestartStrategy;
+use tidemill_model::time::Instant;
+
+use super::{JobMaster, JobMasterAction};
+use crate::engine::leader::message::{CopyHosts, Silence};
+use crate::engine::leader::resource_manager::ResourceManagerEvent;
+use crate::engine::replicated::CommandBody;
+
+/// Time after a move in which no other follows, unless the suspect is found to be lost.
+const MOVE_PAUSE: Duration = Duration::from_secs(60);
+
+/// Time after a move in which further suspects count as part of the same loss.
+const SAME_LOSS: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct SuspicionProgress {
+    /// The current copies, as the resource manager knows them. They stay unchanged during a restart.
+    copies: CopyHosts,
+    /// The suspects that the job leaves.
+    pub(super) left: BTreeSet<TaskManagerId>,
+    /// The time and the first suspect of the last move; `None` if the job may move at any time.
+    last_move: Option<(Instant, TaskManagerId)>,
+}
+
+impl SuspicionProgress {
+    pub(super) fn note_loss(&mut self, task_manager: TaskManagerId) {
+        self.left.remove(&task_manager);
+        self.last_move.take_if(|(_, suspect)| *suspect == task_manager);
+    }
+}
+
+impl JobMaster {
+    pub(super) fn note_silence(&mut self, silent: BTreeMap<TaskManagerId, Silence>) {
+        self.suspicion.left.retain(|host| silent.get(host) == Some(&Silence::Suspected));
+        self.hosts.silent = silent;
+    }
+
+    /// Has the resource manager ping the task managers with current copies, and those whose state they hold.
+    pub(super) fn watch_hosts(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
+        self.mirrors.age(now);
+        let copies = match &self.job.status {
+            JobStatus::Restarting => return,
+            JobStatus::Running => self.current_copies(),
+            JobStatus::Created
+            | JobStatus::Cancelling
+            | JobStatus::Failing(_)
+            | JobStatus::Committing
+            | JobStatus::Finished(_)
+            | JobStatus::Canceled
+            | JobStatus::Failed(_) => CopyHosts::new(),
+        };
+        if self.suspicion.copies != copies {
+            self.suspicion.copies.clone_from(&copies);
+            actions.push(JobMasterAction::Ask(ResourceManagerEvent::CopiesChanged { job: self.job.spec.id, copies }));
+        }
+    }
+
+    /// Returns whether the job has decided to move.
+    pub(super) fn leave_suspects(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
+        if self.hosts.silent.is_empty() || self.job.spec.settings.restart == RestartStrategy::None {
+            return false;
+        }
+        let SuspicionProgress { copies, left, last_move } = &mut self.suspicion;
+        let since = last_move.map(|(at, _)| now.since(at));
+        let answers = |mirror: &TaskManagerId| self.hosts.is_usable(*mirror) && !self.hosts.silent.contains_key(mirror);
+        if since.is_none_or(|since| since <= SAME_LOSS || since >= MOVE_PAUSE) {
+            for (host, mirrors) in copies.iter().filter(|(host, _)| self.hosts.is_suspected(**host)) {
+                if mirrors.iter().all(answers) && left.insert(*host) && since.is_none_or(|since| since >= MOVE_PAUSE) {
+                    *last_move = Some((now, *host));
+                }
+            }
+        }
+        let leaving: BTreeSet<ExecutionVertexId> =
+            self.suspicion.left.iter().flat_map(|host| self.live_on(*host)).collect();
+        if leaving.is_empty() || self.job.status != JobStatus::Running {
+            return false;
+        }
+        let names = self.names_of(&leaving).join(", ");
+        let reason = format!("task manager {names} does not answer, so the job moves to its mirrors");
+        self.slots.is_after_loss = true;
+        self.decide(CommandBody::Relocate { job: self.job.spec.id, leaving, reason }, actions);
+        true
+    }
+}

@@ -1,0 +1,49 @@
+//! Describes where a job runs, and whether it would outlive its zone without a download.
+
+use std::collections::BTreeSet;
+
+use tidemill_model::job::JobStatus;
+use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::status::JobZones;
+use tidemill_model::zone::Zone;
+
+use super::JobMaster;
+
+const NO_COPY: &str = "a mirror reports no current copy; see its progress in `tidemill logs`, and rebuild a program of \
+                       an earlier release";
+
+impl JobMaster {
+    /// Returns `None` unless the job runs on task managers that have all reported.
+    pub fn observe_zones(&self) -> Option<JobZones> {
+        let slots =
+            Some(self.subtasks_by_slot()).filter(|slots| !slots.is_empty() && self.job.status == JobStatus::Running)?;
+        let mut running: BTreeSet<&Zone> = BTreeSet::new();
+        let mut copies: BTreeSet<&Zone> = BTreeSet::new();
+        let mut gap = None;
+        for ((host, key), subtasks) in &slots {
+            let zone = self.hosts.zone(*host)?;
+            running.insert(zone);
+            let mirror = self.mirrors.hosts.get(key).and_then(|mirror| self.hosts.zone(mirror.task_manager));
+            let copy = self.mirrors.current(key, subtasks).filter(|id| id != host).and_then(|id| self.hosts.zone(id));
+            copies.extend(copy);
+            let is_apart = mirror.is_some_and(|other| other.name != zone.name || mutant::active(Mutant::ZonesIgnored));
+            if self.job.checkpoints.latest().is_none() {
+                gap = Some("the job has no checkpoint");
+            } else if !is_apart {
+                gap =
+                    Some("no other zone had a free slot for a mirror at the last checkpoint; add a task manager there");
+            } else if copy.is_none() {
+                gap = gap.or(Some(NO_COPY));
+            }
+        }
+        let mut notes = Vec::new();
+        if running.iter().filter(|zone| zone.is_named).count() > 1 {
+            notes.push(
+                "the job spans zones, because none had slots for all of it; each zone's loss restarts it".to_owned(),
+            );
+        }
+        notes.extend(gap.filter(|_| self.mirrors.is_wanted).map(|gap| format!("not protected: {gap}")));
+        let names = |zones: BTreeSet<&Zone>| zones.into_iter().map(|zone| zone.name.clone()).collect();
+        Some(JobZones { running: names(running), copies: names(copies), is_protected: gap.is_none(), notes })
+    }
+}

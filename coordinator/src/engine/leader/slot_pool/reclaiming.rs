@@ -1,0 +1,96 @@
+//! Takes slots from jobs of a lower priority, for a request that the free slots cannot meet.
+//!
+//! Slots in which nothing runs yet go first. Then the lowest priority doubles up, and only then do its jobs lose their
+//! last slots and wait. Among equals, jobs that resume from a checkpoint go first, and the youngest of them. A
+//! reclaimed slot stays allocated until its job has stopped using it and returns it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidemill_model::id::JobId;
+use tidemill_model::slot::SlotId;
+
+use super::SlotPool;
+
+/// An order to a job to give up slots.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SlotReclaim {
+    pub job: JobId,
+    pub slots: BTreeSet<SlotId>,
+    /// The text for the job's history.
+    pub reason: String,
+}
+
+impl SlotPool {
+    /// Returns the orders that the waiting jobs' claims call for, and that were not given yet.
+    pub fn reclaim(&mut self) -> Vec<SlotReclaim> {
+        if !std::mem::take(&mut self.is_plan_due) || !self.has_mixed_priorities() {
+            return Vec::new();
+        }
+        let precedence = self.precedence();
+        let mut orders: BTreeMap<JobId, SlotReclaim> = BTreeMap::new();
+        let mut claimed = 0;
+        for claim in &precedence.claims {
+            claimed += claim.count;
+            let lacking = claimed.saturating_sub(self.coming(claim.job, &precedence.free)).min(claim.count);
+            // A job that has not asked yet may be in a long restart delay.
+            if lacking == 0 || !self.waiting.contains_key(&claim.job) {
+                continue;
+            }
+            let reason = format!("{} has the priority {}, and needs slots", self.title(claim.job), claim.priority);
+            for (slot, job) in self.cheapest(claim.job).into_iter().take(lacking) {
+                self.reclaimed.insert(slot);
+                let order = SlotReclaim { job, slots: BTreeSet::new(), reason: reason.clone() };
+                orders.entry(job).or_insert(order).slots.insert(slot);
+            }
+        }
+        orders.into_values().collect()
+    }
+
+    /// Counts the slots that a job could use, and that are free or about to be.
+    pub(super) fn coming(&self, job: JobId, free: &[SlotId]) -> usize {
+        free.iter().chain(&self.reclaimed).filter(|slot| self.stays_usable(job, slot.task_manager)).count()
+    }
+
+    /// Lists the slots that a job could take from others, each with its holder.
+    pub(super) fn reclaimable(&self, job: JobId) -> impl Iterator<Item = (SlotId, JobId)> {
+        let priority = self.priority(job);
+        let held = self.allocated.iter().map(|(slot, holder)| (*slot, holder.job));
+        held.filter(move |(slot, holder)| {
+            self.priority(*holder) < priority
+                && self.standings.get(holder).is_some_and(|standing| standing.gives_way)
+                && self.stays_usable(job, slot.task_manager)
+                && !self.reclaimed.contains(slot)
+        })
+    }
+
+    /// Sorts the reclaimable slots by the harm that their loss does.
+    fn cheapest(&self, job: JobId) -> Vec<(SlotId, JobId)> {
+        let is_spare = |slot: &SlotId, holder: JobId| self.spare.get(&holder).is_some_and(|spare| spare.contains(slot));
+        let mut in_use: BTreeMap<JobId, usize> = BTreeMap::new();
+        for (slot, holder) in &self.allocated {
+            *in_use.entry(holder.job).or_default() +=
+                usize::from(!is_spare(slot, holder.job) && !self.reclaimed.contains(slot));
+        }
+        // Where a holder has a choice, it gives up the slots in the taker's zone.
+        let own = self.allocated.iter().filter(|(_, holder)| holder.job == job).map(|(slot, _)| slot.task_manager);
+        let wished =
+            self.waiting.get(&job).into_iter().flat_map(|waiting| waiting.wish.missing.iter().flatten().copied());
+        let zones: BTreeSet<&String> = own.chain(wished).filter_map(|id| self.zones.get(&id)).collect();
+        let mut candidates: Vec<(SlotId, JobId)> = self.reclaimable(job).collect();
+        candidates.sort_by_key(|(slot, _)| self.zones.get(&slot.task_manager).is_none_or(|zone| !zones.contains(zone)));
+        let mut ranked = Vec::new();
+        for (slot, holder) in candidates {
+            let standing = &self.standings[&holder];
+            let is_used = !is_spare(&slot, holder);
+            let left = in_use.entry(holder).or_default();
+            *left -= usize::from(is_used);
+            let stops = is_used && (!self.shrinks_jobs || *left < standing.slots_min);
+            let harm =
+                (is_used, standing.priority, stops, !standing.takes_checkpoints, Reverse((standing.submitted, holder)));
+            ranked.push((harm, slot, holder));
+        }
+        ranked.sort_by_key(|(harm, ..)| *harm);
+        ranked.into_iter().map(|(_, slot, holder)| (slot, holder)).collect()
+    }
+}

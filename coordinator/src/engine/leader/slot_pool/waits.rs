@@ -1,0 +1,74 @@
+//! Explains why a job waits for slots, and for whom.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use tidemill_model::id::JobId;
+
+use super::SlotPool;
+
+/// Holders of slots that an explanation names before it counts the rest.
+const HOLDERS_NAMED: usize = 3;
+
+/// Why a job's request is not granted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SlotWait {
+    /// What the job lacks, and the remedies.
+    pub shortage: String,
+    /// The jobs that come first or hold the slots, as clauses that each begin with a semicolon.
+    pub others: String,
+}
+
+impl SlotPool {
+    /// Returns `None` unless the job has a pending request.
+    pub fn wait_of(&self, job: JobId) -> Option<SlotWait> {
+        let requirements = &self.waiting.get(&job)?.requirements;
+        let precedence = self.precedence();
+        let free = precedence.free.len();
+        let offers = || self.offers.iter().filter(|(id, _)| !self.draining.contains(*id));
+        let task_managers = offers().count();
+        let total: u32 = offers().map(|(_, slots)| slots).sum();
+        let fewer_groups = if requirements.0.len() > 1 { " or fewer slot sharing groups" } else { "" };
+        let shortage = format!(
+            "needs {requirements}; {free} of {total} are free on {task_managers} task managers: add task managers, wait for \
+             other jobs to end, or submit with a lower parallelism{fewer_groups}"
+        );
+        let first = self.ahead_of(job, &precedence).next().map(|(first, _)| match self.priority(first) {
+            priority if priority > self.priority(job) => {
+                format!("; {} has the priority {priority}, and comes first", self.title(first))
+            }
+            _ => format!("; {} has lost slots, and comes first", self.title(first)),
+        });
+        Some(SlotWait { shortage, others: first.unwrap_or_default() + &self.holders(job) })
+    }
+
+    /// Names the other jobs that hold the most slots.
+    fn holders(&self, job: JobId) -> String {
+        let mut counts: BTreeMap<JobId, usize> = BTreeMap::new();
+        for holder in self.allocated.values().filter(|holder| holder.job != job) {
+            *counts.entry(holder.job).or_default() += 1;
+        }
+        let mut holders: Vec<_> =
+            counts.iter().filter_map(|(id, count)| Some((self.standings.get(id)?, *count))).collect();
+        holders.sort_by_key(|(_, count)| Reverse(*count));
+        let mut names = Vec::new();
+        for (standing, count) in holders.iter().take(HOLDERS_NAMED) {
+            let mut name = format!("job {:?} holds {count}", standing.name);
+            if standing.priority > self.priority(job) {
+                name += &format!(" with the priority {}", standing.priority);
+            } else if standing.priority < self.priority(job) && !standing.gives_way {
+                name += " and cannot restart";
+            }
+            names.push(name);
+        }
+        if holders.len() > HOLDERS_NAMED {
+            names.push(format!("and {} other jobs hold the rest", holders.len() - HOLDERS_NAMED));
+        }
+        if names.is_empty() { String::new() } else { format!("; {}", names.join(", ")) }
+    }
+
+    pub(super) fn title(&self, job: JobId) -> String {
+        let name = self.standings.get(&job).map(|standing| format!(" ({:?})", standing.name));
+        format!("job {job}{}", name.unwrap_or_default())
+    }
+}

@@ -1,0 +1,291 @@
+//! Quotas and priorities, and what follows from them for each active job.
+//!
+//! A quota counts the slots that its user's active jobs need, whether they run or wait. So a restart never changes the
+//! sum, and is never refused. Submissions, hand-overs to a larger graph and gifts are checked when they are applied.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tidemill_model::id::JobId;
+use tidemill_model::job::{JobSpec, JobStatus};
+use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::restart::RestartStrategy;
+use tidemill_model::security::Role;
+use tidemill_model::sharing::{Priority, Quota, QuotaUsage};
+use tidemill_model::time::Timestamp;
+
+use super::cluster_state::ClusterState;
+use super::command::Response;
+use super::job_state::JobState;
+
+/// The format version that adds quotas and priorities. Until the cluster has recorded it, all jobs are equal.
+pub const SHARING_FORMAT: u8 = 8;
+
+/// Part of the log's format: append new variants.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SharingCommand {
+    /// Changes the limits that `quota` sets, or with `None` removes them all. A `user` of `None` names the default.
+    SetQuota {
+        user: Option<String>,
+        quota: Option<Quota>,
+    },
+    SetPriority {
+        job: JobId,
+        priority: Priority,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct SharingState {
+    /// Applies to all users but administrators.
+    pub default_quota: Quota,
+    pub quotas: BTreeMap<String, Quota>,
+    /// The priorities that replace those of the jobs' programs.
+    pub priorities: BTreeMap<JobId, GivenPriority>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GivenPriority {
+    pub priority: Priority,
+    /// Whether an administrator has set it. Then no quota lowers it, and the owner cannot change it.
+    pub is_by_admin: bool,
+}
+
+/// What the replicated state says about an active job's claim to slots.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct JobStanding {
+    pub name: String,
+    pub priority: Priority,
+    pub submitted: Timestamp,
+    /// Whether a job with a higher priority may take this job's slots.
+    pub gives_way: bool,
+    pub takes_checkpoints: bool,
+    /// The fewest slots in which the job can double up: one for each slot sharing group.
+    pub slots_min: usize,
+    /// `None` if no quota limits the job's slots.
+    pub allowance: Option<SlotAllowance>,
+}
+
+/// The share of its owner's quota that is left to a job.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SlotAllowance {
+    pub owner: String,
+    pub limit: u32,
+    /// The slots of the owner's other active jobs.
+    pub taken: u32,
+}
+
+impl SlotAllowance {
+    /// Explains why the job cannot have this number of slots; `None` if it can.
+    pub fn refusal(&self, slots: u32) -> Option<String> {
+        let Self { owner, limit, taken } = self;
+        let total = taken.saturating_add(slots);
+        (total > *limit).then(|| {
+            format!(
+                "the jobs of user {owner} would need {total} slots, and the quota is {limit}; choose a lower \
+                 parallelism, end another job, or ask an administrator for `tidemill quota set`"
+            )
+        })
+    }
+}
+
+/// The active jobs of one user.
+#[derive(Debug, Clone, Copy, Default)]
+struct Usage {
+    jobs: u32,
+    slots: u32,
+}
+
+impl ClusterState {
+    /// `caller` is `None` in an unsecured cluster.
+    pub(super) fn apply_sharing(&mut self, command: &SharingCommand, caller: Option<&str>) -> Response {
+        let outcome = match command {
+            SharingCommand::SetQuota { user, quota } => self.set_quota(user.as_deref(), *quota),
+            SharingCommand::SetPriority { job, .. } if !self.jobs.contains_key(job) => return Response::UnknownJob,
+            SharingCommand::SetPriority { job, priority } => self.set_priority(*job, *priority, caller),
+        };
+        outcome.map_or_else(Response::Rejected, |()| Response::Done)
+    }
+
+    fn set_quota(&mut self, user: Option<&str>, change: Option<Quota>) -> Result<(), String> {
+        let security = self.security.as_ref();
+        let security =
+            security.ok_or("only the jobs of a secured cluster have owners; run `tidemill cluster secure`")?;
+        let quota = match user {
+            None => &mut self.sharing.default_quota,
+            Some(user) if security.users.contains_key(user) => self.sharing.quotas.entry(user.to_owned()).or_default(),
+            Some(user) => return Err(format!("user {user:?} does not exist; see `tidemill user list`")),
+        };
+        *quota = change.map(|change| change.or(*quota)).unwrap_or_default();
+        self.sharing.quotas.retain(|_, quota| *quota != Quota::default());
+        Ok(())
+    }
+
+    fn set_priority(&mut self, job: JobId, priority: Priority, caller: Option<&str>) -> Result<(), String> {
+        let status = &self.jobs[&job].status;
+        if status.is_terminal() {
+            return Err(format!("the job is {status}"));
+        }
+        let limited = caller.filter(|caller| self.is_limited(caller));
+        if let Some(user) = limited {
+            if self.sharing.priorities.get(&job).is_some_and(|given| given.is_by_admin) {
+                return Err("an administrator has set the job's priority; ask an administrator".to_owned());
+            }
+            self.priority_refusal(priority, Some(user)).map_or(Ok(()), Err)?;
+        }
+        self.sharing
+            .priorities
+            .insert(job, GivenPriority { priority, is_by_admin: caller.is_some() && limited.is_none() });
+        Ok(())
+    }
+
+    /// Tells whether the default quota applies to a user.
+    fn is_limited(&self, user: &str) -> bool {
+        let known = self.security.as_ref().and_then(|security| security.users.get(user));
+        known.is_some_and(|known| known.role != Role::Admin)
+    }
+
+    fn owner_of(&self, job: JobId) -> Option<&str> {
+        self.security.as_ref()?.owners.get(&job).map(String::as_str)
+    }
+
+    fn default_quota(&self) -> Quota {
+        self.sharing.default_quota.or(Quota { priority: Some(Priority::Normal), ..Quota::default() })
+    }
+
+    /// Returns the limits in force for a user.
+    fn quota_of(&self, user: &str) -> Quota {
+        let own = self.sharing.quotas.get(user).copied().unwrap_or_default();
+        lifted(if self.is_limited(user) { own.or(self.default_quota()) } else { own })
+    }
+
+    fn active_jobs(&self) -> impl Iterator<Item = &JobState> {
+        self.jobs.values().filter(|job| !job.status.is_terminal())
+    }
+
+    fn usages(&self) -> BTreeMap<&str, Usage> {
+        let mut usages: BTreeMap<&str, Usage> = BTreeMap::new();
+        for job in self.active_jobs() {
+            let Some(owner) = self.owner_of(job.spec.id) else { continue };
+            let usage = usages.entry(owner).or_default();
+            usage.jobs += 1;
+            usage.slots = usage.slots.saturating_add(job.spec.graph.slots_needed());
+        }
+        usages
+    }
+
+    /// Lists the default quota, and then each user's.
+    pub fn quota_usages(&self) -> Vec<QuotaUsage> {
+        let Some(security) = &self.security else { return Vec::new() };
+        let usages = self.usages();
+        let mut all = vec![QuotaUsage { user: None, quota: lifted(self.default_quota()), slots: 0, jobs: 0 }];
+        for user in security.users.keys() {
+            let Usage { jobs, slots } = usages.get(user.as_str()).copied().unwrap_or_default();
+            all.push(QuotaUsage { user: Some(user.clone()), quota: self.quota_of(user), slots, jobs });
+        }
+        all
+    }
+
+    /// Explains why a user cannot have one more job with this spec; `None` if the quota allows it.
+    pub(super) fn quota_refusal(&self, spec: &JobSpec, owner: &str) -> Option<String> {
+        let Quota { slots, jobs, .. } = self.quota_of(owner);
+        slots.or(jobs).filter(|_| !mutant::active(Mutant::QuotaUnchecked))?;
+        let usage = self.usages().remove(owner).unwrap_or_default();
+        if let Some(limit) = jobs.filter(|limit| usage.jobs >= *limit) {
+            return Some(format!(
+                "the quota of user {owner} allows {limit} active jobs; end a job, or ask an administrator for \
+                 `tidemill quota set`"
+            ));
+        }
+        SlotAllowance { owner: owner.to_owned(), limit: slots?, taken: usage.slots }.refusal(spec.graph.slots_needed())
+    }
+
+    /// Explains why a user cannot receive a job; `None` if the quota allows it.
+    pub(super) fn gift_refusal(&self, job: &JobState, user: &str) -> Option<String> {
+        let adds = !job.status.is_terminal() && self.owner_of(job.spec.id) != Some(user);
+        self.quota_refusal(&job.spec, user).filter(|_| adds)
+    }
+
+    /// Tells whether a job would grow beyond its owner's quota.
+    pub(super) fn outgrows_quota(&self, successor: &JobSpec) -> bool {
+        let slots = successor.graph.slots_needed();
+        let grows = self.jobs.get(&successor.id).is_some_and(|job| slots > job.spec.graph.slots_needed());
+        grows && self.standing(successor.id).and_then(|it| it.allowance?.refusal(slots)).is_some()
+    }
+
+    /// Explains why a user's job cannot have a priority; `None` if it can. `user` is `None` in an unsecured cluster.
+    pub fn priority_refusal(&self, priority: Priority, user: Option<&str>) -> Option<String> {
+        if priority != Priority::Normal && self.upkeep.format < SHARING_FORMAT {
+            return Some(self.format_refusal().unwrap_or_default());
+        }
+        let user = user?;
+        let highest = self.quota_of(user).priority.filter(|highest| priority > *highest)?;
+        Some(format!(
+            "the highest priority of user {user} is {highest}; an administrator can raise it with `tidemill quota set \
+             {user} --priority {priority}`"
+        ))
+    }
+
+    /// Explains why the cluster cannot record quotas or priorities yet; `None` if it can.
+    pub fn format_refusal(&self) -> Option<String> {
+        let reason = "priorities and quotas need a newer data format; upgrade all coordinators, and leave \
+                      coordinator.upgrade-format on";
+        (self.upkeep.format < SHARING_FORMAT).then(|| reason.to_owned())
+    }
+
+    /// Returns the priority in force. An owner's quota lowers what the owner has asked for.
+    pub fn priority_of(&self, job: &JobState) -> Priority {
+        let id = job.spec.id;
+        let wanted = match self.sharing.priorities.get(&id) {
+            Some(GivenPriority { priority, is_by_admin: true }) => return *priority,
+            Some(given) => given.priority,
+            None if self.upkeep.format < SHARING_FORMAT => Priority::Normal,
+            None => job.spec.priority(),
+        };
+        self.owner_of(id).and_then(|owner| self.quota_of(owner).priority).map_or(wanted, |highest| wanted.min(highest))
+    }
+
+    /// Explains why a job lacks the priority that its program has asked for; `None` if it has it, or was given another.
+    pub fn priority_warning(&self, job: &JobState) -> Option<String> {
+        let wanted = job.spec.priority();
+        let is_in_question = wanted != Priority::Normal && !self.sharing.priorities.contains_key(&job.spec.id);
+        let reason = self.priority_refusal(wanted, self.owner_of(job.spec.id)).filter(|_| is_in_question)?;
+        Some(format!("job.priority={wanted} has no effect: {reason}"))
+    }
+
+    /// Returns `None` unless the job is active.
+    pub fn standing(&self, job: JobId) -> Option<JobStanding> {
+        let job = self.jobs.get(&job).filter(|job| !job.status.is_terminal())?;
+        let is_limited = self.owner_of(job.spec.id).is_some_and(|owner| self.quota_of(owner).slots.is_some());
+        Some(self.standing_with(job, &if is_limited { self.usages() } else { BTreeMap::new() }))
+    }
+
+    pub fn standings(&self) -> BTreeMap<JobId, JobStanding> {
+        let usages = self.usages();
+        self.active_jobs().map(|job| (job.spec.id, self.standing_with(job, &usages))).collect()
+    }
+
+    fn standing_with(&self, job: &JobState, usages: &BTreeMap<&str, Usage>) -> JobStanding {
+        let allowance = self.owner_of(job.spec.id).and_then(|owner| {
+            let limit = self.quota_of(owner).slots?;
+            let taken = usages.get(owner)?.slots.saturating_sub(job.spec.graph.slots_needed());
+            Some(SlotAllowance { owner: owner.to_owned(), limit, taken })
+        });
+        let goes_on = matches!(job.status, JobStatus::Created | JobStatus::Running | JobStatus::Restarting);
+        JobStanding {
+            name: job.spec.name.clone(),
+            priority: self.priority_of(job),
+            submitted: job.submitted,
+            gives_way: goes_on && job.spec.settings.restart != RestartStrategy::None,
+            takes_checkpoints: job.spec.settings.checkpointing.is_some(),
+            slots_min: job.spec.graph.slot_requirements().0.len(),
+            allowance,
+        }
+    }
+}
+
+/// Turns unlimited numbers into missing ones.
+fn lifted(quota: Quota) -> Quota {
+    let finite = |limit: Option<u32>| limit.filter(|limit| *limit != Quota::UNLIMITED);
+    Quota { slots: finite(quota.slots), jobs: finite(quota.jobs), ..quota }
+}

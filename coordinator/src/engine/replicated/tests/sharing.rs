@@ -1,0 +1,201 @@
+//! Tests of quotas and priorities.
+
+use expect_test::expect;
+use tidemill_model::id::BlobId;
+use tidemill_model::job::{ArtifactProgram, JobSpec, Program};
+use tidemill_model::security::{Digest, EncryptedBytes, Keys, Role, Trust};
+use tidemill_model::sharing::{PRIORITY_VARIABLE, Priority, Quota};
+
+use super::Log;
+use crate::engine::fixture::{job_id, spec};
+use crate::engine::replicated::{
+    ClusterKeyChange, CommandBody, RequestOrigin, Response, SHARING_FORMAT, SecurityCommand, SharingCommand,
+    TerminalJobStatus, UpkeepCommand, User,
+};
+use crate::runtime::codec;
+
+const PROGRAM: BlobId = BlobId([7; 32]);
+
+fn sized(ms: u64, slots: u32) -> JobSpec {
+    let mut spec = spec(ms);
+    for vertex in &mut spec.graph.vertices {
+        vertex.parallelism = slots;
+    }
+    spec
+}
+
+fn asking_for(ms: u64, priority: Priority) -> JobSpec {
+    let program = ArtifactProgram {
+        artifact: PROGRAM,
+        name: "program".into(),
+        args: Vec::new(),
+        environment: [(PRIORITY_VARIABLE.to_owned(), priority.to_string())].into(),
+        working_directory: "/".into(),
+        execute_index: 0,
+        earlier_results: Vec::new(),
+    };
+    JobSpec { program: Program::Artifact(program), ..spec(ms) }
+}
+
+fn slots(count: u32) -> Quota {
+    Quota { slots: Some(count), ..Quota::default() }
+}
+
+impl Log {
+    /// Returns a secured cluster with the administrator `root`, and the submitters `ann` and `bob`.
+    fn shared() -> Self {
+        let mut log = Self::led();
+        let keys = Keys {
+            version: 1,
+            generation: 1,
+            trust: Trust { cluster: "a".to_owned(), authorities: vec![vec![1]] },
+            bridges: Vec::new(),
+            authority_key: EncryptedBytes(vec![2]),
+            join_secret: EncryptedBytes(vec![3]),
+            closed: true,
+        };
+        let change = ClusterKeyChange::Secure;
+        log.apply(CommandBody::Security(SecurityCommand::SetKeys { change, keys: Box::new(keys), first_admin: None }));
+        for (byte, (name, role)) in
+            (1..).zip([("root", Role::Admin), ("ann", Role::Submitter), ("bob", Role::Submitter)])
+        {
+            let user = User { role, token: Digest([byte; 32]) };
+            log.apply(CommandBody::Security(SecurityCommand::AddUser { name: name.into(), user }));
+        }
+        log.apply(CommandBody::Upkeep(UpkeepCommand::RaiseFormat(SHARING_FORMAT)));
+        log.apply(CommandBody::RegisterBlob { blob: PROGRAM, size_bytes: 1, holders: [].into() });
+        log
+    }
+
+    fn call(&mut self, caller: &str, body: CommandBody) -> Response {
+        let origin = RequestOrigin { caller: caller.into(), address: String::new() };
+        self.apply(CommandBody::Called { origin, body: Box::new(body) })
+    }
+
+    fn accepts(&mut self, caller: &str, spec: JobSpec) -> bool {
+        matches!(self.call(caller, CommandBody::SubmitJob { spec: Box::new(spec) }), Response::Submitted { .. })
+    }
+
+    fn limit(&mut self, user: Option<&str>, quota: Quota) -> Response {
+        let command = SharingCommand::SetQuota { user: user.map(str::to_owned), quota: Some(quota) };
+        self.call("root", CommandBody::Sharing(command))
+    }
+
+    fn prioritize(&mut self, caller: &str, ms: u64, priority: Priority) -> Response {
+        self.call(caller, CommandBody::Sharing(SharingCommand::SetPriority { job: job_id(ms), priority }))
+    }
+
+    fn priority(&self, ms: u64) -> Priority {
+        self.state.priority_of(&self.state.jobs[&job_id(ms)])
+    }
+
+    fn cancel(&mut self, ms: u64) {
+        self.apply(CommandBody::CancelJob { job: job_id(ms) });
+        self.end(&spec(ms), TerminalJobStatus::Canceled, 100);
+    }
+}
+
+#[test]
+fn refusal_names_the_quota_and_the_ways_on() {
+    let mut log = Log::shared();
+    log.limit(Some("ann"), slots(3));
+    assert!(log.accepts("ann", sized(5, 2)));
+    assert!(log.accepts("ann", sized(5, 2)), "a retry adds nothing");
+    let refused = log.call("ann", CommandBody::SubmitJob { spec: Box::new(sized(6, 2)) });
+    expect![""].assert_eq(&refused.to_string());
+    assert!(log.accepts("bob", sized(6, 9)));
+    log.cancel(5);
+    assert!(log.accepts("ann", sized(7, 3)));
+}
+
+#[test]
+fn default_quota_spares_administrators_and_can_be_lifted() {
+    let mut log = Log::shared();
+    log.limit(None, Quota { jobs: Some(1), ..slots(1) });
+    assert!(!log.accepts("ann", sized(5, 2)));
+    assert!(log.accepts("root", sized(6, 2)));
+    log.limit(Some("ann"), slots(Quota::UNLIMITED));
+    assert!(log.accepts("ann", sized(7, 2)));
+    assert!(!log.accepts("ann", sized(8, 1)), "the default number of jobs stays");
+}
+
+#[test]
+fn quota_needs_a_known_user() {
+    assert!(matches!(Log::shared().limit(Some("eve"), slots(1)), Response::Rejected(_)));
+    assert!(matches!(Log::led().limit(None, slots(1)), Response::Rejected(_)));
+}
+
+#[test]
+fn job_grows_only_within_the_quota() {
+    let mut log = Log::shared();
+    assert!(log.accepts("ann", sized(5, 2)) && log.accepts("ann", sized(6, 2)));
+    log.limit(Some("ann"), slots(5));
+    assert!(!log.state.outgrows_quota(&sized(5, 3)));
+    assert!(log.state.outgrows_quota(&sized(5, 4)));
+    log.limit(Some("ann"), slots(1));
+    assert!(!log.state.outgrows_quota(&sized(5, 2)), "a job above its quota may be upgraded");
+}
+
+#[test]
+fn priority_is_capped_unless_an_administrator_sets_it() {
+    let mut log = Log::shared();
+    assert!(log.accepts("ann", asking_for(5, Priority::High)));
+    assert_eq!(log.priority(5), Priority::Normal);
+    assert!(matches!(log.prioritize("ann", 5, Priority::High), Response::Rejected(_)));
+    log.limit(Some("ann"), Quota { priority: Some(Priority::High), ..Quota::default() });
+    assert_eq!(log.priority(5), Priority::High);
+    assert_eq!(log.prioritize("root", 5, Priority::Low), Response::Done);
+    assert!(matches!(log.prioritize("ann", 5, Priority::Normal), Response::Rejected(_)));
+    assert_eq!(log.priority(5), Priority::Low);
+}
+
+#[test]
+fn priorities_wait_for_their_format() {
+    let mut log = Log::led();
+    log.apply(CommandBody::RegisterBlob { blob: PROGRAM, size_bytes: 1, holders: [].into() });
+    log.submit(&asking_for(5, Priority::High));
+    assert_eq!(log.priority(5), Priority::Normal);
+    assert!(log.state.priority_warning(&log.state.jobs[&job_id(5)]).is_some());
+    log.apply(CommandBody::Upkeep(UpkeepCommand::RaiseFormat(SHARING_FORMAT)));
+    assert_eq!(log.priority(5), Priority::High);
+}
+
+#[test]
+fn quotas_and_priorities_are_stored_as_format_8() {
+    let mut log = Log::shared();
+    log.limit(Some("ann"), slots(3));
+    assert!(log.accepts("ann", sized(5, 2)));
+    log.prioritize("root", 5, Priority::High);
+    let bytes = codec::encode_state(&log.state);
+    assert_eq!(bytes[0], 8);
+    assert_eq!(codec::decode_state("state", &bytes).expect("decodes"), log.state);
+    expect![""].assert_eq(&format!("{:016x}", codec::checksum(&log.state)));
+}
+
+/// Tries every sequence of three requests, each of four kinds and about three jobs.
+#[test]
+fn no_order_of_requests_exceeds_a_quota() {
+    for sequence in 0..12_u32.pow(3) {
+        let mut log = Log::shared();
+        log.limit(Some("ann"), Quota { jobs: Some(2), ..slots(4) });
+        assert!(log.accepts("bob", sized(1, 1)));
+        for request in [sequence % 12, sequence / 12 % 12, sequence / 144] {
+            let size = 1 + request / 4;
+            let ms = u64::from(size);
+            match request % 4 {
+                0 => drop(log.accepts("ann", sized(ms, size))),
+                1 => drop(log.accepts("bob", sized(ms, size))),
+                2 => log.cancel(ms),
+                _ => {
+                    let gift = SecurityCommand::GiveJob { job: job_id(ms), user: "ann".into(), with_secrets: false };
+                    log.call("root", CommandBody::Security(gift));
+                }
+            }
+            let owners = &log.state.security.as_ref().expect("secured").owners;
+            let jobs = owners.iter().filter(|(_, owner)| *owner == "ann").map(|(job, _)| &log.state.jobs[job]);
+            let sizes: Vec<u32> =
+                jobs.filter(|job| !job.status.is_terminal()).map(|job| job.spec.graph.slots_needed()).collect();
+            assert!(sizes.len() <= 2 && sizes.iter().sum::<u32>() <= 4, "sequence {sequence}: {sizes:?}");
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! How users share a cluster: the priorities of jobs, and the quotas of their owners.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::job::JobSpec;
+
+/// Records `job.priority` with a job, unless it is normal. A job's stored settings have no field for it.
+pub const PRIORITY_VARIABLE: &str = "TIDEMILL_PRIORITY";
+
+/// A job's claim to slots. A job takes the slots that it lacks from jobs with a lower priority.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Priority {
+    /// Gives way to all other jobs.
+    Low,
+    /// The priority of a job that sets none.
+    #[default]
+    Normal,
+    /// Gives way to no job.
+    High,
+}
+
+impl Priority {
+    /// Returns `low`, `normal` or `high`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Low => "low",
+            Self::Normal => "normal",
+            Self::High => "high",
+        }
+    }
+}
+
+impl fmt::Display for Priority {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Priority {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found =
+            [Self::Low, Self::Normal, Self::High].into_iter().find(|it| it.name().eq_ignore_ascii_case(text.trim()));
+        found.ok_or_else(|| format!("cannot read priority {text:?}; write low, normal or high"))
+    }
+}
+
+impl JobSpec {
+    /// Returns the priority that the program has asked for.
+    #[must_use]
+    pub fn priority(&self) -> Priority {
+        self.variable(PRIORITY_VARIABLE).and_then(|name| name.parse().ok()).unwrap_or_default()
+    }
+}
+
+/// The limits on one user's jobs. In each field, `None` leaves the limit to the cluster's default quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Quota {
+    /// The slots of all active jobs together.
+    pub slots: Option<u32>,
+    /// The number of active jobs, including those that wait for slots.
+    pub jobs: Option<u32>,
+    /// The highest priority.
+    pub priority: Option<Priority>,
+}
+
+impl Quota {
+    /// The number that lifts a limit of the default quota.
+    pub const UNLIMITED: u32 = u32::MAX;
+
+    /// Fills the fields that are not set from `other`.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        Self {
+            slots: self.slots.or(other.slots),
+            jobs: self.jobs.or(other.jobs),
+            priority: self.priority.or(other.priority),
+        }
+    }
+}
+
+/// A user's limits, and how much of them the user's active jobs take.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuotaUsage {
+    /// `None` stands for the default quota.
+    pub user: Option<String>,
+    /// The limits in force. A missing number is no limit.
+    pub quota: Quota,
+    /// The slots that the active jobs need.
+    pub slots: u32,
+    /// The number of active jobs.
+    pub jobs: u32,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn priority_is_read_in_any_letter_case() {
+        assert_eq!(" HIGH ".parse(), Ok(Priority::High));
+        assert!("urgent".parse::<Priority>().unwrap_err().contains("low, normal or high"));
+    }
+}
