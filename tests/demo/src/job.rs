@@ -1,4 +1,4 @@
-//! The demo's job: `tidemill-demo-job INPUT OUTPUT GO` counts words in streaming mode, and writes the totals at the end.
+//! The demo's job: `tidemill-demo-job INPUT OUTPUT GO` counts words in streaming mode, and publishes every new count.
 //!
 //! It reads slowly until the file `GO` exists, so that a small input outlasts the faults on any machine.
 
@@ -6,9 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use tidemill::{Environment, SmolStr, Windows};
+use tidemill::{Environment, SmolStr};
 
-const LINE_DELAY: Duration = Duration::from_millis(1);
+const LINE_DELAY: Duration = Duration::from_millis(8);
+
+/// Parts stay smaller, because each checkpoint ends one.
+const PART_BYTES: u64 = 64 << 20;
 
 /// Splits a line into lower-case runs of ASCII letters, digits and underscores, each with the count 1.
 fn words(mut line: String) -> Vec<(SmolStr, u64)> {
@@ -32,10 +35,10 @@ fn main() -> Result<()> {
         .map(slowly)
         .flat_map(words)
         .key_by_ref(|pair| &pair.0)
-        .window(Windows::whole_input())
         .reduce(|total, next| total.1 += next.1)
         .uid("counts")
         .write_as_csv(output.as_str(), "\n", " ")
+        .rolling(PART_BYTES, Duration::from_secs(60))
         .uid("output");
     env.execute("word count")?;
     Ok(())

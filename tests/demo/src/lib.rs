@@ -1,26 +1,23 @@
-//! The demo: kills the leader of three coordinators during a word count, rescales the job, and verifies its output.
+//! The demo: kills the machine that has both the leader and a word count, rescales the job, and verifies its output.
 
+pub mod machines;
 pub mod observe;
 mod text;
 mod verdict;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
-use tidemill::job_client::{JobClient, JobDetails, Takeover};
-use tidemill_model::id::{JobId, LeaderEpoch};
-use tidemill_test_servers::{KillOnDrop, pace, poll};
+use rustix::process::Signal;
+use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
+use tidemill::job_client::JobClient;
+use tidemill_model::id::JobId;
+use tidemill_test_servers::{KillOnDrop, poll};
 
-use observe::{first_write, is_alive, now};
+use machines::{Machine, process_ids, signal_all};
+use observe::{is_alive, now, published_parts};
 use verdict::check_counts;
-
-/// The time for which the job runs on after the kill. A new leader gives up on silent task managers within 10 s.
-const AFTER_KILL: Duration = Duration::from_secs(12);
-/// The leader is killed once this many lines have been read.
-const LINES_BEFORE_KILL: u64 = 2_000;
 
 /// The folders that the demo uses.
 #[derive(Debug, Clone)]
@@ -31,33 +28,26 @@ pub struct Demo {
     pub bin_dir: PathBuf,
 }
 
-/// An observation of the running job, before or after the kill.
-struct JobObservation {
-    details: JobDetails,
-    epoch: LeaderEpoch,
-    leader: String,
-}
-
 impl Demo {
     /// Runs the demo.
     pub async fn run(&self) -> Result<()> {
         let input = self.dir.join("text");
-        let text = text::write(&input, &self.example("generate_text"))?;
+        let text = text::write(&input, &self.bin_dir.join("examples/generate_text"))?;
         println!("text: {} files of the machine's documentation, and one of generated words", text.real_files);
         println!("input: {:.1} MB in {}", text.bytes()? as f64 / 1e6, input.display());
 
         let mut cluster = self.start_cluster().await?;
-        let outcome = self.kill_the_leader(&mut cluster, &input).await;
+        let outcome = self.count_words(&mut cluster, &input).await;
         let stopped = cluster.stop().await.context("stop the cluster");
         let pids: Vec<u32> = outcome?;
         stopped?;
         poll("no process is left", || async { (!pids.iter().any(|&pid| is_alive(pid))).then_some(()) }).await?;
         println!("processes left: 0");
-        check_counts(&text, &self.dir.join("counts"))
+        check_counts(&text, &self.output())
     }
 
-    fn example(&self, name: &str) -> PathBuf {
-        self.bin_dir.join("examples").join(name)
+    fn output(&self) -> PathBuf {
+        self.dir.join("counts")
     }
 
     async fn start_cluster(&self) -> Result<LocalCluster> {
@@ -65,141 +55,110 @@ impl Demo {
             coordinator: self.bin_dir.join("tidemill-coordinator"),
             task_manager: self.bin_dir.join("tidemill-taskmanager"),
         };
-        let cluster = LocalCluster::start(LocalClusterSpec {
+        let cluster = machines::start(LocalClusterSpec {
             dir: self.dir.join("cluster"),
-            coordinators: Some(3),
-            task_managers: Some(2),
-            slots: Some(2),
+            coordinators: None,
+            task_managers: None,
+            slots: Some(4),
             settings: Vec::new(),
             programs,
             kill_on_drop: true,
         })
         .await?;
-        println!("cluster: 3 coordinators, 2 task managers with 2 slots each; {}", cluster.addresses().join(","));
+        println!("cluster: 3 machines, each with a coordinator and a task manager; {}", cluster.addresses().join(","));
         println!("dashboard: {}", cluster.layout().dashboard());
         Ok(cluster)
     }
 
     /// Returns the ids of the processes that must have exited after the cluster stops.
-    async fn kill_the_leader(&self, cluster: &mut LocalCluster, input: &Path) -> Result<Vec<u32>> {
-        let output = self.dir.join("counts");
+    async fn count_words(&self, cluster: &mut LocalCluster, input: &Path) -> Result<Vec<u32>> {
         let checkpoints = std::path::absolute(self.dir.join("checkpoints"))?;
         let go = self.dir.join("go");
+        ensure!(!self.output().exists(), "{} exists; remove it, or name another folder", self.output().display());
         // An earlier demo in this folder may have left the file.
         drop(std::fs::remove_file(&go));
         let mut job = Command::new(self.bin_dir.join("tidemill-demo-job"))
-            .args([input, &output, &go])
+            .args([input, &self.output(), &go])
             .stdout(Stdio::null())
-            // A rescale needs checkpoints.
             .arg("-Dexecution.runtime-mode=streaming")
             .args(["-p", "2", "--coordinators", &cluster.addresses().join(",")])
-            .arg("-Dexecution.checkpointing.interval=5s")
+            .args(["-Dexecution.checkpointing.interval=1s", "-Dstate.mirror=true"])
             .arg(format!("-Dexecution.checkpointing.dir={}", checkpoints.display()))
             .spawn()
             .map(KillOnDrop)
             .context("start the word count in the client role")?;
         let client = cluster.client();
         let id = poll("the job is there", || async { Some(client.list_jobs().await.ok()?.first()?.id) }).await?;
-        let before = self.observe(&client, id, |details| details.records_in >= LINES_BEFORE_KILL).await?;
-        let running = before.details.attempts.iter().filter(|attempt| !attempt.report.state.is_terminal()).count();
-        println!(
-            "before: {} leads (epoch {}), {running} attempts run, {} lines read",
-            before.leader, before.epoch, before.details.records_in
-        );
-
-        let victim = victim(cluster, &before)?;
-        let survivors: Vec<String> =
-            cluster.addresses().into_iter().filter(|address| *address != before.leader).collect();
-        let killed = now();
-        cluster.kill(victim).await?;
-        let write = first_write(&survivors, killed).await?;
-        println!("kill -9 {victim}; first acknowledged write after {:.0} ms", write.as_secs_f64() * 1e3);
-
-        let takeover = poll("the takeover is recorded", || async {
-            let status = client.leader_status().await.ok()?;
-            status.takeovers.into_iter().find(|takeover| takeover.job == id && takeover.epoch > before.epoch)
-        })
-        .await?;
-        let at_takeover = client.get_job(id).await?.records_in.max(before.details.records_in);
-        let after = self.observe(&client, id, |details| details.records_in > at_takeover).await?;
-        self.check_takeover(&before, &after, &takeover, running)?;
-        // A cluster's first rescale begins a format that every coordinator must confirm.
-        cluster.start_process(victim).await?;
-        println!("{victim} runs again");
-        let rescaled = rescale(&client, id).await?;
-        pace(AFTER_KILL.saturating_sub(now().duration_since(killed))).await;
-        ensure!(job.0.try_wait()?.is_none(), "the job ended less than {AFTER_KILL:?} after the kill: nothing shown");
+        let killed = self.lose_machine(cluster, id).await?;
+        rescale(&client, id).await?;
+        let servers: Vec<_> = cluster.layout().names().collect();
+        let running = process_ids(cluster, &servers)?;
         std::fs::write(go, "").context("let the job finish at full speed")?;
         let status = job.0.wait()?;
-        let flowed = now().duration_since(killed);
         ensure!(status.success(), "the word count in the client role failed: {status}");
-        println!("the client noticed nothing: exit 0, {:.1} s after the kill", flowed.as_secs_f64());
-        let restarts = client.get_job(id).await?.restarts;
-        ensure!(restarts == 0, "the job was restarted {restarts} times");
-        let executors =
-            after.details.attempts.iter().chain(&rescaled.attempts).filter_map(|attempt| attempt.process_id);
-        Ok(cluster.layout().running().into_iter().map(|(_, pid)| pid).chain(executors).collect())
+        println!("the job has finished, and its client noticed nothing: exit 0");
+        Ok([killed, running].concat())
     }
 
-    async fn observe(
-        &self,
-        client: &JobClient,
-        job: JobId,
-        wanted: impl Fn(&JobDetails) -> bool,
-    ) -> Result<JobObservation> {
-        poll("records flow", || async {
-            let details = client.get_job(job).await.ok().filter(&wanted)?;
-            let status = client.leader_status().await.ok()?;
-            let leader = status.leader()?.client_address.clone();
-            Some(JobObservation { details, epoch: status.epoch?, leader })
-        })
-        .await
+    /// Kills the job's machine while it leads, and starts it again. Returns the ids of the killed processes.
+    async fn lose_machine(&self, cluster: &mut LocalCluster, job: JobId) -> Result<Vec<u32>> {
+        let client = cluster.client();
+        until_protected(&client, job).await?;
+        let victim = Machine::of_job(&client.get_job(job).await?)?;
+        victim.take_lead(cluster).await?;
+        let zones = until_protected(&client, job).await?;
+        println!("before: {victim} leads; the job runs on {zones}");
+
+        let servers = [victim.coordinator(), victim.task_manager()];
+        let pids = process_ids(cluster, &servers)?;
+        self.until_output().await?;
+        ensure!(Machine::of_leader(cluster).await? == victim, "{victim} has lost the lead before its kill");
+        ensure!(Machine::of_job(&client.get_job(job).await?)? == victim, "the job has left {victim} before its kill");
+        let killed = now();
+        signal_all(&pids, Signal::KILL)?;
+        println!("kill -9 everything on {victim}: {}, {} and its executors", servers[0], servers[1]);
+        for server in servers {
+            cluster.kill(server).await?;
+        }
+        self.until_output().await?;
+        println!("committed output paused for {:.2} s", now().duration_since(killed).as_secs_f64());
+
+        let leader = Machine::of_leader(cluster).await?;
+        let zones = until_protected(&client, job).await?;
+        let details = client.get_job(job).await?;
+        let checkpoint = details.restored_checkpoint.context("the job has restored no checkpoint")?;
+        ensure!(leader != victim && Machine::of_job(&details)? != victim, "{victim} is still in use");
+        println!("after: {leader} leads; the job went on from checkpoint {checkpoint} on {zones}");
+        // A cluster's first rescale begins a format that every coordinator must confirm.
+        for server in servers {
+            cluster.start_process(server).await?;
+        }
+        println!("{victim} runs again");
+        Ok(pids)
     }
 
-    fn check_takeover(
-        &self,
-        before: &JobObservation,
-        after: &JobObservation,
-        takeover: &Takeover,
-        running: usize,
-    ) -> Result<()> {
-        let emitted = after.details.records_in - before.details.records_in;
-        println!("after: {} leads (epoch {})", after.leader, after.epoch);
-        println!(
-            "tasks adopted: {} of {running} running, tasks restarted: {}",
-            takeover.tasks_adopted, takeover.tasks_restarted
-        );
-        println!("lines read under the new epoch so far: {emitted}");
-        ensure!(after.leader != before.leader && after.epoch > before.epoch, "the leader did not change");
-        ensure!(
-            running > 0 && usize::try_from(takeover.tasks_adopted)? == running,
-            "not every running attempt was adopted"
-        );
-        ensure!(takeover.tasks_restarted == 0, "attempts were restarted");
-        ensure!(emitted > 0, "no record was emitted under the new epoch");
-        let places = |seen: &JobObservation| -> Vec<_> {
-            seen.details.attempts.iter().map(|attempt| (attempt.report.attempt, attempt.process_id)).collect()
-        };
-        ensure!(places(before) == places(after), "an attempt or its process changed");
-        let mut processes: Vec<_> = after.details.attempts.iter().filter_map(|attempt| attempt.process_id).collect();
-        processes.sort_unstable();
-        processes.dedup();
-        println!("executor process ids unchanged: {processes:?}");
-        Ok(())
+    /// Waits until the job publishes a further file.
+    async fn until_output(&self) -> Result<()> {
+        let count = || published_parts(&self.output()).len();
+        let before = count();
+        poll("the job publishes output", || async { (count() > before).then_some(()) }).await
     }
 }
 
-/// Doubles the running job's parallelism, and returns its details afterwards.
-async fn rescale(client: &JobClient, job: JobId) -> Result<JobDetails> {
+/// Waits until another machine has a copy of the job's state, and describes the job's zones.
+async fn until_protected(client: &JobClient, job: JobId) -> Result<String> {
+    poll("the job is protected", || async {
+        let zones = client.get_job(job).await.ok()?.zones?;
+        zones.is_protected.then(|| zones.summary())
+    })
+    .await
+}
+
+/// Doubles the running job's parallelism.
+async fn rescale(client: &JobClient, job: JobId) -> Result<()> {
     let pause = client.rescale(job, 4).await?.pause.map_or("an unknown time".to_owned(), |pause| format!("{pause:?}"));
     let details = client.get_job(job).await?;
     ensure!(details.graph.slots_needed() == 4, "the job does not use 4 slots after its rescale");
     println!("rescaled from parallelism 2 to 4: {} attempts run, the job paused for {pause}", details.attempts.len());
-    Ok(details)
-}
-
-fn victim(cluster: &LocalCluster, seen: &JobObservation) -> Result<ProcessName> {
-    let index =
-        cluster.addresses().iter().position(|address| *address == seen.leader).context("the leader's address")?;
-    Ok(ProcessName::Coordinator(u32::try_from(index)? + 1))
+    Ok(())
 }

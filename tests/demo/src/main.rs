@@ -1,4 +1,4 @@
-//! `make demo`: a job keeps running on a replicated cluster while the leader is killed.
+//! `make demo`: a job outlives the machine on which both it and the leader run.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use tidemill_demo::Demo;
 
-/// Starts three coordinators and two task managers and counts the words of real and generated text. Kills the leader
-/// with SIGKILL during the job, verifies the takeover, rescales the job, and verifies the output.
+/// Starts three machines' servers and counts the words of real and generated text. Kills the machine of the leader and
+/// the job with SIGKILL, measures the pause in the output, rescales the job, and verifies the output.
 #[derive(Parser)]
 struct Arguments {
     /// Folder for text, output and cluster data. Defaults to a temporary folder.

@@ -1,6 +1,6 @@
 //! Helpers that observe a cluster from outside: process liveness and output files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -25,6 +25,12 @@ pub fn sorted_lines(output: &Path) -> Result<Vec<String>> {
     }
     lines.sort();
     Ok(lines)
+}
+
+/// Returns the files that a rolling sink has published; none before it has made its folder.
+pub(crate) fn published_parts(output: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(output).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("part-")).map(|entry| entry.path()).collect()
 }
 
 /// Measures the time from `since` until any coordinator acknowledges a write. Probes each coordinator continuously with

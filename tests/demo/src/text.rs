@@ -7,9 +7,9 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 /// The size of the generated text. The slowed job needs a minute for it.
-const GENERATED_BYTES: u64 = 12 << 20;
+const GENERATED_BYTES: u64 = 2 << 20;
 /// Maximum total size of the real text.
-const REAL_BYTES: u64 = 2 << 20;
+const REAL_BYTES: u64 = 1 << 20;
 /// Documentation folders on Debian.
 const REAL_FOLDERS: [&str; 2] = ["/usr/share/common-licenses", "/usr/share/doc"];
 

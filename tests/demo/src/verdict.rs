@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::observe::sorted_lines;
+use crate::observe::published_parts;
 use crate::text::InputFolder;
 
 /// Pipeline that lower-cases the text and counts words of ASCII letters, digits and underscores.
@@ -15,12 +15,7 @@ const COUNT: &str = r"cat -- *.txt | LC_ALL=C tr A-Z a-z | LC_ALL=C tr -cs 'a-z0
 /// Compares the job's output with the count by coreutils, and prints the top words.
 pub(super) fn check_counts(text: &InputFolder, output: &Path) -> Result<()> {
     let expected = count(text.folder())?;
-    let mut counted = BTreeMap::new();
-    for line in sorted_lines(output)? {
-        let (word, occurrences) = line.rsplit_once(' ').with_context(|| format!("a line of the output: {line:?}"))?;
-        let before = counted.insert(word.to_owned(), occurrences.parse::<u64>()?);
-        ensure!(before.is_none(), "the word {word:?} occurs twice in the output");
-    }
+    let counted = read_totals(output)?;
     if counted != expected {
         let differing = expected.iter().find(|(word, occurrences)| counted.get(*word) != Some(occurrences));
         bail!(
@@ -34,8 +29,27 @@ pub(super) fn check_counts(text: &InputFolder, output: &Path) -> Result<()> {
     let top: Vec<String> = top.iter().take(10).map(|(word, occurrences)| format!("{word} {occurrences}")).collect();
     println!("top words: {}", top.join(", "));
     let words: u64 = counted.values().sum();
-    println!("output equals coreutils' count: {} different words, {words} in all", counted.len());
+    println!("output is exact: {words} rows, none lost or repeated; the {} totals equal coreutils'", counted.len());
     Ok(())
+}
+
+/// Returns each word's total. Fails unless the output has each of its counts from 1 on exactly once.
+fn read_totals(output: &Path) -> Result<BTreeMap<String, u64>> {
+    let mut rows: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+    for part in published_parts(output) {
+        for line in std::fs::read_to_string(part)?.lines() {
+            let (word, count) = line.rsplit_once(' ').with_context(|| format!("a line of the output: {line:?}"))?;
+            rows.entry(word.to_owned()).or_default().push(count.parse()?);
+        }
+    }
+    let mut totals = BTreeMap::new();
+    for (word, mut counts) in rows {
+        counts.sort_unstable();
+        let total = u64::try_from(counts.len())?;
+        ensure!(counts.into_iter().eq(1..=total), "a count of the word {word:?} is lost or repeated");
+        totals.insert(word, total);
+    }
+    Ok(totals)
 }
 
 fn count(folder: &Path) -> Result<BTreeMap<String, u64>> {
