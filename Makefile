@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help chaos chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-pairs sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-large-state bench-reshape bench-sql record-flink \
+.PHONY: help chaos chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-pairs sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-large-state bench-outage bench-reshape bench-sql record-flink \
   package test-install test-chart soak bench-sizing fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories \
   test-all test-repeats test-benchmarks test-upgrade test-fresh verify-all release record-snapshots requirements list-parts
 
@@ -41,7 +41,7 @@ help: ## List the targets.
 	@echo "The first build makes RocksDB: 4 to 10 minutes on two idle cores, once, kept in ~/.cache/tidemill."
 	@echo "To call cargo yourself: scripts/setup.sh && source $(CARGO_TARGET_DIR)/tidemill-test-env.sh"
 
-demo: setup ## Run a job on a local cluster and kill its leader.
+demo: setup ## Run a job on a local cluster, and kill the machine of the job and the leader.
 	$(TEST_ENVIRONMENT)
 	cargo build $(TEST_CRATES) --profile test --bin tidemill $(addprefix --bin tidemill-,coordinator taskmanager demo demo-job) \
 	  --example word_count --example generate_text
@@ -256,6 +256,13 @@ bench-reshape: setup ## Measure the gap in output of rescales, drains and upgrad
 	export TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/release"
 	"$$TIDEMILL_BIN_DIR/tidemill-bench-reshape" --dir "$(CARGO_TARGET_DIR)" \
 	  $(if $(REPETITIONS),--repetitions $(REPETITIONS)) $(if $(STATES),--states $(STATES)) $(ARGS)
+
+bench-outage: setup ## Measure the pause in output after a killed or frozen machine, beside Flink; REPETITIONS=3, ARGS=--help.
+	$(ENVIRONMENT)
+	cargo build --release $(BENCHMARKS) $(addprefix --bin tidemill-,coordinator taskmanager bench-outage bench-reshape-job)
+	scripts/bench_peers.sh "$(CARGO_TARGET_DIR)/bench/peers"
+	exec scripts/contain.sh "$(CARGO_TARGET_DIR)/release/tidemill-bench-outage" --dir "$(CARGO_TARGET_DIR)" \
+	  --peers "$(CARGO_TARGET_DIR)/bench/peers" $(if $(REPETITIONS),--repetitions $(REPETITIONS)) $(ARGS)
 
 soak: build-release ## Kill and restart a cluster's processes for two hours, and check output and resources; MINUTES=120.
 	rm -rf "$(CARGO_TARGET_DIR)/soak"

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Installs DuckDB from PyPI and Flink from Maven Central, and writes the programs `duckdb`, `flink`,
-# `flink-large-state`, `flink-sql` and `flink-sql-recorder` into a folder.
+# Installs DuckDB from PyPI, and Flink and ZooKeeper from Maven Central, and writes the programs `duckdb`,
+# `flink`, `flink-large-state`, `flink-sql`, `flink-sql-recorder` and `flink-java` into a folder.
+# The last runs any class, with a log.
 #
 # usage: scripts/bench_peers.sh FOLDER    (the benchmarks and `make record-flink` call it)
 set -euo pipefail
@@ -27,7 +28,9 @@ if ! cmp -s "$peers/pom.xml" "$folder/jars/pom.xml"; then
   cp "$peers/pom.xml" "$folder/jars/"
 fi
 javac -Xlint:all,-classfile,-path,-processing -Werror -cp "$folder/jars/*" -d "$folder/classes" "$peers"/*.java
-launcher flink java -XX:+UseParallelGC -Xmx2g -cp "$folder/classes:$folder/jars/*" FlinkOrders
-launcher flink-large-state java -XX:+UseParallelGC -Xmx2g -cp "$folder/classes:$folder/jars/*" FlinkLargeState
-launcher flink-sql java -XX:+UseParallelGC -Xmx4g -cp "$folder/classes:$folder/jars/*" FlinkSql
-launcher flink-sql-recorder java -XX:+UseParallelGC -XX:TieredStopAtLevel=1 -cp "$folder/classes:$folder/jars/*" FlinkSqlRecorder
+quiet_java=(java -XX:+UseParallelGC -Dorg.slf4j.simpleLogger.defaultLogLevel=off)
+launcher flink "${quiet_java[@]}" -Xmx2g -cp "$folder/classes:$folder/jars/*" FlinkOrders
+launcher flink-large-state "${quiet_java[@]}" -Xmx2g -cp "$folder/classes:$folder/jars/*" FlinkLargeState
+launcher flink-sql "${quiet_java[@]}" -Xmx4g -cp "$folder/classes:$folder/jars/*" FlinkSql
+launcher flink-sql-recorder "${quiet_java[@]}" -XX:TieredStopAtLevel=1 -cp "$folder/classes:$folder/jars/*" FlinkSqlRecorder
+launcher flink-java java -Xmx1g -XX:-UsePerfData -cp "$folder/classes:$folder/jars/*"

@@ -1,6 +1,7 @@
 //! Drivers of the benchmarks: they start programs and clusters, and print figures.
 
 pub mod control;
+pub mod outage;
 pub mod reshape;
 pub mod submitter;
 pub mod throughput;

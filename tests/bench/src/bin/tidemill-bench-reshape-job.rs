@@ -1,4 +1,4 @@
-//! The job of `tidemill-bench-reshape`: counts records by key, and writes each at once.
+//! The job of `tidemill-bench-reshape` and `tidemill-bench-outage`: counts records by key, and writes each count.
 
 use std::fs::File;
 use std::io::Write;
@@ -11,6 +11,7 @@ use tidemill::{
     Boundedness, Collector, Discovery, Environment, KeyedContext, KeyedProcessFunction, Reading, SinkFunction, Source,
     SourceOutput, SplitEnumerator, SplitReader, StateRegistry, Subtask, UserError, ValueState, permanent,
 };
+use tidemill_benchmarks::outage::commits::CommittingSink;
 use tidemill_benchmarks::reshape::input::{Input, KEY_BYTES, SPLITS, machine_time, mix};
 use tidemill_benchmarks::reshape::output::{next_count, record_word, time_word};
 
@@ -28,6 +29,9 @@ struct Arguments {
     folder: PathBuf,
     #[arg(long)]
     stateless: bool,
+    /// Publishes the output at checkpoints, instead of at once.
+    #[arg(long)]
+    transactional: bool,
     /// Rounds of hashing for each record.
     #[arg(long)]
     work: u32,
@@ -39,11 +43,22 @@ struct Arguments {
 fn main() -> anyhow::Result<()> {
     let env = Environment::from_args()?;
     let arguments = Arguments::try_parse_from([&["job".to_owned()], env.args()].concat())?;
-    let sink =
-        TimedSink { folder: arguments.folder.join("output"), file: None, buffer: Vec::new(), written: Duration::ZERO };
-    let records = env.from_source(InputSource(arguments.folder.clone())).uid("input");
+    let folder = arguments.folder.clone();
+    let is_transactional = arguments.transactional;
+    let records = env.from_source(InputSource(folder.clone())).uid("input");
     let counts = records.key_by(|(_, key)| *key).process(CountPerKey { arguments, state: ValueState::default() });
-    counts.uid("counts").sink_to(sink).uid("output");
+    let counts = counts.uid("counts");
+    let sink = if is_transactional {
+        counts.sink_in_transactions(CommittingSink::new(folder))
+    } else {
+        counts.sink_to(TimedSink {
+            folder: folder.join("output"),
+            file: None,
+            buffer: Vec::new(),
+            written: Duration::ZERO,
+        })
+    };
+    sink.uid("output");
     env.execute("reshape")?;
     Ok(())
 }

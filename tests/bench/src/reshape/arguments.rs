@@ -1,10 +1,10 @@
 //! The command line of `tidemill-bench-reshape`.
 
-use std::fmt;
 use std::path::PathBuf;
-use std::str::FromStr;
 
 use clap::{Parser, ValueEnum};
+
+use super::state::State;
 
 /// Changes a keyed job on three coordinators and three task managers, and prints the longest gap in its output.
 #[derive(Debug, Clone, Parser)]
@@ -71,33 +71,5 @@ pub(super) enum Part {
 impl Part {
     pub(super) fn is_stress(self) -> bool {
         matches!(self, Self::Leader | Self::Saturated | Self::LostSlots)
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct State {
-    pub(super) backend: &'static str,
-    /// 0 for a job without keyed state.
-    pub(super) megabytes: u64,
-}
-
-impl FromStr for State {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parse = |text: &str| {
-            let (backend, size) = text.split_once(':')?;
-            let backend = ["heap", "rocksdb"].into_iter().find(|known| *known == backend)?;
-            let (number, unit) = size.strip_suffix("mb").zip(Some(1)).or(size.strip_suffix("gb").zip(Some(1_000)))?;
-            Some(Self { backend, megabytes: u64::from(number.parse::<u32>().ok()?) * unit })
-        };
-        parse(if text == "none" { "heap:0mb" } else { text })
-            .ok_or("write none, or a state like heap:100mb or rocksdb:5gb")
-    }
-}
-
-impl fmt::Display for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.megabytes == 0 { f.write_str("none") } else { write!(f, "{} {} MB", self.backend, self.megabytes) }
     }
 }

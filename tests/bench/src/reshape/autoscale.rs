@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use tidemill::job_client::ScalingPolicy;
 
-use super::arguments::{Arguments, Part, State};
+use super::arguments::{Arguments, Part};
 use super::input::machine_time;
 use super::job::BenchJob;
+use super::state::State;
 
 const WAIT_MICROS: u64 = 2_000;
 

@@ -47,6 +47,14 @@ impl Input {
         self.base.saturating_add(u64::try_from(further).unwrap_or(u64::MAX))
     }
 
+    /// Returns the input that ends with one record for each of the first `keys` in turn.
+    pub(crate) fn with_sweep(self, keys: u64) -> Self {
+        let since = machine_time();
+        // Readers follow the former input until their next look at its file.
+        let from = self.arrived(since + Duration::from_secs(1));
+        Self { base: from + keys, since, per_second: 0, sweep_from: Some(from), ..self }
+    }
+
     /// Returns a record's key. The first records fill the state key by key, and later keys are random.
     pub fn key_of(&self, id: u64) -> u64 {
         if id < self.keys || self.sweep_from.is_some_and(|from| id >= from) {

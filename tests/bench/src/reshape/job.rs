@@ -10,9 +10,10 @@ use tidemill::job_client::{JobClient, JobDetails};
 use tidemill_model::id::JobId;
 use tidemill_test_servers::pace;
 
-use super::arguments::{Arguments, State};
-use super::input::{Input, KEY_BYTES, SPLITS, machine_time};
+use super::arguments::Arguments;
+use super::input::{Input, machine_time};
 use super::output::Output;
+use super::state::State;
 
 const POLL: Duration = Duration::from_millis(25);
 const WAIT_LIMIT: Duration = Duration::from_secs(900);
@@ -41,8 +42,7 @@ impl<'a> BenchJob<'a> {
         let cluster =
             LocalCluster::start(LocalClusterSpec { task_managers: Some(3), settings, kill_on_drop: true, ..spec })
                 .await?;
-        let keys = (state.megabytes.max(1) * 1_000_000 / KEY_BYTES).next_multiple_of(SPLITS);
-        let input = Input { keys, base: keys, since: machine_time(), per_second: 0, sweep_from: None };
+        let input = state.filling();
         input.write(folder)?;
         std::fs::create_dir(folder.join("output"))?;
         let mut job = Self {
@@ -51,36 +51,24 @@ impl<'a> BenchJob<'a> {
             folder: folder.to_owned(),
             client: cluster.client(),
             cluster,
-            program: std::env::current_exe()?.with_file_name("tidemill-bench-reshape-job"),
+            program: program()?,
             id: JobId(uuid::Uuid::nil()),
             input,
             output: Output::new(folder.join("output")),
         };
         job.submit(None).await?;
-        job.until("the state is full", |output, _| output.distinct >= keys).await?;
+        job.until("the state is full", |output, _| output.distinct >= input.keys).await?;
         Ok(job)
     }
 
     pub(super) async fn submit(&mut self, savepoint: Option<&str>) -> Result<()> {
-        let mut settings = vec![
-            // A large heap would otherwise be in a checkpoint all the time.
-            format!("execution.checkpointing.interval={} s", (self.state.megabytes / 100).clamp(2, 10)),
-            format!("execution.checkpointing.dir={}", self.folder.join("checkpoints").display()),
-            format!("state.backend.type={}", self.state.backend),
-            // Each repetition must wait as long as the first.
-            "restart-strategy.exponential-delay.backoff-multiplier=1".to_owned(),
-        ];
+        let mut settings = self.state.job_settings(&self.folder);
         settings.extend(savepoint.map(|path| format!("execution.state-recovery.path={path}")));
-        let mut command = Command::new(&self.program);
-        command.args(["--detached", "-p", "2", "--coordinators", &self.cluster.addresses().join(",")]);
-        command.args(settings.iter().chain(&self.arguments.settings).flat_map(|setting| ["-D", setting]));
-        command.arg("--").arg(&self.folder).args((self.state.megabytes == 0).then_some("--stateless"));
-        command
-            .args([format!("--work={}", self.arguments.work), format!("--wait-micros={}", self.arguments.wait_micros)]);
-        let ran = command.output().with_context(|| format!("run {}", self.program.display()))?;
-        ensure!(ran.status.success(), "cannot submit the job: {}", String::from_utf8_lossy(&ran.stderr));
-        let jobs = self.client.list_jobs().await?;
-        self.id = jobs.iter().max_by_key(|job| job.submitted).context("find the submitted job")?.id;
+        settings.extend(self.arguments.settings.iter().cloned());
+        let mut words =
+            vec![format!("--work={}", self.arguments.work), format!("--wait-micros={}", self.arguments.wait_micros)];
+        words.extend((self.state.megabytes == 0).then(|| "--stateless".to_owned()));
+        self.id = submit(&self.cluster, &self.folder, &settings, &words).await?;
         Ok(())
     }
 
@@ -122,13 +110,10 @@ impl<'a> BenchJob<'a> {
 
     /// Ends the input with one record for each key to check, and waits for the output. Returns the number of keys.
     pub(super) async fn sweep(&mut self) -> Result<u64> {
-        let keys =
-            self.input.keys.min(if self.state.backend == "heap" { u64::MAX } else { self.arguments.checked_keys });
-        // Readers follow the former input until their next look at its file.
-        let from = self.input.arrived(machine_time() + Duration::from_secs(1));
-        let end = from + keys;
-        self.input.sweep_from = Some(from);
-        self.set_input(end, 0)?;
+        let keys = self.state.checked_keys(self.arguments.checked_keys);
+        self.input = self.input.with_sweep(keys);
+        self.input.write(&self.folder)?;
+        let end = self.input.base;
         let mut at_end = None;
         self.until("the last records are written", |output, details| {
             // A record that a later barrier has not pushed out is lost.
@@ -181,4 +166,26 @@ impl<'a> BenchJob<'a> {
             pace(POLL).await;
         }
     }
+}
+
+fn program() -> Result<PathBuf> {
+    Ok(std::env::current_exe()?.with_file_name("tidemill-bench-reshape-job"))
+}
+
+/// Submits the job at parallelism 2, with options and with the arguments that follow its folder.
+pub(crate) async fn submit(
+    cluster: &LocalCluster,
+    folder: &Path,
+    settings: &[String],
+    words: &[String],
+) -> Result<JobId> {
+    let program = program()?;
+    let mut command = Command::new(&program);
+    command.args(["--detached", "-p", "2", "--coordinators", &cluster.addresses().join(",")]);
+    command.args(settings.iter().flat_map(|setting| ["-D", setting]));
+    command.arg("--").arg(folder).args(words);
+    let ran = command.output().with_context(|| format!("run {}", program.display()))?;
+    ensure!(ran.status.success(), "cannot submit the job: {}", String::from_utf8_lossy(&ran.stderr));
+    let jobs = cluster.client().list_jobs().await?;
+    Ok(jobs.iter().max_by_key(|job| job.submitted).context("find the submitted job")?.id)
 }

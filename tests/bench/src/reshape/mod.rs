@@ -4,19 +4,21 @@ mod arguments;
 mod autoscale;
 mod changes;
 pub mod input;
-mod job;
+pub(crate) mod job;
 pub mod output;
 mod parts;
+pub(crate) mod state;
 
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
 pub use self::arguments::Arguments;
-use self::arguments::{Part, State};
+use self::arguments::Part;
 use self::input::machine_time;
 use self::job::BenchJob;
 use self::parts::PartRunner;
+use self::state::State;
 use crate::control::figures::SortedSamples;
 
 /// Prints a table for each state. Fails if a record is lost or a key's state is wrong.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -35,25 +35,25 @@ struct SinkFile {
 
 /// Everything that the sinks have written so far.
 #[derive(Default)]
-pub(super) struct Output {
+pub(crate) struct Output {
     folder: PathBuf,
     files: BTreeMap<PathBuf, SinkFile>,
     /// Each record's count by its id, or 0 if the record has not come.
     counts: Vec<u16>,
     /// The id after each split's highest.
     ends: BTreeMap<u64, u64>,
-    pub(super) distinct: u64,
-    pub(super) repeated: u64,
+    pub(crate) distinct: u64,
+    pub(crate) repeated: u64,
     /// Repeated records whose count differs from the first copy's.
     contradicted: u64,
 }
 
 impl Output {
-    pub(super) fn new(folder: PathBuf) -> Self {
+    pub(crate) fn new(folder: PathBuf) -> Self {
         Self { folder, ..Self::default() }
     }
 
-    pub(super) fn read(&mut self) -> Result<()> {
+    pub(crate) fn read(&mut self) -> Result<()> {
         for entry in std::fs::read_dir(&self.folder)? {
             let (path, mut bytes) = (entry?.path(), Vec::new());
             let mut opened = File::open(&path)?;
@@ -81,41 +81,46 @@ impl Output {
     }
 
     /// Returns the id that every split has reached in some sink.
-    pub(super) fn reached(&self) -> u64 {
+    pub(crate) fn reached(&self) -> u64 {
         (0..SPLITS).map(|split| self.ends.get(&split).copied().unwrap_or(0)).min().unwrap_or(0)
     }
 
     /// Returns the id after the highest.
-    pub(super) fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.counts.len() as u64
     }
 
     /// Counts the sinks that have written after a time.
-    pub(super) fn writers_after(&self, time: Duration) -> usize {
+    pub(crate) fn writers_after(&self, time: Duration) -> usize {
         self.files.values().filter(|file| file.writes.last() > Some(&time)).count()
     }
 
+    /// Returns each file's path with its times.
+    pub(crate) fn times(&self) -> impl Iterator<Item = (&Path, &[Duration])> {
+        self.files.iter().map(|(path, file)| (path.as_path(), file.writes.as_slice()))
+    }
+
     /// Returns the longest silence of any sink since `from`, after which each old sink must have written.
-    pub(super) fn longest_gap(&self, from: Duration) -> Duration {
+    pub(crate) fn longest_gap(&self, from: Duration) -> Duration {
         let pairs = self.files.values().flat_map(|file| file.writes.windows(2)).filter(|pair| pair[0] > from);
         pairs.map(|pair| pair[1].saturating_sub(pair[0])).fold(self.switch_gap(from), Duration::max)
     }
 
     /// Returns the time from the first old sink's last write to the last new sink's first.
-    pub(super) fn switch_gap(&self, from: Duration) -> Duration {
+    pub(crate) fn switch_gap(&self, from: Duration) -> Duration {
         let sinks = || self.files.values().map(|file| &file.writes).filter(|writes| writes.last() > Some(&from));
         let first_end = sinks().filter_map(|writes| writes.last()).min();
         let last_start = sinks().filter_map(|writes| writes.first()).max();
         last_start.zip(first_end).map(|(start, end)| start.saturating_sub(*end)).unwrap_or_default()
     }
 
-    pub(super) fn lost(&self, ids: Range<u64>) -> usize {
+    pub(crate) fn lost(&self, ids: Range<u64>) -> usize {
         let has_come = |id| usize::try_from(id).ok().and_then(|id| self.counts.get(id)).is_some_and(|count| *count > 0);
         ids.filter(|id| !has_come(*id)).count()
     }
 
     /// Replays the input, and counts the records that met a wrong state.
-    pub(super) fn wrong_counts(&self, input: &Input) -> Result<u64> {
+    pub(crate) fn wrong_counts(&self, input: &Input) -> Result<u64> {
         let (mut state, mut wrong) = (vec![0; usize::try_from(input.keys)?], self.contradicted);
         for (id, &found) in (0..).zip(&self.counts) {
             let expected = &mut state[usize::try_from(input.key_of(id))?];
