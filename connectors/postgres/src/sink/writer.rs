@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use postgres::error::SqlState;
 use postgres::types::Type;
 use postgres::{Client, Transaction};
 use tidemill::{Spread, UserError, permanent};
@@ -21,12 +22,21 @@ const CREATE_MARKS: &str = "SELECT pg_advisory_xact_lock(hashtext('tidemill_mark
 const TAKE_OVER: &str = "INSERT INTO tidemill_marks AS marks (writer, owner) VALUES ($1, 1)
     ON CONFLICT (writer) DO UPDATE SET owner = marks.owner + 1 RETURNING owner, mark";
 
-/// The row's lock makes a take-over wait for this transaction's outcome.
+/// The time that a take-over leaves an open transaction of its name.
+const GRACE: &str = "SET LOCAL lock_timeout = '100ms'";
+
+/// Ends the session whose transaction has changed a writer's row. `xmax` may also be the id of a group of transactions,
+/// so the session must have a lock on the table too.
+const EVICT: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+    WHERE backend_xid = (SELECT xmax FROM tidemill_marks WHERE writer = $1) AND datname = current_database()
+    AND pid IN (SELECT pid FROM pg_locks WHERE relation = 'tidemill_marks'::regclass)";
+
+/// The row's lock orders this transaction and a take-over.
 const ADVANCE: &str = "UPDATE tidemill_marks SET mark = $1
     WHERE writer = $2 AND owner = $3 AND mark IS NOT DISTINCT FROM $4 RETURNING 1";
 
-/// Limits how long a frozen writer holds its locks, and makes the commit survive a crash of the server. Other limits
-/// would fail every repetition of a large write alike.
+/// Limits how long a frozen writer without a successor holds its locks, and makes the commit survive a crash of the
+/// server. Other limits would fail every repetition of a large write alike.
 const SETTINGS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = '60s';
     SELECT set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) IS NOT NULL;
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
@@ -52,6 +62,31 @@ pub(super) fn read_mark(client: &mut Client, writer: &str) -> Result<Option<u64>
     Ok(rows.pop().map(|row| row.try_get::<_, Option<i64>>(0)).transpose()?.flatten().map(i64::cast_unsigned))
 }
 
+/// Raises the number of a name's owner, and returns its row. `limit` is a statement that limits the wait for the row.
+fn claim(client: &mut Client, name: &str, limit: &str) -> Result<Vec<postgres::Row>, postgres::Error> {
+    let mut transaction = client.transaction()?;
+    transaction.batch_execute(&format!("{SETTINGS}; {limit}"))?;
+    let rows = transaction.query_typed(TAKE_OVER, &[(&name, Type::TEXT)])?;
+    transaction.commit()?;
+    Ok(rows)
+}
+
+/// Claims a name, and ends the session of a predecessor that keeps its transaction open. That releases all its locks.
+fn claim_by_force(client: &mut Client, name: &str) -> Result<Vec<postgres::Row>, postgres::Error> {
+    loop {
+        match claim(client, name, GRACE) {
+            Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {}
+            claimed => return claimed,
+        }
+        match client.query_typed(EVICT, &[(&name, Type::TEXT)]) {
+            Ok(_) => {}
+            // The predecessor's own time limit remains.
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => return claim(client, name, ""),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
 impl Writer {
     pub(super) fn take_over(options: &Options, name: &str) -> Result<Self, UserError> {
         let mut client = options.database.connect()?;
@@ -64,8 +99,7 @@ impl Writer {
         if !has_marks(&mut client)? {
             client.batch_execute(CREATE_MARKS)?;
         }
-        let row =
-            client.query_typed(TAKE_OVER, &[(&name, Type::TEXT)])?.pop().ok_or("the table of marks took no row")?;
+        let row = claim_by_force(&mut client, name)?.pop().ok_or("the table of marks took no row")?;
         Ok(Self { client, name: name.to_owned(), owner: row.try_get(0)?, mark: row.try_get(1)? })
     }
 
