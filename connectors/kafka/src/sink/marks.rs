@@ -208,8 +208,14 @@ pub(super) fn read(
     bookmark: u64,
     enough: u64,
 ) -> Result<Option<WriterProgressMark>, UserError> {
-    // Another writer's open transaction hides all later marks, even committed marks, and the end.
     let (first, end) = offsets(brokers, topic)?;
     let start = i64::try_from(bookmark).ok().filter(|bookmark| (first..end).contains(bookmark)).unwrap_or(first);
-    MarkReader::connect(brokers, topic, "read_committed")?.read(writer, start, end, enough)
+    let reader = MarkReader::connect(brokers, topic, "read_committed")?;
+    // Another writer's open transaction hides all later marks, even committed marks. It may last for a minute, so wait
+    // only if it hides a mark of this writer.
+    let watermarks = reader.client.fetch_watermarks(topic, PARTITION, REQUEST_TIME);
+    let (_, stable) = watermarks.map_err(|error| reader.failed(&error))?;
+    let is_hidden = stable < end
+        && MarkReader::connect(brokers, topic, "read_uncommitted")?.read(writer, stable.max(start), end, 0)?.is_some();
+    reader.read(writer, start, if is_hidden { end } else { stable.min(end) }, enough)
 }
