@@ -64,6 +64,13 @@ fn main() -> Result<(), UserError> {
         ["kafka-trapped", brokers, to, folder] => {
             numbers(&env).sink_with_marks(trap::CrashingSink { sink: by_digit(brokers, to), folder: folder.into() })
         }
+        ["kafka-slow-trapped", brokers, to, folder] => {
+            // The short queue keeps transactions open for much of the time.
+            let brokers = Brokers::new(brokers).option("queue.buffering.max.messages", "20");
+            let sink = by_digit(brokers.option("transaction.timeout.ms", "600000"), to);
+            let sink = sink.marks_topic(format!("{to}-marks"));
+            numbers(&env).sink_with_marks(trap::CrashingSink { sink, folder: folder.into() })
+        }
         ["kafka-copy-trapped", brokers, from, to, folder] => {
             let sink = trap::CrashingSink { sink: by_digit(brokers, to), folder: folder.into() };
             topics(&env, brokers, from, "source").sink_with_marks(sink)
@@ -101,6 +108,10 @@ fn main() -> Result<(), UserError> {
         }
         ["postgres", address, certificate] => {
             rows().sink_with_marks(PostgresSink::new(Database::new(address).root_certificate(certificate), "numbers"))
+        }
+        ["postgres-trapped", address, table, folder] => {
+            let sink = PostgresSink::new(address, table).upsert();
+            rows().sink_with_marks(trap::CrashingSink { sink, folder: folder.into() })
         }
         ["postgres-capture", address, certificate] => {
             let database = Database::new(address).root_certificate(certificate);

@@ -1,4 +1,7 @@
 //! A sink that crashes or freezes its executor at a chosen step. A test arms a step by creating a file of its name.
+//!
+//! The sink also leaves files: `writer` has the process ids of the newest writer's task manager and executor.
+//! `committed-PID` appears at an executor's first commit of records, and `failed-PID` has its write's error.
 
 use std::fs;
 use std::os::unix::process::parent_id;
@@ -17,7 +20,20 @@ pub(crate) struct CrashingSink<S> {
     pub(crate) folder: PathBuf,
 }
 
+/// Returns the process ids of the task manager and this executor.
+fn processes() -> String {
+    format!("{} {}", parent_id(), process::id())
+}
+
 impl<S> CrashingSink<S> {
+    fn note_outcome(&self, written: &Result<(), UserError>) -> std::io::Result<()> {
+        let path = |outcome: &str| self.folder.join(format!("{outcome}-{}", process::id()));
+        match written {
+            Ok(()) => fs::File::options().create(true).append(true).open(path("committed")).map(drop),
+            Err(error) => fs::write(path("failed"), error.to_string()),
+        }
+    }
+
     /// Returns `true` once for each time that the step was armed.
     fn springs(&self, step: &str) -> bool {
         fs::remove_file(self.folder.join(step)).is_ok()
@@ -55,6 +71,7 @@ impl<T, S: MarkedSink<T>> MarkedSink<T> for CrashingSink<S> {
     }
 
     fn take_over(&mut self, writer: &str) -> Result<(), UserError> {
+        fs::write(self.folder.join("writer"), processes())?;
         self.sink.take_over(writer)
     }
 
@@ -72,16 +89,15 @@ impl<T, S: MarkedSink<T>> MarkedSink<T> for CrashingSink<S> {
             self.sink.write(staged, mark)?;
             process::abort();
         }
-        let freezes = self.springs("freeze");
-        if freezes {
+        if !staged.is_empty() && self.springs("freeze") {
             // The task manager stops too, or it would kill this executor.
-            let processes = format!("{} {}", parent_id(), process::id());
+            let processes = processes();
             fs::write(self.folder.join("frozen"), &processes)?;
             Command::new("sh").args(["-c", &format!("kill -STOP {processes}")]).status()?;
         }
         let written = self.sink.write(staged, mark);
-        if freezes {
-            fs::write(self.folder.join("resumed"), format!("{written:?}"))?;
+        if !staged.is_empty() || written.is_err() {
+            self.note_outcome(&written)?;
         }
         self.crash_at("after-commit");
         written

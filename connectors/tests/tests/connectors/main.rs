@@ -6,6 +6,7 @@ mod cluster;
 mod contract;
 mod files;
 mod formats;
+mod frozen;
 mod kafka;
 mod manual;
 mod postgres;

@@ -1,6 +1,7 @@
 //! Kafka's source and sinks against a real broker.
 
 mod endings;
+mod frozen;
 mod kills;
 mod logs;
 mod refusals;

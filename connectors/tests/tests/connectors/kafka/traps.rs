@@ -30,8 +30,7 @@ fn crashes_between_write_steps_lose_and_repeat_nothing() {
     let text = |name: &str| fs::read_to_string(cluster.folder.path(name)).unwrap_or_default();
     let frozen: Vec<i32> = text("frozen").split(' ').map(|pid| pid.parse().unwrap()).collect();
     signal(frozen[1], Signal::CONT);
-    until("the replaced executor tries its write", || !text("resumed").is_empty());
-    assert!(text("resumed").starts_with("Err"), "{}", text("resumed"));
+    until("the replaced executor's write fails", || !text(&format!("failed-{}", frozen[1])).is_empty());
     signal(frozen[0], Signal::CONT);
 
     cluster.await_checkpoint();

@@ -2,6 +2,7 @@
 
 mod alterations;
 mod capture;
+mod frozen;
 mod mirror;
 mod partitions;
 mod servers;
