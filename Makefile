@@ -173,8 +173,8 @@ verify-unsafe: setup servers ## Run the tests of unsafe code under valgrind.
 	$(ENVIRONMENT)
 	scripts/verify_unsafe.sh
 
-SUITES ?= smoke workers reshape sick
-chaos: build-programs ## Inject faults into real clusters for forty minutes and check their history; SEED=n repeats the faults.
+SUITES ?= smoke workers reshape sick zones
+chaos: build-programs ## Inject faults into real clusters for 45 minutes and check their history; SEED=n repeats the faults.
 	for suite in $(SUITES); do
 	  report="$(CARGO_TARGET_DIR)/chaos/$$suite"
 	  rm -rf "$$report"

@@ -36,6 +36,7 @@ mod jobs;
 mod machines;
 mod reshapes;
 pub(crate) mod workers;
+mod zones;
 
 #[derive(Debug, Clone)]
 pub struct Folders {
@@ -99,6 +100,8 @@ pub struct Cluster {
     pub coordinator_options: Vec<String>,
     /// The job that was submitted last, if any, and the client that polls it.
     job: Option<(JobId, Arc<JobClient>)>,
+    /// Number of named zones; 0: the servers name none.
+    zones: u8,
     access: AuthenticationMode,
     run: String,
     binaries: Binaries,
@@ -150,6 +153,7 @@ impl Cluster {
             slots: SLOTS,
             coordinator_options: Vec::new(),
             job: None,
+            zones: 0,
             access,
             run,
             binaries,
@@ -293,7 +297,7 @@ impl Cluster {
 
     fn coordinator(&self, host: Host) -> Program {
         let join: Vec<String> = self.hosts(Role::Coordinator).into_iter().map(|host| self.raft_address(host)).collect();
-        let options = [
+        let mut options = vec![
             format!("coordinator.name={host}"),
             format!("coordinator.dir={}", self.folders.data.join(host.to_string()).display()),
             format!("coordinator.bind-host={}", self.net.listens(host)),
@@ -307,7 +311,9 @@ impl Cluster {
             // Clients query jobs long after the jobs have ended.
             "coordinator.history.size=100000".to_owned(),
         ];
-        self.program(host, &self.binaries.coordinator, &[&options[..], &self.coordinator_options].concat())
+        options.extend(self.zone(host).map(|zone| format!("coordinator.zone={zone}")));
+        options.extend_from_slice(&self.coordinator_options);
+        self.program(host, &self.binaries.coordinator, &options)
     }
 
     fn program(&self, host: Host, path: &Path, options: &[String]) -> Program {

@@ -154,6 +154,8 @@ enum Suite {
     Reshape,
     /// Machines that half work: bad storage, frozen disks, broken links and a silent name server.
     Sick,
+    /// A mirrored job whose whole zone is killed, frozen or cut off.
+    Zones,
     /// Random faults derived from the seed.
     Random,
 }
@@ -179,6 +181,7 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
                 Suite::Workers => schedule::sequence::workers(seed),
                 Suite::Reshape => schedule::reshape(seed),
                 Suite::Sick => schedule::sick::suite(seed),
+                Suite::Zones => schedule::zones::suite(seed),
                 Suite::Random => schedule::random(seed, Duration::from_secs(arguments.time), arguments.secured),
             };
             let schedule = Schedule { secured: arguments.secured, ..schedule }.select(&arguments.phases)?;
@@ -187,7 +190,7 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
                 Suite::Smoke if arguments.mutant.is_none() => {
                     mutants::with_negative_control(ran.totals, seed, &arguments.placement)
                 }
-                Suite::Smoke | Suite::Workers | Suite::Reshape | Suite::Sick | Suite::Random => {
+                Suite::Smoke | Suite::Workers | Suite::Reshape | Suite::Sick | Suite::Zones | Suite::Random => {
                     Ok(ran.totals.exit_code)
                 }
             }

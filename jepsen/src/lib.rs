@@ -37,3 +37,4 @@ pub mod shrink;
 pub mod sick;
 pub mod topo;
 pub mod workload;
+mod zone_loss;

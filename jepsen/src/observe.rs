@@ -49,8 +49,15 @@ impl SampleCollector {
     }
 }
 
-/// Spawns tasks that sample the coordinators and the job until the stage is over. `slowdown` stretches their pauses.
-pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &PhaseAndStopSignal, seen: &SampleCollector, slowdown: u32) {
+/// Spawns tasks that sample the coordinators and the streaming job, if any, until the stage is over. `slowdown`
+/// stretches their pauses.
+pub fn watch_cluster(
+    cluster: &Cluster,
+    job: Option<JobId>,
+    stage: &PhaseAndStopSignal,
+    seen: &SampleCollector,
+    slowdown: u32,
+) {
     for (host, address) in cluster.addresses() {
         let stage = stage.clone();
         let seen = seen.clone();
@@ -67,6 +74,7 @@ pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &PhaseAndStopSignal, 
             }
         });
     }
+    let Some(job) = job else { return };
     let client = cluster.client(Duration::ZERO);
     let stage = stage.clone();
     let seen = seen.clone();
@@ -80,8 +88,8 @@ pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &PhaseAndStopSignal, 
     });
 }
 
-fn status_look(node: Host, status: &ClusterStatus, job: JobId) -> StatusSample {
-    let of_job = status.takeovers.iter().filter(|takeover| takeover.job == job);
+fn status_look(node: Host, status: &ClusterStatus, job: Option<JobId>) -> StatusSample {
+    let of_job = status.takeovers.iter().filter(|takeover| Some(takeover.job) == job);
     StatusSample {
         at: clock::now(),
         node,

@@ -1,7 +1,7 @@
 //! The data that a run records besides the history: faults, cluster samples, processes and output. Times are
 //! nanoseconds of `CLOCK_MONOTONIC`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +62,38 @@ pub struct FaultWatch {
     pub alarms_left: Vec<String>,
     /// The commands in order, up to the first failure.
     pub commands: Vec<CommandRecord>,
+}
+
+/// What an operator saw while the job lost its zone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ZoneLoss {
+    pub record: FaultRecord,
+    /// Time at which the injection began. The recovery's times count from here.
+    pub began: u64,
+    /// Number of packets between zones that were delayed, as evidence of their distance.
+    pub delayed_packets: u64,
+    pub before: JobPlacement,
+    /// The first placement outside the zone; `None`: the job did not run there during the fault.
+    pub resumed: Option<JobPlacement>,
+    /// The first protected placement without the zone; `None`: none was seen during the fault.
+    pub protected: Option<JobPlacement>,
+    /// The placement after the zone's return; `None`: the job did not run.
+    pub returned: Option<JobPlacement>,
+}
+
+/// The zones of a running job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobPlacement {
+    /// Time of the response.
+    pub at: u64,
+    /// The zones that the harness has given to the attempts' task managers.
+    pub running: BTreeSet<String>,
+    /// The zones of the current copies, as the leader tells.
+    pub copies: BTreeSet<String>,
+    /// The zones in which a task manager's disk has mirrored files of the job.
+    pub on_disk: BTreeSet<String>,
+    pub is_protected: bool,
+    pub restarts: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -161,6 +193,8 @@ pub struct Run {
     pub faults: Vec<FaultRecord>,
     /// Observations during the watched faults that fired, in order.
     pub watches: Vec<FaultWatch>,
+    /// Observations during the losses of zones, in order.
+    pub zone_losses: Vec<ZoneLoss>,
     pub history: Vec<crate::history::Op>,
     pub statuses: Vec<StatusSample>,
     pub jobs: Vec<JobSample>,

@@ -22,6 +22,7 @@ use crate::seed::RandomStream;
 use crate::sequence::conduct::SequenceDriver;
 use crate::sick;
 use crate::workload::{PhaseAndStopSignal, metadata, registers};
+use crate::zone_loss;
 
 /// Rate of the streaming job in records per second.
 const STREAM_RATE: u64 = 50_000;
@@ -33,7 +34,8 @@ const JOB_WORKERS: u64 = 2;
 const PACE: Duration = Duration::from_millis(70);
 /// The pause of a worker that stays with one coordinator.
 const PINNED_PACE: Duration = Duration::from_millis(150);
-/// Factor on the pauses of workers and samplers if all faults are watched. The operator's commands then need the processors.
+/// Factor on the pauses of workers and samplers if all faults are watched or hit zones. The operator's commands or the
+/// further servers then need the processors.
 const WATCHED_SLOWDOWN: u32 = 4;
 /// Fault-free time before the final reads.
 const QUIET: Duration = Duration::from_secs(2);
@@ -61,15 +63,12 @@ pub fn carry_out(setup: RunSetup, schedule: &Schedule, run: &mut Run) -> anyhow:
     let folders = Folders::make(&folder)?;
     let mut cluster = Cluster::new(setup.plan, folders.clone())?;
     setup.bug.map_or(Ok(()), |bug| bug.before_boot(&cluster))?;
+    cluster.divide_into_zones(schedule.zones)?;
     println!("boot");
     cluster.boot_coordinators()?;
     cluster.boot_task_managers()?;
-    let job = cluster.submit_stream(STREAM_RATE)?;
-    let slots = usize::from(schedule.task_managers) * SLOTS as usize;
-    cluster.until("records come out of every subtask", |_| {
-        let output = read_output(&folders.output)?;
-        Ok((output.buckets.values().filter(|buckets| buckets.len() > 2).count() >= slots).then_some(()))
-    })?;
+    let has_stream = schedule.phases.iter().any(|phase| phase.work == PhaseJobKind::Stream);
+    let job = has_stream.then(|| start_stream(&mut cluster, schedule, &folders.output)).transpose()?;
     let stepper = PhaseRunner::new(&cluster, job, setup.bug, folder, schedule);
     let stepped = stepper.carry_out(&mut cluster, schedule, run);
     run.leftovers.extend(cluster.stop()?);
@@ -80,11 +79,21 @@ pub fn carry_out(setup: RunSetup, schedule: &Schedule, run: &mut Run) -> anyhow:
     stepped
 }
 
+/// Submits the streaming job, and waits for its output.
+fn start_stream(cluster: &mut Cluster, schedule: &Schedule, output: &Path) -> anyhow::Result<JobId> {
+    let job = cluster.submit_stream(STREAM_RATE)?;
+    let slots = usize::from(schedule.task_managers) * SLOTS as usize;
+    cluster.until("records come out of every subtask", |_| {
+        let writing = read_output(output)?.buckets.values().filter(|buckets| buckets.len() > 2).count();
+        Ok((writing >= slots).then_some(job))
+    })
+}
+
 /// State shared by the phases of a run.
 struct PhaseRunner {
     bug: Option<InjectedFsyncBug>,
     folder: PathBuf,
-    /// The streaming job; `None` after its cancellation.
+    /// The streaming job; `None` after its cancellation, or if no phase needs it.
     stream: Option<JobId>,
     stage: PhaseAndStopSignal,
     recorder: HistoryRecorder,
@@ -95,14 +104,21 @@ struct PhaseRunner {
 }
 
 impl PhaseRunner {
-    fn new(cluster: &Cluster, job: JobId, bug: Option<InjectedFsyncBug>, folder: PathBuf, schedule: &Schedule) -> Self {
+    fn new(
+        cluster: &Cluster,
+        stream: Option<JobId>,
+        bug: Option<InjectedFsyncBug>,
+        folder: PathBuf,
+        schedule: &Schedule,
+    ) -> Self {
         let seed = schedule.seed;
-        let slowdown = if schedule.phases.iter().all(Phase::is_watched) { WATCHED_SLOWDOWN } else { 1 };
+        let is_watched = schedule.phases.iter().all(|phase| phase.is_watched() || phase.loses_zone());
+        let slowdown = if is_watched { WATCHED_SLOWDOWN } else { 1 };
         let pace = PACE * slowdown;
         let stage = PhaseAndStopSignal::new();
         let recorder = HistoryRecorder::default();
         let seen = SampleCollector::default();
-        observe::watch_cluster(cluster, job, &stage, &seen, slowdown);
+        observe::watch_cluster(cluster, stream, &stage, &seen, slowdown);
         let watch = ProcessSampler::start(cluster, &seen);
         let client = |preference| Client::new(recorder.clone(), cluster, preference);
         let chance = |worker: &str, number: u64| RandomStream::new(seed.wrapping_add(number), worker);
@@ -126,7 +142,6 @@ impl PhaseRunner {
             let worker = registers::run(client, stage.clone(), keys.clone(), chance, PINNED_PACE * slowdown);
             workers.push(cluster.clients.spawn(worker));
         }
-        let stream = Some(job);
         Self { bug, folder, stream, stage, recorder, seen, workers, watch, chance: RandomStream::new(seed, "targets") }
     }
 
@@ -185,6 +200,8 @@ impl PhaseRunner {
             wait_until(from + clock::nanos(entry.begins()));
             if entry.watched {
                 sick::watch::fire(cluster, &phase.name, entry, &mut self.chance, run)?;
+            } else if entry.target.is_zone() {
+                zone_loss::fire(cluster, &phase.name, entry, &mut self.chance, run)?;
             } else {
                 run.faults.extend(nemesis::fire(cluster, &phase.name, entry, &mut self.chance)?);
             }

@@ -70,6 +70,7 @@ impl RunDir {
         self.lines("phases.jsonl", &run.phases)?;
         self.lines("faults.jsonl", &run.faults)?;
         self.lines("watches.jsonl", &run.watches)?;
+        self.lines("zone-losses.jsonl", &run.zone_losses)?;
         self.lines("sequences.jsonl", &run.sequences)?;
         self.write("output.json", &run.output)?;
         self.write("complaints.json", &run.complaints)?;
@@ -91,8 +92,8 @@ impl RunDir {
             loads: self.read_lines("loads.jsonl")?,
             phases: self.read_lines("phases.jsonl")?,
             faults: self.read_lines("faults.jsonl")?,
-            // Runs of earlier releases lack the file.
-            watches: if self.file("watches.jsonl").exists() { self.read_lines("watches.jsonl")? } else { Vec::new() },
+            watches: self.read_optional_lines("watches.jsonl")?,
+            zone_losses: self.read_optional_lines("zone-losses.jsonl")?,
             output: self.read("output.json")?,
             complaints: self.read("complaints.json")?,
             leftovers: self.read("leftovers.json")?,
@@ -138,6 +139,11 @@ impl RunDir {
         let path = self.file(name);
         let file = File::create(&path).with_context(|| format!("make {}", path.display()))?;
         jsonl::write(BufWriter::new(file), items)
+    }
+
+    /// Reads a file that runs of earlier releases lack.
+    fn read_optional_lines<T: DeserializeOwned>(&self, name: &str) -> anyhow::Result<Vec<T>> {
+        if self.file(name).exists() { self.read_lines(name) } else { Ok(Vec::new()) }
     }
 
     fn read_lines<T: DeserializeOwned>(&self, name: &str) -> anyhow::Result<Vec<T>> {

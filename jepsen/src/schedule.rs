@@ -13,6 +13,7 @@ mod random;
 mod reshape;
 pub mod sequence;
 pub mod sick;
+pub mod zones;
 
 pub use fault::Fault;
 pub use random::random;
@@ -47,7 +48,17 @@ pub enum Target {
     LeaderAndOperator,
     AllServers,
     AllServersAndOperator,
+    /// All servers of the job's zone, after the leadership has left it.
+    JobZone,
+    /// All servers of the job's zone, after the leadership has moved there.
+    JobZoneWithLeader,
     Host(Host),
+}
+
+impl Target {
+    pub fn is_zone(self) -> bool {
+        matches!(self, Self::JobZone | Self::JobZoneWithLeader)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -154,6 +165,11 @@ impl Phase {
     pub fn is_watched(&self) -> bool {
         !self.faults.is_empty() && self.faults.iter().all(|entry| entry.watched)
     }
+
+    /// Returns whether the phase's job loses its zone, and therefore has mirrors.
+    pub fn loses_zone(&self) -> bool {
+        self.faults.iter().any(|entry| entry.target.is_zone())
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -164,6 +180,9 @@ pub struct Schedule {
     pub coordinators: u8,
     /// Number of task managers, with two slots each.
     pub task_managers: u8,
+    /// Number of named zones; 0: the servers name none.
+    #[serde(default)]
+    pub zones: u8,
     /// Whether the cluster uses TLS and tokens.
     #[serde(default)]
     pub secured: bool,
@@ -174,7 +193,7 @@ pub struct Schedule {
 impl Schedule {
     /// Creates a schedule for three coordinators and two task managers without TLS.
     fn new(suite: &str, seed: u64, phases: Vec<Phase>) -> Self {
-        Self { suite: suite.to_owned(), seed, coordinators: 3, task_managers: 2, secured: false, phases }
+        Self { suite: suite.to_owned(), seed, coordinators: 3, task_managers: 2, zones: 0, secured: false, phases }
     }
 
     /// Returns the spare coordinator's host, or `None` if the members never change.
@@ -310,6 +329,7 @@ mod tests {
             check(&sequence::workers(seed));
             check(&reshape(seed));
             check(&sick::suite(seed));
+            check(&zones::suite(seed));
             check(&kill_once(seed));
             check(&pause_often(seed));
             check(&sequence::kill_executors(seed));

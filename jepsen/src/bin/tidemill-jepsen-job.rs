@@ -15,14 +15,17 @@ use tidemill::{
 use tidemill_jepsen::clock;
 use tidemill_jepsen::cluster::VERSION_VARIABLE;
 use tidemill_jepsen::record::BUCKET;
+use tidemill_jepsen::sequence::note::{ReaderEventKind, ReaderLogLine};
 use tidemill_jepsen::sequence::source::{EarlyFinishGuard, Sequence};
-use tidemill_jepsen::sequence::{COUNTS, ChecksummedNumber, KeyCount, NUMBERS, key_of};
+use tidemill_jepsen::sequence::{COUNTS, ChecksummedNumber, KeyCount, NOTES, NUMBERS, key_of, place_of};
 use tidemill_model::mutant::Mutant;
 
 /// Number of keys in the streaming job.
 const KEYS: u64 = 1_000;
 /// Padding in each key's state, so that checkpoints use files.
 const BALLAST_BYTES: usize = 500;
+/// Time between two notes of rows.
+const ROW_INTERVAL: Duration = Duration::from_millis(10);
 /// Rolling limits, high enough that only checkpoints complete a part.
 const PART: (u64, Duration) = (1 << 30, Duration::from_secs(3600));
 
@@ -55,6 +58,12 @@ enum Job {
         /// Records per second from each split.
         #[arg(long)]
         per_second: u64,
+        /// Nanoseconds of `CLOCK_MONOTONIC` from which the rate counts. By default, it counts from each restart.
+        #[arg(long)]
+        paced_from: Option<u64>,
+        /// Note a row of each counting subtask every 10 ms.
+        #[arg(long)]
+        note_rows: bool,
     },
     /// Writes up to 600 numbers per second, and 120 per checkpoint, to a folder.
     Planted {
@@ -87,11 +96,12 @@ fn main() -> anyhow::Result<()> {
     put_back(arguments.mutant)?;
     match arguments.job {
         Job::Stream { rate, folder } => stream(&env, rate, folder),
-        Job::Sequence { folder, output, records, splits, per_second } => sequence(
-            &env,
-            Sequence { records, splits, per_second, folder, hold: EarlyFinishGuard::LastTenth, forgetful: false },
-            &output,
-        ),
+        Job::Sequence { folder, output, records, splits, per_second, paced_from, note_rows } => {
+            let rows = note_rows.then(|| RowLog { folder: folder.join(NOTES), splits, due: 0 });
+            let hold = EarlyFinishGuard::LastTenth;
+            let source = Sequence { records, splits, per_second, paced_from, folder, hold, forgetful: false };
+            sequence(&env, source, CountPerKey { seen: ValueState::default(), rows }, &output)
+        }
         Job::Planted { mistake, output, records } => planted(&env, mistake, records, output),
     }
 }
@@ -122,13 +132,13 @@ fn stream(env: &Environment, rate: u64, folder: PathBuf) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn sequence(env: &Environment, source: Sequence, output: &Path) -> anyhow::Result<()> {
+fn sequence(env: &Environment, source: Sequence, count: CountPerKey, output: &Path) -> anyhow::Result<()> {
     let numbers = env.from_source(source).uid("sequence").share();
     // With other operators in a chain, an upgrade hands the state over in a savepoint's form.
     let version = std::env::var(VERSION_VARIABLE).unwrap_or_default();
     let lines = numbers.stream().map(ChecksummedNumber::line).uid(&format!("lines{version}"));
     lines.write_as_text(output.join(NUMBERS)).rolling(PART.0, PART.1).uid("numbers");
-    let counts = numbers.stream().key_by(|number| key_of(number.id)).process(CountPerKey::default()).uid("counts");
+    let counts = numbers.stream().key_by(|number| key_of(number.id)).process(count).uid("counts");
     counts.write_as_text(output.join(COUNTS)).rolling(PART.0, PART.1).uid("counts-sink");
     env.execute("sequence")?;
     Ok(())
@@ -141,6 +151,7 @@ fn planted(env: &Environment, mistake: InjectedJobBug, records: Option<u64>, out
             records,
             splits: 3,
             per_second: 200,
+            paced_from: None,
             folder,
             hold: EarlyFinishGuard::PerCheckpoint(40),
             forgetful,
@@ -177,9 +188,32 @@ struct KeyCountState {
 }
 
 /// Counts the records of each key.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct CountPerKey {
     seen: ValueState<KeyCountState>,
+    /// `None`: rows are not noted.
+    rows: Option<RowLog>,
+}
+
+/// Notes some of a subtask's rows, beginning with the first.
+#[derive(Clone)]
+struct RowLog {
+    folder: PathBuf,
+    splits: u64,
+    /// Time from which the next row is noted.
+    due: u64,
+}
+
+impl RowLog {
+    fn note(&mut self, id: u64) -> std::io::Result<()> {
+        let (split, offset) = place_of(id, self.splits);
+        let line = ReaderLogLine::now(split, offset, ReaderEventKind::Row);
+        if line.at < self.due {
+            return Ok(());
+        }
+        self.due = line.at + clock::nanos(ROW_INTERVAL);
+        line.write(&self.folder)
+    }
 }
 
 impl KeyedProcessFunction<u64, ChecksummedNumber> for CountPerKey {
@@ -201,6 +235,9 @@ impl KeyedProcessFunction<u64, ChecksummedNumber> for CountPerKey {
         seen.count += 1;
         out.emit(KeyCount { key: key_of(number.id), count: seen.count, id: number.id }.line());
         self.seen.set(context, seen);
+        if let Some(rows) = &mut self.rows {
+            rows.note(number.id)?;
+        }
         Ok(())
     }
 }

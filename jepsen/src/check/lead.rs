@@ -102,7 +102,7 @@ pub fn no_older_decision(events: &[EventRecord]) -> Verdict {
 }
 
 pub fn isolates_coordinator(fault: &FaultRecord) -> bool {
-    fault.fault.isolates() && fault.targets.iter().all(|host| host.role == Role::Coordinator)
+    fault.fault.isolates() && fault.targets.iter().any(|host| host.role == Role::Coordinator)
 }
 
 /// L5: no call succeeds on a leader that has been isolated for longer than its lease.

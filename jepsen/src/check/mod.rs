@@ -22,6 +22,7 @@ pub mod vacuity;
 pub mod verdict;
 pub mod wgl;
 pub mod workers;
+pub mod zones;
 
 use crate::record::Run;
 use crate::schedule::{ExpectedJobOutcome, PhaseJobKind};
@@ -31,7 +32,7 @@ use verdict::{Finding, Verdict};
 pub const WHOLE: &str = "run";
 
 /// Names and descriptions of the checkers, in report order.
-pub const CHECKERS: [(&str, &str); 29] = [
+pub const CHECKERS: [(&str, &str); 31] = [
     ("K1", "registers and jobs are linearizable"),
     ("K2", "answers agree with a replay of the log's order; replicas agree"),
     ("K3", "lists are chains of prefixes"),
@@ -58,6 +59,8 @@ pub const CHECKERS: [(&str, &str); 29] = [
     ("S3", "commands work while a machine is sick"),
     ("S4", "storage that is broken everywhere moves no leadership"),
     ("S5", "a leader without the storage completes no checkpoint"),
+    ("A1", "a job that loses its zone resumes at its copies"),
+    ("A2", "its output and its protection return soon"),
     ("P1", "no panic and no damage in any log; servers live and follow"),
     ("Z1", "nothing is left behind"),
     ("V1", "enough happened to prove something"),
@@ -85,7 +88,7 @@ pub fn all(run: &Run) -> Vec<Finding> {
         if run.faults_of(name).any(|fault| fault.fault.package() == "worker") {
             say("W1", name, workers::check(run, name));
         }
-        for (checker, verdict) in sick::check(run, name) {
+        for (checker, verdict) in sick::check(run, name).into_iter().chain(zones::check(run, name)) {
             say(checker, name, verdict);
         }
         match phase.work {

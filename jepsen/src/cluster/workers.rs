@@ -25,7 +25,7 @@ impl Cluster {
 
     fn task_manager_options(&self, host: Host, folder: &Path) -> Vec<String> {
         let coordinators: Vec<String> = self.addresses().into_values().collect();
-        vec![
+        let mut options = vec![
             format!("taskmanager.resource-id={host}"),
             format!("taskmanager.dir={}", folder.display()),
             format!("taskmanager.bind-host={}", self.net.listens(host)),
@@ -35,7 +35,9 @@ impl Cluster {
             format!("taskmanager.http.port={}", HTTP_PORTS[0]),
             format!("taskmanager.numberOfTaskSlots={}", self.slots),
             format!("coordinator.addresses={}", coordinators.join(",")),
-        ]
+        ];
+        options.extend(self.zone(host).map(|zone| format!("taskmanager.zone={zone}")));
+        options
     }
 
     /// Starts a task manager that sees an empty checkpoint folder, and returns its process id.

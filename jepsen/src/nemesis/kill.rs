@@ -1,6 +1,7 @@
 //! SIGKILL; the next incarnation starts from the same disk when the fault ends.
 
 use anyhow::Context;
+use rustix::process::Signal;
 
 use super::injector::Nemesis;
 use crate::cluster::Cluster;
@@ -11,6 +12,10 @@ pub(super) struct KillNemesis;
 
 impl Nemesis for KillNemesis {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
+        // All die at once, although each exit takes its time.
+        for process in targets.iter().filter_map(|host| cluster.process(*host)) {
+            process.signal(Signal::KILL)?;
+        }
         let mut killed = Vec::new();
         for host in targets {
             let mut process = cluster.take(*host).with_context(|| format!("kill {host}: nothing runs there"))?;

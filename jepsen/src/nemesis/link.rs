@@ -40,7 +40,7 @@ impl Nemesis for LinkNemesis {
             if matches!(self.fault, Fault::ResetLink | Fault::ResetOut | Fault::ResetIn) {
                 cluster.net.reset(from, to)?;
             } else {
-                cluster.net.cut(from, to)?;
+                cluster.net.cut(&[(from, to)])?;
             }
         }
         Ok(Vec::new())

@@ -204,6 +204,12 @@ pub fn resolve(cluster: &mut Cluster, target: Target, chance: &mut RandomStream)
         Target::AllServersAndOperator => {
             [coordinators, cluster.hosts(Role::TaskManager), vec![Host::operator()]].concat()
         }
+        Target::JobZone | Target::JobZoneWithLeader => {
+            let worker = *cluster.workers()?.first().context("find a task manager of the job")?;
+            let zone = cluster.zone(worker).context("find the job's zone: the schedule has no zones")?;
+            cluster.place_leader(&zone, target == Target::JobZoneWithLeader)?;
+            cluster.hosts_in(&zone)
+        }
         Target::Host(host) => vec![host],
     })
 }

@@ -7,7 +7,7 @@ use crate::schedule::Fault;
 
 pub(super) struct PartitionNemesis {
     fault: Fault,
-    /// Loss counter of each receiving host before the fault.
+    /// Loss counter of each receiving host at the start of the fault.
     before: Vec<(Host, u64)>,
 }
 
@@ -45,11 +45,10 @@ impl Nemesis for PartitionNemesis {
         let mut receivers: Vec<Host> = links.iter().map(|(_, to)| *to).collect();
         receivers.sort_unstable();
         receivers.dedup();
+        // First, because reading the counters is slow, and would count as part of a recovery.
+        cluster.net.cut(&links)?;
         for host in receivers {
             self.before.push((host, cluster.net.lost(host)?));
-        }
-        for (from, to) in links {
-            cluster.net.cut(from, to)?;
         }
         Ok(Vec::new())
     }

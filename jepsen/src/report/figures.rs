@@ -1,6 +1,6 @@
 //! The measurements reported alongside the verdicts.
 
-use crate::check::{plane, recover, sick};
+use crate::check::{plane, recover, sick, zones};
 use crate::clock::seconds;
 use crate::record::Run;
 use crate::schedule::PhaseJobKind;
@@ -35,6 +35,11 @@ pub fn of(run: &Run) -> Vec<(String, f64)> {
             format!("{}: {}: longest gap in committed output, s", fault.phase, fault.title()),
             seconds(from, to),
         ));
+    }
+    for loss in &run.zone_losses {
+        for step in zones::steps(run, loss) {
+            figures.extend(step.took.map(|took| (format!("{}: fault to {}, s", loss.record.phase, step.name), took)));
+        }
     }
     let answered = run.history.iter().filter(|op| op.is_ok()).count();
     let unknown = run.history.iter().filter(|op| !op.is_ok() && op.counts()).count();

@@ -12,7 +12,7 @@ use tidemill_model::status::ReshapePhase;
 
 use super::record::{JobOutcome, SequencePhaseData, names, read_files};
 use super::storage::CheckpointStorage;
-use super::watch::{SamplerTasks, SequenceSamples};
+use super::watch::{PACE, SamplerTasks, SequenceSamples};
 use super::{COUNTS, NUMBERS, RELEASE};
 use crate::clock;
 use crate::cluster::{Cluster, runs};
@@ -30,6 +30,8 @@ const SPLITS: u64 = 7;
 const PER_SECOND: u64 = 500;
 /// The rate in a phase with a watched fault, which needs output until its end.
 const PER_SECOND_WATCHED: u64 = 10;
+/// The rate in a phase that loses a zone. The output lasts for three minutes.
+const PER_SECOND_ZONES: u64 = 200;
 /// Enough subtasks to span both task managers, so killing either affects the job.
 const PARALLELISM: usize = 3;
 /// Parallelism before a suspension; the resumed job uses [`PARALLELISM`].
@@ -54,6 +56,8 @@ pub struct SequenceDriver {
     /// Job options for the checkpoint interval and the restart delay.
     timers: &'static [&'static str],
     per_second: u64,
+    /// Whether the job has mirrors and a backlog after each restart, and notes its rows.
+    loses_zone: bool,
     /// Number of completed reshapes that the job must not finish without.
     reshapes_min: usize,
 }
@@ -85,7 +89,13 @@ impl SequenceDriver {
             numbers: Default::default(),
             counts: Default::default(),
         };
-        let watch = SamplerTasks::start(cluster, &output);
+        let loses_zone = phase.loses_zone();
+        let watch = SamplerTasks::start(cluster, &output, if loses_zone { POLL } else { PACE });
+        let per_second = match (has_watches, loses_zone) {
+            (true, _) => PER_SECOND_WATCHED,
+            (false, true) => PER_SECOND_ZONES,
+            (false, false) => PER_SECOND,
+        };
         Ok(Self {
             record,
             watch,
@@ -93,7 +103,8 @@ impl SequenceDriver {
             output,
             checkpoints,
             timers: timers(phase),
-            per_second: if has_watches { PER_SECOND_WATCHED } else { PER_SECOND },
+            per_second,
+            loses_zone,
             reshapes_min: phase.minimum.reshapes as usize,
         })
     }
@@ -177,6 +188,10 @@ impl SequenceDriver {
             format!("--per-second={}", self.per_second),
         ];
         arguments.extend(records.map(|records| format!("--records={records}")));
+        if self.loses_zone {
+            settings.push("state.mirror=true".to_owned());
+            arguments.extend([format!("--paced-from={}", clock::now()), "--note-rows".to_owned()]);
+        }
         let job = cluster.submit(parallelism, &settings, &arguments)?;
         self.record.jobs.push(JobOutcome { job, wanted: wanted.to_owned(), ended: None, words: String::new() });
         self.watch.job(cluster, job, self.checkpoints.clone());

@@ -18,6 +18,8 @@ pub enum ReaderEventKind {
     Snapshot,
     /// The reader reached the end of the split.
     End,
+    /// The keyed operator processed the number at this offset. Only jobs that lose their zone note some rows.
+    Row,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -24,6 +24,8 @@ pub struct Sequence {
     pub splits: u64,
     /// Rate limit of each split until the release file exists.
     pub per_second: u64,
+    /// Time from which the rate counts, so that a restored reader has a backlog; `None`: it counts from each opening.
+    pub paced_from: Option<u64>,
     /// Folder for the notes and the release file.
     pub folder: PathBuf,
     pub hold: EarlyFinishGuard,
@@ -73,7 +75,7 @@ impl Source for Sequence {
             split: split.split,
             offset: split.offset,
             end: end.unwrap_or(u64::MAX),
-            began: (clock::now(), split.offset),
+            began: self.paced_from.map_or((clock::now(), split.offset), |time| (time, 0)),
             stored: Cell::new(split.offset),
             released: false,
         })
@@ -109,7 +111,7 @@ pub struct SequenceReader {
     split: u64,
     offset: u64,
     end: u64,
-    /// Time and offset at which the reader was opened.
+    /// Time and offset from which the rate counts.
     began: (u64, u64),
     /// Offset at the last snapshot.
     stored: Cell<u64>,

@@ -18,7 +18,7 @@ use super::{COUNTS, NUMBERS};
 use crate::clock;
 use crate::cluster::Cluster;
 
-const PACE: Duration = Duration::from_millis(250);
+pub(super) const PACE: Duration = Duration::from_millis(250);
 /// Pause between listings of a bucket, which cost the S3 server much processor time.
 const BUCKET_PACE: Duration = Duration::from_secs(2);
 
@@ -49,14 +49,14 @@ pub(super) struct SamplerTasks {
 
 impl SamplerTasks {
     /// Watches the output below a folder.
-    pub(super) fn start(cluster: &Cluster, folder: &Path) -> Self {
+    pub(super) fn start(cluster: &Cluster, folder: &Path, pace: Duration) -> Self {
         let looks: Arc<Mutex<SequenceSamples>> = Arc::default();
         let seen = looks.clone();
         let watched = folder.to_owned();
         let task = cluster.clients.spawn(async move {
             loop {
                 look_at_output(&watched, &seen, SamplingMode::Quick);
-                tokio::time::sleep(PACE).await;
+                tokio::time::sleep(pace).await;
             }
         });
         Self { looks, folder: folder.to_owned(), tasks: vec![task] }

@@ -11,6 +11,7 @@ use std::fs::File;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::Context;
 use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space, unshare_unsafe};
@@ -70,8 +71,11 @@ pub trait Net: Send {
 
     fn entrance(&self, host: Host) -> NetworkNamespaceChoice;
 
-    /// Blocks traffic from one host to another until [`heal`](Self::heal).
-    fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()>;
+    /// Delays the traffic between hosts of different zones in each direction, for the rest of the run.
+    fn separate(&mut self, zones: &[Vec<Host>], delay: Duration) -> anyhow::Result<()>;
+
+    /// Blocks traffic from each link's first host to its second until [`heal`](Self::heal), all at about the same time.
+    fn cut(&mut self, links: &[(Host, Host)]) -> anyhow::Result<()>;
 
     /// Drops other hosts' packets to a port until [`heal`](Self::heal).
     fn close(&mut self, host: Host, port: u16) -> anyhow::Result<()> {

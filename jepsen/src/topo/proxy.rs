@@ -35,6 +35,8 @@ const WINDOW: u32 = 10;
 pub struct ProxyNet {
     subnet: u8,
     hosts: Vec<Host>,
+    /// The links between zones, with their delay.
+    distant: Vec<(Host, Host, Duration)>,
     degraded: Arc<AtomicU64>,
     shared: Arc<ProxyState>,
     /// Runtime of the proxy tasks; `None` after shutdown.
@@ -145,6 +147,7 @@ impl ProxyNet {
         let net = Self {
             subnet,
             hosts: hosts.to_vec(),
+            distant: Vec::new(),
             degraded: Arc::default(),
             shared: Arc::default(),
             runtime: Some(runtime),
@@ -192,6 +195,10 @@ async fn carry(stream: TcpStream, peer: SocketAddr, to: Host, target: SocketAddr
     // A handshake needs both directions.
     for link in connection.faulty_links().await.into_iter().flatten() {
         link.pass().await;
+    }
+    // Only servers dial a data port. An unknown caller has given up, and its ping must not pass a cut as a client's.
+    if to.role == Role::TaskManager && connection.from.get() == Some(&Host::client()) {
+        return;
     }
     let Ok(onwards) = TcpStream::connect(target).await else { return };
     // Disables Nagle's algorithm, which would delay small messages.
@@ -243,9 +250,20 @@ impl Net for ProxyNet {
         NetworkNamespaceChoice::Here
     }
 
-    fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()> {
+    fn separate(&mut self, zones: &[Vec<Host>], delay: Duration) -> anyhow::Result<()> {
+        for zone in zones {
+            for to in zones.iter().flatten().filter(|host| !zone.contains(host)) {
+                self.distant.extend(zone.iter().map(|from| (*from, *to, delay)));
+            }
+        }
+        self.heal()
+    }
+
+    fn cut(&mut self, links: &[(Host, Host)]) -> anyhow::Result<()> {
         self.shared.has_fault.store(true, Ordering::Relaxed);
-        self.shared.link(from, to).whole.send_replace(false);
+        for (from, to) in links {
+            self.shared.link(*from, *to).whole.send_replace(false);
+        }
         Ok(())
     }
 
@@ -272,11 +290,14 @@ impl Net for ProxyNet {
     }
 
     fn heal(&mut self) -> anyhow::Result<()> {
-        self.shared.has_fault.store(false, Ordering::Relaxed);
-        let links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
-        for link in links.values() {
+        self.shared.has_fault.store(!self.distant.is_empty(), Ordering::Relaxed);
+        for link in self.shared.links.lock().unwrap_or_else(PoisonError::into_inner).values() {
             link.whole.send_replace(true);
             link.set_shaper(None);
+        }
+        for (from, to, delay) in &self.distant {
+            let shaper = TrafficShaper::new(LinkImpairment::Delay(*delay), &format!("{from}{to}"), &self.degraded);
+            self.shared.link(*from, *to).set_shaper(Some(shaper));
         }
         Ok(())
     }

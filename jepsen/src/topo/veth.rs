@@ -1,10 +1,13 @@
 //! A kernel network with one namespace per host. A bridge without an address or uplink joins the hosts from its own
 //! namespace. nftables cuts links at the receiving host. A degraded host reaches the bridge through a `UserspaceLink`.
+//! So does each zone, which has a bridge of its own.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::Context;
 use serde_json::Value;
@@ -38,13 +41,24 @@ pub struct VethNet {
     subnet: u8,
     hosts: Vec<Host>,
     cables: Vec<(Host, UserspaceLink)>,
+    /// The bridge of each host that is in a zone.
+    zone_bridges: BTreeMap<Host, String>,
+    zone_cables: Vec<UserspaceLink>,
     degraded: Arc<AtomicU64>,
 }
 
 impl VethNet {
     pub fn build(run: &str, subnet: u8, hosts: &[Host]) -> anyhow::Result<Self> {
         let (run, hosts) = (run.to_owned(), hosts.to_vec());
-        let mut net = Self { run, subnet, hosts, cables: Vec::new(), degraded: Arc::default() };
+        let mut net = Self {
+            run,
+            subnet,
+            hosts,
+            cables: Vec::new(),
+            zone_bridges: BTreeMap::new(),
+            zone_cables: Vec::new(),
+            degraded: Arc::default(),
+        };
         let built = net.build_all();
         if built.is_err() {
             net.remove().context("take down what was built")?;
@@ -81,6 +95,25 @@ impl VethNet {
             self.rules(*host, RULES)?;
         }
         Ok(())
+    }
+
+    fn bridge(&self, host: Host) -> &str {
+        self.zone_bridges.get(&host).map_or("br0", String::as_str)
+    }
+
+    /// Moves hosts to the new bridge `NAME-br`, which reaches `uplink` through the returned link.
+    fn branch(&self, name: &str, hosts: &[Host], uplink: &str, shape: LinkImpairment) -> anyhow::Result<UserspaceLink> {
+        let switch = NetworkNamespaceChoice::Namespace(PathBuf::from(NAMESPACES).join(self.namespace("sw")));
+        let ends = ["near", "far"].map(|end| format!("{name}-{end}"));
+        let cable = UserspaceLink::new(&switch, &ends, shape, &self.degraded)?;
+        let mut wiring = format!(
+            "link add name {name}-br type bridge\nlink set {name}-br up\nlink set {name}-far master {uplink} up\n\
+             link set {name}-near master {name}-br up\n"
+        );
+        for host in hosts {
+            wiring += &format!("link set {host} master {name}-br\n");
+        }
+        self.rewire(&wiring).map(|()| cable)
     }
 
     fn rewire(&self, commands: &str) -> anyhow::Result<()> {
@@ -127,9 +160,29 @@ impl Net for VethNet {
         NetworkNamespaceChoice::Namespace(PathBuf::from(NAMESPACES).join(self.of(host)))
     }
 
-    fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()> {
-        let address = self.address(from);
-        self.rules(to, &format!("add element inet tmj blocked {{ {address} }}\n")).map(drop)
+    fn separate(&mut self, zones: &[Vec<Host>], delay: Duration) -> anyhow::Result<()> {
+        for (index, hosts) in zones.iter().enumerate() {
+            let name = format!("z{}", index + 1);
+            // A packet passes the links of two zones.
+            self.zone_cables.push(self.branch(&name, hosts, "br0", LinkImpairment::Delay(delay / 2))?);
+            self.zone_bridges.extend(hosts.iter().map(|host| (*host, format!("{name}-br"))));
+        }
+        Ok(())
+    }
+
+    fn cut(&mut self, links: &[(Host, Host)]) -> anyhow::Result<()> {
+        let mut rules: BTreeMap<Host, String> = BTreeMap::new();
+        for (from, to) in links {
+            *rules.entry(*to).or_default() += &format!("add element inet tmj blocked {{ {} }}\n", self.address(*from));
+        }
+        let net = &*self;
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = rules.iter().map(|(to, rules)| scope.spawn(|| net.rules(*to, rules))).collect();
+            for thread in threads {
+                thread.join().map_err(|_| anyhow::anyhow!("a thread that cuts links panicked"))??;
+            }
+            Ok(())
+        })
     }
 
     fn close(&mut self, host: Host, port: u16) -> anyhow::Result<()> {
@@ -150,13 +203,9 @@ impl Net for VethNet {
     }
 
     fn degrade(&mut self, host: Host, shape: LinkImpairment) -> anyhow::Result<()> {
-        let switch = NetworkNamespaceChoice::Namespace(PathBuf::from(NAMESPACES).join(self.namespace("sw")));
-        let names = ["near", "far"].map(|end| format!("{host}-{end}"));
-        self.cables.push((host, UserspaceLink::new(&switch, &names, shape, &self.degraded)?));
-        self.rewire(&format!(
-            "link add name {host}-br type bridge\nlink set {host}-br up\nlink set {host}-far master br0 up\n\
-             link set {host}-near master {host}-br up\nlink set {host} master {host}-br\n"
-        ))
+        let cable = self.branch(&host.to_string(), &[host], self.bridge(host), shape)?;
+        self.cables.push((host, cable));
+        Ok(())
     }
 
     fn degraded(&self) -> u64 {
@@ -165,7 +214,7 @@ impl Net for VethNet {
 
     fn heal(&mut self) -> anyhow::Result<()> {
         for (host, _cable) in std::mem::take(&mut self.cables) {
-            self.rewire(&format!("link set {host} master br0\nlink del {host}-br\n"))?;
+            self.rewire(&format!("link set {host} master {}\nlink del {host}-br\n", self.bridge(host)))?;
         }
         for host in &self.hosts {
             self.rules(*host, "flush set inet tmj blocked\nflush set inet tmj refused\nflush set inet tmj closed\n")?;
@@ -177,6 +226,7 @@ impl Net for VethNet {
 
     fn remove(&mut self) -> anyhow::Result<()> {
         self.cables.clear();
+        self.zone_cables.clear();
         remove_all(&self.run).map(drop)
     }
 }

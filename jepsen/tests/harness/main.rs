@@ -10,3 +10,4 @@ mod sequence_checkers;
 mod sequence_run;
 mod sick_checkers;
 mod support;
+mod zone_checkers;
