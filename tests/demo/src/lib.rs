@@ -96,7 +96,7 @@ impl Demo {
         std::fs::write(go, "").context("let the job finish at full speed")?;
         let status = job.0.wait()?;
         ensure!(status.success(), "the word count in the client role failed: {status}");
-        println!("the job has finished, and its client noticed nothing: exit 0");
+        println!("the job has finished, and its client exits with 0");
         Ok([killed, running].concat())
     }
 
