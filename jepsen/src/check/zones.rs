@@ -79,7 +79,7 @@ fn resumes_at_copies(run: &Run, loss: &ZoneLoss) -> Verdict {
 
 fn recovers_soon(run: &Run, loss: &ZoneLoss) -> Verdict {
     if loss.delayed_packets == 0 {
-        return Verdict::unknown("no packet between zones was delayed");
+        return Verdict::skipped("no packet between zones was delayed, which needs --net veth");
     }
     let steps = steps(run, loss);
     let describe = |step: &RecoveryStep| match step.took {

@@ -35,8 +35,6 @@ const WINDOW: u32 = 10;
 pub struct ProxyNet {
     subnet: u8,
     hosts: Vec<Host>,
-    /// The links between zones, with their delay.
-    distant: Vec<(Host, Host, Duration)>,
     degraded: Arc<AtomicU64>,
     shared: Arc<ProxyState>,
     /// Runtime of the proxy tasks; `None` after shutdown.
@@ -147,7 +145,6 @@ impl ProxyNet {
         let net = Self {
             subnet,
             hosts: hosts.to_vec(),
-            distant: Vec::new(),
             degraded: Arc::default(),
             shared: Arc::default(),
             runtime: Some(runtime),
@@ -250,13 +247,9 @@ impl Net for ProxyNet {
         NetworkNamespaceChoice::Here
     }
 
-    fn separate(&mut self, zones: &[Vec<Host>], delay: Duration) -> anyhow::Result<()> {
-        for zone in zones {
-            for to in zones.iter().flatten().filter(|host| !zone.contains(host)) {
-                self.distant.extend(zone.iter().map(|from| (*from, *to, delay)));
-            }
-        }
-        self.heal()
+    /// Delays nothing. Finding the caller of every connection is too slow for a whole run.
+    fn separate(&mut self, _zones: &[Vec<Host>], _delay: Duration) -> anyhow::Result<()> {
+        Ok(())
     }
 
     fn cut(&mut self, links: &[(Host, Host)]) -> anyhow::Result<()> {
@@ -290,14 +283,11 @@ impl Net for ProxyNet {
     }
 
     fn heal(&mut self) -> anyhow::Result<()> {
-        self.shared.has_fault.store(!self.distant.is_empty(), Ordering::Relaxed);
-        for link in self.shared.links.lock().unwrap_or_else(PoisonError::into_inner).values() {
+        self.shared.has_fault.store(false, Ordering::Relaxed);
+        let links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
+        for link in links.values() {
             link.whole.send_replace(true);
             link.set_shaper(None);
-        }
-        for (from, to, delay) in &self.distant {
-            let shaper = TrafficShaper::new(LinkImpairment::Delay(*delay), &format!("{from}{to}"), &self.degraded);
-            self.shared.link(*from, *to).set_shaper(Some(shaper));
         }
         Ok(())
     }

@@ -84,5 +84,5 @@ fn each_step_must_come_in_time_and_during_the_fault() {
     assert_eq!(verdict_after("A2", |loss| loss.protected = None), "invalid");
     assert_eq!(verdict_after("A2", |loss| loss.protected = Some(placement(41, "z2", "z3"))), "invalid");
     assert_eq!(verdict_after("A2", |loss| loss.record.to = 13 * SECOND), "invalid");
-    assert_eq!(verdict_after("A2", |loss| loss.delayed_packets = 0), "unknown");
+    assert_eq!(verdict_after("A2", |loss| loss.delayed_packets = 0), "skipped");
 }
