@@ -101,6 +101,7 @@ fn scripted_scenarios_keep_every_invariant_and_recover() {
             | Scenario::PrioritiesAfterLoss
             | Scenario::LeaderDiesBesideMirrors
             | Scenario::LeaderDiesBehindFirewall
+            | Scenario::BothZonesShrink
             | Scenario::Outage(_)
             | Scenario::Sick(_)
             | Scenario::DestinationAway => 1..=1,
@@ -166,6 +167,7 @@ fn reshape_paths(scenario: Scenario) -> &'static [(&'static str, u64)] {
         ],
         Scenario::FinishedSinkDropped => &[("abandoned: finished operator", 1)],
         Scenario::PrioritiesAfterLoss => &[("gave way", 1)],
+        Scenario::BothZonesShrink => &[("completed: packing", 1)],
         Scenario::SlotsLost => &[("doubled up", 1), ("completed: spread", 1)],
         Scenario::StuckAfterCheck => &[("abandoned: unreadable state", 1)],
         Scenario::Sick(Sickness::Everywhere(_) | Sickness::OneFolder) => &[],

@@ -65,7 +65,8 @@ async fn executors_cgroup_is_removed_on_exit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cgroups_weigh_executors_by_their_slots() {
     let Some(folder) = delegated("weights") else { return };
-    let (_leader, agent, _session) = start(&folder, "cat /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/cpu.weight", &[]).await;
+    let (_leader, agent, _session) =
+        start(&folder, "cat /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/cpu.weight", &[]).await;
     assert_eq!(first_line(&agent).await.trim(), "10");
     assert_eq!(fs::read_to_string(folder.join("agent/cpu.weight")).expect("a weight").trim(), "10000");
 }

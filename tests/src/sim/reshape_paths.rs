@@ -58,6 +58,9 @@ fn outcome(before: ReshapePhase, reshape: &Reshape) -> Option<&'static str> {
         (ReshapePhase::Completed, ReshapeKind::Upgrade) if reshape.description.starts_with("back") => "completed: back",
         (ReshapePhase::Completed, ReshapeKind::Upgrade) => "completed: upgrade",
         (ReshapePhase::Completed, ReshapeKind::Drain) => "completed: drain",
+        (ReshapePhase::Completed, ReshapeKind::Spread) if reshape.description.starts_with("into") => {
+            "completed: packing"
+        }
         (ReshapePhase::Completed, ReshapeKind::Spread) => "completed: spread",
         (ReshapePhase::RolledBack, _) if before == ReshapePhase::Completed => "rolled back: in the trial",
         (ReshapePhase::RolledBack, _) if says("a user cancelled") => "rolled back: cancelled",

@@ -64,6 +64,8 @@ pub enum Scenario {
     LeaderDiesBesideMirrors,
     /// The leader dies, and a firewall refuses all pings.
     LeaderDiesBehindFirewall,
+    /// Each of two zones loses a task manager for a while, so that the job must span them.
+    BothZonesShrink,
     Outage(Outage),
     /// Two jobs run beside a lasting sickness. Later, one is rescaled and the other is stopped.
     Sick(Sickness),
@@ -72,7 +74,7 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    const SCRIPTED: [Self; 20] = [
+    const SCRIPTED: [Self; 21] = [
         Self::LeaderStopped,
         Self::JobEndedMeanwhile,
         Self::MasterPanicsOverGrant,
@@ -93,6 +95,7 @@ impl Scenario {
         Self::PrioritiesAfterLoss,
         Self::LeaderDiesBesideMirrors,
         Self::LeaderDiesBehindFirewall,
+        Self::BothZonesShrink,
     ];
 
     /// Lists all scenarios but the pairs.
@@ -120,6 +123,7 @@ impl fmt::Display for Scenario {
             Self::PrioritiesAfterLoss => "priorities-after-loss",
             Self::LeaderDiesBesideMirrors => "leader-dies-beside-mirrors",
             Self::LeaderDiesBehindFirewall => "leader-dies-behind-firewall",
+            Self::BothZonesShrink => "both-zones-shrink",
             Self::Outage(outage) => return write!(f, "{outage}"),
             Self::Sick(sickness) => return write!(f, "{sickness}"),
             Self::Pair(pair) => return write!(f, "{pair}"),
@@ -148,6 +152,7 @@ impl SimulationPlan {
             | Scenario::PrioritiesAfterLoss
             | Scenario::LeaderDiesBesideMirrors
             | Scenario::LeaderDiesBehindFirewall
+            | Scenario::BothZonesShrink
             | Scenario::Outage(_)
             | Scenario::Sick(_)
             | Scenario::Pair(_)
@@ -204,6 +209,10 @@ impl SimulationPlan {
             Scenario::PrioritiesAfterLoss => plan.arrange_priorities(),
             Scenario::LeaderDiesBesideMirrors => plan.arrange_zones(true),
             Scenario::LeaderDiesBehindFirewall => plan.has_firewall = true,
+            Scenario::BothZonesShrink => {
+                plan.task_managers = 4;
+                plan.zones = Some(2);
+            }
             Scenario::Outage(outage) => plan.arrange_zones(outage.content != ZoneContent::Job),
             Scenario::Sick(sickness) => plan.arrange_sickness(sickness),
             Scenario::Pair(pair) => plan.arrange_pair(pair),
@@ -286,6 +295,7 @@ impl World {
             Scenario::QueueBesideRecovery => self.strike_now(Strike::TaskManagerDies),
             Scenario::PrioritiesAfterLoss => self.lose_important_slots(scenario),
             Scenario::LeaderDiesBesideMirrors | Scenario::LeaderDiesBehindFirewall => self.lose_leader(scenario),
+            Scenario::BothZonesShrink => self.shrink_both_zones(scenario),
             Scenario::Outage(outage) => self.enact_outage(outage),
             Scenario::Sick(sickness) => self.strike_now(Strike::Sickens(sickness)),
             Scenario::Pair(pair) => self.enact_pair(pair),

@@ -139,6 +139,15 @@ impl World {
         }
     }
 
+    pub(super) fn shrink_both_zones(&mut self, scenario: Scenario) {
+        self.watch.fault(self.now, &scenario.to_string());
+        self.note(&ObservedEvent::StreamsDisturbed);
+        self.note(&ObservedEvent::WorkersDisturbed { job: None });
+        for place in [0, 2] {
+            self.crash_for(Process::TaskManager(place), ABSENCE);
+        }
+    }
+
     /// Kills the leader for a while, beside a job that must notice nothing.
     pub(super) fn lose_leader(&mut self, scenario: Scenario) {
         let leader = self.leader().expect("nothing has disturbed the leader");

@@ -16,16 +16,20 @@ mod giving_way;
 mod hosts;
 mod mirror_hosts;
 mod mirrors;
+mod packing;
+mod packing_progress;
 mod patience;
 mod reconciliation;
 mod relocation;
 mod reshaping;
 mod scaling_progress;
 mod scheduling;
+mod sharing_progress;
 mod shortage;
 mod shrinking;
 mod slots;
 mod suspicion;
+mod suspicion_progress;
 #[cfg(test)]
 mod tests;
 mod unfit_hosts;
@@ -53,18 +57,19 @@ use self::committing::CommitProgress;
 use self::ending::TeardownProgress;
 use self::folders::SharedFolderCheck;
 pub use self::folders::SharedFolderMarkers;
-use self::giving_way::SharingProgress;
 use self::hosts::JobTaskManagers;
 use self::mirror_hosts::JobMirrors;
+use self::packing_progress::PackingProgress;
 use self::patience::HostPatience;
 use self::reconciliation::ReconciliationProgress;
 use self::relocation::MoveProgress;
 pub use self::reshaping::ReshapeObservation;
 use self::reshaping::ReshapeProgress;
 use self::scaling_progress::ScalingProgress;
+use self::sharing_progress::SharingProgress;
 use self::shortage::ShrinkProgress;
 use self::slots::JobSlots;
-use self::suspicion::SuspicionProgress;
+use self::suspicion_progress::SuspicionProgress;
 use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopyLeases};
 use crate::engine::replicated::{CommandBody, JobState, ReshapeCommand, Response};
 
@@ -82,6 +87,8 @@ pub struct JobMaster {
     mirrors: JobMirrors,
     suspicion: SuspicionProgress,
     sharing: SharingProgress,
+    /// `None` unless the job spans zones, and one has room for it.
+    packing: Option<PackingProgress>,
     reconciliation: Option<ReconciliationProgress>,
     /// `None`: checkpointing is disabled.
     checkpoints: Option<CheckpointCoordinator>,
@@ -113,6 +120,7 @@ impl JobMaster {
             mirrors: JobMirrors::default(),
             suspicion: SuspicionProgress::default(),
             sharing: SharingProgress::default(),
+            packing: None,
             reconciliation,
             checkpoints: checkpoints.map(|wanted| {
                 CheckpointCoordinator::new(
@@ -188,6 +196,7 @@ impl JobMaster {
             JobMasterEvent::SavepointWanted { newer_than } => self.savepoint_wanted(newer_than),
             JobMasterEvent::SavepointKept(kept) => self.savepoint_kept(now, kept),
             JobMasterEvent::Prepared { task_manager, report } => self.prepared(task_manager, report),
+            JobMasterEvent::PackingFound(room) => self.note_packing_room(now, room),
             JobMasterEvent::MirrorHosts { free } => self.place_mirrors(&free, &mut actions),
             JobMasterEvent::MoveWithheld => self.move_withheld(now),
             JobMasterEvent::CommitUnwanted => self.commit_unwanted(),

@@ -28,6 +28,8 @@ pub use resource_manager::{
     FailureDetectorSettings, PingOutcome, ResourceManager, ResourceManagerAction, ResourceManagerEvent,
     TaskManagerObservation,
 };
-pub use slot_pool::{SlotGrant, SlotPlacement, SlotPool, SlotReclaim, SlotRequestId, SlotWait, SlotWish};
+pub use slot_pool::{
+    DisturbedJob, PackingRoom, SlotGrant, SlotPlacement, SlotPool, SlotReclaim, SlotRequestId, SlotWait, SlotWish,
+};
 pub use succession::{CoordinatorFitness, Succession};
-pub use zone_loss::{JobFootprint, LossForecast};
+pub use zone_loss::LossForecast;

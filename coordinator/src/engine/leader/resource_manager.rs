@@ -27,9 +27,8 @@ pub use event::{
 };
 
 use super::job_master::JobMasterEvent;
-use super::message::{CopyHosts, SessionId, Silence};
+use super::message::{SessionId, Silence};
 use super::slot_pool::{SlotGrant, SlotPlacement, SlotPool, SlotReclaim};
-use super::zone_loss::JobFootprint;
 use crate::engine::replicated::JobStanding;
 
 #[derive(Debug, Clone)]
@@ -78,8 +77,6 @@ pub struct ResourceManager {
     /// The task managers with a session, and those that a new leader expects.
     ports: BTreeMap<TaskManagerId, PortWatch>,
     roll_call: RollCall,
-    /// Invariant: no entry is empty.
-    copies: BTreeMap<JobId, CopyHosts>,
     /// As the jobs with copies know them.
     silent: BTreeMap<TaskManagerId, Silence>,
     last_tick: Option<Instant>,
@@ -106,7 +103,6 @@ impl ResourceManager {
             names: TaskManagerNameOwners::default(),
             ports: BTreeMap::new(),
             roll_call: RollCall::default(),
-            copies: BTreeMap::new(),
             silent: BTreeMap::new(),
             last_tick: None,
         }
@@ -149,8 +145,13 @@ impl ResourceManager {
             ResourceManagerEvent::SlotsReturned { job, slots } => self.pool.give_back(job, &slots),
             ResourceManagerEvent::MirrorHostsWanted { job } => {
                 let able = self.task_managers.iter().filter(|(_, known)| known.hello.mirrors);
-                let free = able.map(|(id, _)| (*id, self.pool.free_of(*id))).collect();
+                let free =
+                    self.pool.mirror_room(job, &able.map(|(id, it)| (*id, it.hello.zone.name.as_str())).collect());
                 actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::MirrorHosts { free }));
+            }
+            ResourceManagerEvent::PackingWanted { job } => {
+                actions
+                    .push(ResourceManagerAction::Tell(job, JobMasterEvent::PackingFound(self.pool.packing_room(job))));
             }
             ResourceManagerEvent::CutFound { job, pair } => self.pool.note_cut(job, pair),
             ResourceManagerEvent::HostLeft { job, task_manager } => self.pool.note_departure(job, task_manager),
@@ -218,19 +219,8 @@ impl ResourceManager {
         self.task_managers.iter().map(observe).collect()
     }
 
-    /// Returns the slots and the current copies of each job that holds slots.
-    pub fn footprints(&self) -> BTreeMap<JobId, JobFootprint> {
-        let mut footprints: BTreeMap<JobId, JobFootprint> = BTreeMap::new();
-        for (slot, job) in
-            self.pool.allocations().filter(|(slot, _)| self.task_managers.contains_key(&slot.task_manager))
-        {
-            let new = || JobFootprint {
-                copies: self.copies.get(&job).cloned().unwrap_or_default(),
-                ..JobFootprint::default()
-            };
-            *footprints.entry(job).or_insert_with(new).slots.entry(slot.task_manager).or_default() += 1;
-        }
-        footprints
+    pub fn pool(&self) -> &SlotPool {
+        &self.pool
     }
 
     fn note_standings(&mut self, standings: BTreeMap<JobId, JobStanding>, actions: &mut Vec<ResourceManagerAction>) {

@@ -1,8 +1,10 @@
 //! The leader's view of all slots, their allocations and the pending requests.
 
 mod choice;
+mod forecast;
 mod order;
 mod reclaiming;
+mod room;
 #[cfg(test)]
 mod tests;
 mod waits;
@@ -16,8 +18,11 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::sharing::Priority;
 use tidemill_model::slot::SlotId;
 
+pub use self::forecast::DisturbedJob;
 pub use self::reclaiming::SlotReclaim;
+pub use self::room::PackingRoom;
 pub use self::waits::SlotWait;
+use super::message::CopyHosts;
 use crate::engine::replicated::JobStanding;
 
 /// Identifies a job's slot request; later requests have higher ids. Id 0 marks slots inherited from the replicated
@@ -106,6 +111,8 @@ pub struct SlotPool {
     standings: BTreeMap<JobId, JobStanding>,
     /// The number of standings with each priority. Invariant: no number is zero.
     priorities: BTreeMap<Priority, usize>,
+    /// Invariant: no entry is empty.
+    copies: BTreeMap<JobId, CopyHosts>,
     /// Each job's slots that are only meant for a successor.
     spare: BTreeMap<JobId, BTreeSet<SlotId>>,
     /// Slots that their jobs were told to give up. Invariant: all are allocated.
@@ -163,6 +170,16 @@ impl SlotPool {
 
     fn has_mixed_priorities(&self) -> bool {
         self.priorities.len() > 1
+    }
+
+    /// Returns the jobs with current copies.
+    pub fn copies(&self) -> &BTreeMap<JobId, CopyHosts> {
+        &self.copies
+    }
+
+    pub fn set_copies(&mut self, job: JobId, copies: CopyHosts) {
+        self.copies.remove(&job);
+        self.copies.extend((!copies.is_empty()).then_some((job, copies)));
     }
 
     pub fn set_spare(&mut self, job: JobId, slots: BTreeSet<SlotId>) {
@@ -304,6 +321,7 @@ impl SlotPool {
         // The new master has not heard of them.
         self.forget_reclaims(job);
         self.spare.remove(&job);
+        self.copies.remove(&job);
         self.retries_all |= self.has_mixed_priorities();
         (held, last)
     }
@@ -373,8 +391,17 @@ impl SlotPool {
         held as u64 + requested
     }
 
+    /// Counts a job's slots on each of its task managers.
+    fn hosts_of(&self, job: JobId) -> BTreeMap<TaskManagerId, usize> {
+        let mut hosts = BTreeMap::new();
+        for (slot, _) in self.allocations().filter(|(_, holder)| *holder == job) {
+            *hosts.entry(slot.task_manager).or_default() += 1;
+        }
+        hosts
+    }
+
     /// Lists each allocated slot with its job.
-    pub fn allocations(&self) -> impl Iterator<Item = (SlotId, JobId)> {
+    fn allocations(&self) -> impl Iterator<Item = (SlotId, JobId)> {
         self.allocated.iter().map(|(slot, holder)| (*slot, holder.job))
     }
 }

@@ -19,7 +19,7 @@ use super::job_state::JobState;
 use super::operations::Operations;
 use super::reshaping::{ReshapeCommand, requested_artifact};
 use super::security::{SecurityCommand, SecurityState};
-use super::sharing::SharingState;
+use super::sharing::{GivenPriority, SHARING_FORMAT, SharingState, requested_priority};
 use super::upkeep::UpkeepState;
 
 const TAKEOVERS_KEPT: usize = 64;
@@ -154,6 +154,9 @@ impl ClusterState {
             CommandBody::Reshape { command: ReshapeCommand::HandOver { successor, .. }, .. } => {
                 self.hand_over(&successor.spec, body)
             }
+            CommandBody::Relocate { job, .. } if self.refuses_relocation(*job) => {
+                Response::Refused { status: JobStatus::Restarting.name().into() }
+            }
             CommandBody::Sharing(command) => self.apply_sharing(command, caller),
             CommandBody::Upkeep(command) => self.apply_upkeep(command),
             CommandBody::CompleteCheckpoint { job, .. } => {
@@ -169,6 +172,12 @@ impl ClusterState {
             CommandBody::Security(command) => self.change_security(command),
             body => body.job().map_or(Response::UnknownJob, |job| self.apply_to_job(job, body)),
         }
+    }
+
+    /// Earlier releases refused a relocation during a restart, and their logs must be applied as they did.
+    fn refuses_relocation(&self, job: JobId) -> bool {
+        let restarts = self.jobs.get(&job).is_some_and(|state| state.status == JobStatus::Restarting);
+        restarts && self.upkeep.format < SHARING_FORMAT
     }
 
     fn change_security(&mut self, command: &SecurityCommand) -> Response {
@@ -190,10 +199,15 @@ impl ClusterState {
         if self.outgrows_quota(successor) {
             return Response::Superseded;
         }
-        let has_other_priority = self.jobs.get(&job).is_some_and(|state| state.spec.priority() != successor.priority());
+        let before = self.jobs.get(&job);
+        let has_other_priority = before.is_some_and(|state| state.spec.priority() != successor.priority());
+        let request = before.and_then(|state| state.reshaping.pending.as_ref()?.request.as_ref());
+        // The leader has checked that the caller may replace an administrator's choice.
+        let is_requested = request.and_then(requested_priority).is_some();
         let response = self.apply_to_job(job, body);
-        if response == Response::Done && has_other_priority {
-            self.sharing.priorities.retain(|other, given| *other != job || given.is_by_admin);
+        let is_replaced = |given: &GivenPriority| is_requested || (has_other_priority && !given.is_by_admin);
+        if response == Response::Done && self.sharing.priorities.get(&job).is_some_and(is_replaced) {
+            self.sharing.priorities.remove(&job);
         }
         response
     }

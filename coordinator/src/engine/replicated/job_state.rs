@@ -280,8 +280,6 @@ impl JobState {
     }
 
     /// Replaces the regions of the `leaving` subtasks without consulting the restart strategy.
-    ///
-    /// Earlier releases refuse this during a restart. Only reclaimed slots call for it then, and they need format 8.
     fn relocate(&mut self, leaving: &BTreeSet<ExecutionVertexId>, reason: &str, now: Timestamp) -> Response {
         if !matches!(self.status, JobStatus::Running | JobStatus::Restarting) {
             return self.refused();

@@ -24,7 +24,9 @@ pub use reshaping::{
     CompletedUpgrade, PendingReshape, ReshapeCommand, Reshaping, Successor, Switch, requested_artifact,
 };
 pub use security::{ClusterKeyChange, EnrolledTaskManager, RequestOrigin, SecurityCommand, SecurityState, User};
-pub use sharing::{GivenPriority, JobStanding, SHARING_FORMAT, SharingCommand, SharingState, SlotAllowance};
+pub use sharing::{
+    GivenPriority, JobStanding, SHARING_FORMAT, SharingCommand, SharingState, SlotAllowance, requested_priority,
+};
 pub use upkeep::{UpkeepCommand, UpkeepState};
 
 #[cfg(test)]

@@ -6,9 +6,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tidemill_model::config::JOB_PRIORITY;
 use tidemill_model::id::JobId;
 use tidemill_model::job::{JobSpec, JobStatus};
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
 use tidemill_model::restart::RestartStrategy;
 use tidemill_model::security::Role;
 use tidemill_model::sharing::{Priority, Quota, QuotaUsage};
@@ -126,17 +128,19 @@ impl ClusterState {
         if status.is_terminal() {
             return Err(format!("the job is {status}"));
         }
-        let limited = caller.filter(|caller| self.is_limited(caller));
-        if let Some(user) = limited {
-            if self.sharing.priorities.get(&job).is_some_and(|given| given.is_by_admin) {
-                return Err("an administrator has set the job's priority; ask an administrator".to_owned());
-            }
-            self.priority_refusal(priority, Some(user)).map_or(Ok(()), Err)?;
-        }
-        self.sharing
-            .priorities
-            .insert(job, GivenPriority { priority, is_by_admin: caller.is_some() && limited.is_none() });
+        self.priority_change_refusal(job, priority, caller).map_or(Ok(()), Err)?;
+        let is_by_admin = caller.is_some_and(|caller| !self.is_limited(caller));
+        self.sharing.priorities.insert(job, GivenPriority { priority, is_by_admin });
         Ok(())
+    }
+
+    /// Explains why a caller cannot give a job this priority; `None` if it can.
+    pub fn priority_change_refusal(&self, job: JobId, priority: Priority, caller: Option<&str>) -> Option<String> {
+        let user = caller.filter(|caller| self.is_limited(caller))?;
+        if self.sharing.priorities.get(&job).is_some_and(|given| given.is_by_admin) {
+            return Some("an administrator has set the job's priority; ask an administrator".to_owned());
+        }
+        self.priority_refusal(priority, Some(user))
     }
 
     /// Tells whether the default quota applies to a user.
@@ -282,6 +286,13 @@ impl ClusterState {
             allowance,
         }
     }
+}
+
+/// Returns the priority that an upgrade's options name, if any.
+pub fn requested_priority(request: &ReshapeRequest) -> Option<Priority> {
+    let ReshapeTarget::Program(change) = &request.target else { return None };
+    let mut options = change.options.iter().filter_map(|option| option.split_once('='));
+    options.rfind(|(key, _)| key.trim() == JOB_PRIORITY.key())?.1.parse().ok()
 }
 
 /// Turns unlimited numbers into missing ones.

@@ -20,12 +20,12 @@ use super::dispatcher::{self, Dispatcher};
 use super::resource_manager::{self, ResourceManagerActor};
 use super::{job_master, storage};
 use crate::engine::leader::{
-    AttemptObservation, CheckpointActivity, JobFootprint, JobMasterEvent, ReshapeObservation, ResourceManagerEvent,
-    SavepointLease, SessionId, TaskManagerObservation,
+    AttemptObservation, CheckpointActivity, JobMasterEvent, ReshapeObservation, ResourceManagerEvent, SavepointLease,
+    SessionId, SlotPool, TaskManagerObservation,
 };
 use crate::engine::replicated::{
     ChaosAnswer, ChaosCommand, ClusterState, CommandBody, IdempotencyKey, OperationCommand, RequestOrigin,
-    ReshapeCommand, Response, SecurityCommand, SharingCommand, UpkeepCommand,
+    ReshapeCommand, Response, SecurityCommand, SharingCommand, UpkeepCommand, requested_priority,
 };
 use crate::runtime::spawn::spawn;
 
@@ -253,6 +253,9 @@ impl LeaderHandle {
             let message = format!("cannot stop job {job}: the job is already {doing}; wait, or cancel it");
             return Err(Error::Refused { message });
         }
+        if self.context.log.state().read(earlier).is_none() {
+            self.check_not_outranked(job, "stop").await?;
+        }
         self.order(job, "stop", CommandBody::StopJob { job, how }).await
     }
 
@@ -261,6 +264,11 @@ impl LeaderHandle {
         let verb = if matches!(request.target, ReshapeTarget::Parallelism(_)) { "rescale" } else { "upgrade" };
         let refused = |reason| Error::Refused { message: format!("cannot {verb} job {job}: {reason}") };
         self.context.check_reshapes().await.map_err(refused)?;
+        let caller = self.origin.as_ref().map(|origin| origin.caller.as_str());
+        let refusal = |state: &ClusterState| state.priority_change_refusal(job, requested_priority(&request)?, caller);
+        if let Some(reason) = self.context.log.state().read(refusal) {
+            return Err(refused(reason));
+        }
         let id = Some(request.id);
         self.order(job, verb, CommandBody::Reshape { job, command: ReshapeCommand::Request(Box::new(request)) })
             .await?;
@@ -311,6 +319,7 @@ impl LeaderHandle {
     /// when this leadership ends.
     pub async fn trigger_savepoint(&self, job: JobId, newer_than: Option<CheckpointId>) -> Result<(), Error> {
         self.takes_checkpoints(job)?;
+        self.check_not_outranked(job, "take savepoint of").await?;
         self.tell_master(job, JobMasterEvent::SavepointWanted { newer_than }).await
     }
 
@@ -322,6 +331,20 @@ impl LeaderHandle {
     async fn tell_master(&self, job: JobId, event: JobMasterEvent) -> Result<(), Error> {
         if let Some(master) = self.dispatcher.ask(dispatcher::FindJobMaster(job)).await.ok().flatten() {
             master.tell(job_master::EngineEvent(event)).await.map_err(|_| Error::NotLeader)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a request that needs the job's tasks, while higher jobs keep it from running.
+    async fn check_not_outranked(&self, job: JobId, verb: &str) -> Result<(), Error> {
+        let restarts = self.context.job(job).1.is_some_and(|state| state.status == JobStatus::Restarting);
+        let wait = self.resource_manager.ask(resource_manager::GetJobWaitReason(job)).await.ok().flatten();
+        if restarts && wait.is_some_and(|wait| wait.is_outranked) {
+            let message = format!(
+                "cannot {verb} job {job}: the job waits for slots that jobs with a higher priority hold; let it run \
+                 first, with `tidemill job priority` or another task manager, or cancel it"
+            );
+            return Err(Error::Refused { message });
         }
         Ok(())
     }
@@ -414,9 +437,9 @@ impl LeaderHandle {
         self.resource_manager.ask(resource_manager::ListTaskManagers).await.unwrap_or_default()
     }
 
-    /// Returns where the jobs hold slots and have copies.
-    pub async fn footprints(&self) -> BTreeMap<JobId, JobFootprint> {
-        self.resource_manager.ask(resource_manager::ListFootprints).await.unwrap_or_default()
+    /// Returns a copy of the leader's view of the slots; an empty one if the leadership has ended.
+    pub async fn slot_pool(&self) -> SlotPool {
+        self.resource_manager.ask(resource_manager::GetSlotPool).await.ok().flatten().unwrap_or_default()
     }
 
     /// Returns a task manager's session; `None` unless it is registered and connected.

@@ -16,7 +16,7 @@ use super::context::LeaderContext;
 use super::dispatcher::{Dispatcher, MailboxOverflow};
 use super::job_master::{EngineEvent, JobMasterActor, deliver, keeps_up};
 use crate::engine::leader::{
-    JobFootprint, JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId, SlotWait,
+    JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId, SlotPool, SlotWait,
     TaskManagerObservation,
 };
 use crate::engine::replicated::ClusterState;
@@ -72,8 +72,8 @@ pub(super) struct GetSession(pub(super) TaskManagerId);
 /// Asks for all task managers.
 pub(super) struct ListTaskManagers;
 
-/// Asks where the jobs hold slots and have copies.
-pub(super) struct ListFootprints;
+/// Asks for a copy of the slot pool.
+pub(super) struct GetSlotPool;
 
 /// Asks for the number of slots that jobs hold or wait for.
 pub(super) struct GetSlotDemand;
@@ -300,11 +300,11 @@ impl Message<ListTaskManagers> for ResourceManagerActor {
     }
 }
 
-impl Message<ListFootprints> for ResourceManagerActor {
-    type Reply = BTreeMap<JobId, JobFootprint>;
+impl Message<GetSlotPool> for ResourceManagerActor {
+    type Reply = Option<SlotPool>;
 
-    async fn handle(&mut self, _: ListFootprints, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
-        self.engine.footprints()
+    async fn handle(&mut self, _: GetSlotPool, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+        Some(self.engine.pool().clone())
     }
 }
 

@@ -1,8 +1,8 @@
 //! What every coordinator knows about the other servers, so that it can act at once when it begins to lead.
 //!
 //! The leader sends its list of task managers to the followers twice a second. Each coordinator pings a task manager
-//! until it has answered once. A later refusal or silence then says something about the task manager, and not about a
-//! firewall. None of this is replicated: without it, a new leader only waits longer.
+//! until it has answered, and then rarely. A later refusal or silence then says something about the task manager, and
+//! not about a firewall. None of this is replicated: without it, a new leader only waits longer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,6 +27,9 @@ const UNLISTED_MAX: Duration = Duration::from_secs(10);
 /// Time between pings to a port that has not answered yet.
 const RETRY: Duration = Duration::from_secs(5);
 
+/// Time between pings to any other, which would reveal a new firewall.
+const RECHECK: Duration = Duration::from_secs(30);
+
 #[derive(Debug)]
 struct KnownTaskManager {
     location: TaskManagerLocation,
@@ -34,6 +37,8 @@ struct KnownTaskManager {
     /// `None` before the first ping.
     tried: Option<Instant>,
     is_reached: bool,
+    /// The end of the first ping that has failed since the last answer.
+    failed: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -73,7 +78,7 @@ impl ServerRoster {
         pb::Roster { task_managers: task_managers.map(Into::into).collect(), zones }
     }
 
-    /// Adopts a leader's message, and pings the task managers that have not answered yet.
+    /// Adopts a leader's message, and sends the pings that are due.
     pub(super) fn learn(self: &Arc<Self>, roster: pb::Roster) {
         for zone in roster.zones {
             self.note_zone(zone);
@@ -82,10 +87,19 @@ impl ServerRoster {
         let due = self.locked(|known| {
             let mut due = Vec::new();
             for location in roster.task_managers.into_iter().filter_map(|it| TaskManagerLocation::try_from(it).ok()) {
-                let new = KnownTaskManager { location: location.clone(), listed: now, tried: None, is_reached: false };
+                let new = KnownTaskManager {
+                    location: location.clone(),
+                    listed: now,
+                    tried: None,
+                    is_reached: false,
+                    failed: None,
+                };
                 let entry = known.task_managers.entry(location.id).or_insert(new);
                 entry.listed = now;
-                if !entry.is_reached && entry.tried.is_none_or(|tried| now.since(tried) >= RETRY) {
+                // A leader would not list a dead task manager for so long.
+                entry.is_reached &= entry.failed.is_none_or(|failed| now.since(failed) < UNLISTED_MAX);
+                let interval = if entry.is_reached && entry.failed.is_none() { RECHECK } else { RETRY };
+                if entry.tried.is_none_or(|tried| now.since(tried) >= interval) {
                     entry.tried = Some(now);
                     due.push(location);
                 }
@@ -116,6 +130,7 @@ impl Pinger for ServerRoster {
             self.locked(|known| {
                 if let Some(entry) = known.task_managers.get_mut(&task_manager.id) {
                     entry.is_reached |= outcome == PingOutcome::Answered;
+                    entry.failed = entry.failed.or(Some(self.clock.now())).filter(|_| outcome != PingOutcome::Answered);
                 }
             });
             outcome

@@ -50,6 +50,7 @@ impl JobMaster {
             self.slots.skipped_delay = None;
             self.mirrors.note_checkpoint(now, *id);
             self.update_mirrors(actions);
+            self.look_for_one_zone(actions);
         }
         self.fulfil(wishes, actions);
     }

@@ -14,7 +14,7 @@ use super::folders::SharedFolderMarkers;
 use crate::engine::leader::checkpoint_coordinator::SavepointLease;
 use crate::engine::leader::message::{JobReport, Silence};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
-use crate::engine::leader::slot_pool::SlotRequestId;
+use crate::engine::leader::slot_pool::{PackingRoom, SlotRequestId};
 use crate::engine::replicated::{CommandBody, Garbage, Response, SlotAllowance};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +62,8 @@ pub enum JobMasterEvent {
         /// The text for the job's history.
         reason: String,
     },
+    /// `None`: no zone has room for the whole job.
+    PackingFound(Option<PackingRoom>),
     /// `None`: no quota limits the job's slots.
     AllowanceChanged(Option<SlotAllowance>),
     SlotsGranted {

@@ -4,31 +4,11 @@ use std::collections::BTreeSet;
 
 use tidemill_model::id::ExecutionVertexId;
 use tidemill_model::job::JobStatus;
-use tidemill_model::slot::SlotId;
 
 use super::slots::scheduled_slots;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
-use crate::engine::replicated::{CommandBody, SlotAllowance};
-
-#[derive(Debug, Default)]
-pub(super) struct SharingProgress {
-    /// The slots to give up.
-    reclaimed: BTreeSet<SlotId>,
-    /// The text for the job's history.
-    reason: String,
-    /// The slots without attempts, as the resource manager knows them.
-    spare: BTreeSet<SlotId>,
-    /// `None` if no quota limits the job's slots.
-    pub(super) allowance: Option<SlotAllowance>,
-}
-
-impl SharingProgress {
-    pub(super) fn reclaim(&mut self, slots: BTreeSet<SlotId>, reason: String) {
-        self.reclaimed.extend(slots);
-        self.reason = reason;
-    }
-}
+use crate::engine::replicated::CommandBody;
 
 impl JobMaster {
     /// Restarts the subtasks in reclaimed slots, and then returns the slots. Returns whether it has made a decision.

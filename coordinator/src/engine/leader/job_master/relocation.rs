@@ -58,11 +58,18 @@ impl JobMaster {
     pub(super) fn drive_relocation(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let lacking_since = self.moving.lacking_since.take().unwrap_or(now);
         // Wait for the takeover to end. It would count adopted attempts that move immediately as restarted.
+        if self.reconciliation.is_some() || self.job.reshaping.pending.is_some() {
+            self.packing = None;
+            return;
+        }
+        if self.drive_packing(now, actions) {
+            return;
+        }
         let idle = !self.hosts.any_draining()
             && !self.slots.are_awaited()
             && !self.slots.is_rearranged
             && self.shrinking.shortage == 0;
-        if idle || self.reconciliation.is_some() || self.job.reshaping.pending.is_some() {
+        if idle {
             return;
         }
         let leaving = self.leaving();
@@ -90,7 +97,7 @@ impl JobMaster {
         self.deciding &= self.job.status != JobStatus::Running;
     }
 
-    fn can_move(&self, now: Instant) -> bool {
+    pub(super) fn can_move(&self, now: Instant) -> bool {
         let is_paused = self.moving.paused_until.is_some_and(|until| now < until);
         let has_old_host = self.job.schedule.as_ref().and_then(|schedule| self.old_host(schedule)).is_some();
         self.checkpoints.is_some() && self.job.stop.is_none() && !is_paused && !has_old_host

@@ -12,6 +12,7 @@ use tidemill_model::job::JobStatus;
 use tidemill_model::restart::RestartStrategy;
 use tidemill_model::time::Instant;
 
+use super::suspicion_progress::SuspicionProgress;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::message::{CopyHosts, Silence};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
@@ -22,23 +23,6 @@ const MOVE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Time after a move in which further suspects count as part of the same loss.
 const SAME_LOSS: Duration = Duration::from_secs(1);
-
-#[derive(Debug, Default)]
-pub(super) struct SuspicionProgress {
-    /// The current copies, as the resource manager knows them. They stay unchanged during a restart.
-    copies: CopyHosts,
-    /// The suspects that the job leaves.
-    pub(super) left: BTreeSet<TaskManagerId>,
-    /// The time and the first suspect of the last move; `None` if the job may move at any time.
-    last_move: Option<(Instant, TaskManagerId)>,
-}
-
-impl SuspicionProgress {
-    pub(super) fn note_loss(&mut self, task_manager: TaskManagerId) {
-        self.left.remove(&task_manager);
-        self.last_move.take_if(|(_, suspect)| *suspect == task_manager);
-    }
-}
 
 impl JobMaster {
     pub(super) fn note_silence(&mut self, silent: BTreeMap<TaskManagerId, Silence>) {
@@ -87,7 +71,7 @@ impl JobMaster {
             return false;
         }
         let names = self.names_of(&leaving).join(", ");
-        let reason = format!("task manager {names} does not answer, so the job moves to its mirrors");
+        let reason = format!("task manager {names} does not answer, and other task managers have current copies");
         self.slots.is_after_loss = true;
         self.decide(CommandBody::Relocate { job: self.job.spec.id, leaving, reason }, actions);
         true

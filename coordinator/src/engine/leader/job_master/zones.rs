@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::restart::RestartStrategy;
 use tidemill_model::status::JobZones;
 use tidemill_model::zone::Zone;
 
@@ -27,11 +28,12 @@ impl JobMaster {
             let copy = self.mirrors.current(key, subtasks).filter(|id| id != host).and_then(|id| self.hosts.zone(id));
             copies.extend(copy);
             let is_apart = mirror.is_some_and(|other| other.name != zone.name || mutant::active(Mutant::ZonesIgnored));
-            if self.job.checkpoints.latest().is_none() {
+            if self.job.spec.settings.restart == RestartStrategy::None {
+                gap = Some("restarts are disabled");
+            } else if self.job.checkpoints.latest().is_none() {
                 gap = Some("the job has no checkpoint");
             } else if !is_apart {
-                gap =
-                    Some("no other zone had a free slot for a mirror at the last checkpoint; add a task manager there");
+                gap = Some("the other zones had too few free slots at the last checkpoint; add a task manager there");
             } else if copy.is_none() {
                 gap = gap.or(Some(NO_COPY));
             }

@@ -22,7 +22,7 @@ impl ResourceManager {
         let wait = self.pool.wait_of(job)?;
         if self.lacks_first_verdict() && !self.folders.contains_key(&job) {
             let shortage = "a new task manager is checking the default checkpoint folder".to_owned();
-            return Some(SlotWait { shortage, others: String::new() });
+            return Some(SlotWait { shortage, others: String::new(), is_outranked: false });
         }
         let here = self.draining.iter().filter_map(|id| self.task_managers.get(id));
         let names: Vec<String> = here.map(|known| known.hello.location.name.to_string()).collect();

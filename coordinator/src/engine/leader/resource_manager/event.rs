@@ -80,6 +80,10 @@ pub enum ResourceManagerEvent {
         job: JobId,
         copies: CopyHosts,
     },
+    /// Answered by [`JobMasterEvent::PackingFound`].
+    PackingWanted {
+        job: JobId,
+    },
     /// The standings of some or all active jobs.
     StandingsRead(BTreeMap<JobId, JobStanding>),
     /// All of the job's slots that are only meant for a successor.
@@ -181,7 +185,7 @@ pub enum ResourceManagerAction {
 pub struct TaskManagerObservation {
     pub location: TaskManagerLocation,
     pub zone: Zone,
-    /// Whether the data port has failed to answer this coordinator so far.
+    /// Whether the data port fails to answer this coordinator, although the task manager lives.
     pub is_unreached: bool,
     pub slots: SlotOffer,
     pub free_slots: u32,

@@ -6,7 +6,7 @@
 //! count.
 //!
 //! A firewall also refuses or stays silent. So nothing is concluded about a port that has never answered this
-//! coordinator, apart from a refusal after `heartbeat.grace`.
+//! coordinator, apart from a refusal after `heartbeat.grace`. A port that fails while heartbeats go on counts as such again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +23,9 @@ use crate::engine::leader::message::{CopyHosts, Silence};
 /// Time between pings to a connected task manager whose port has not answered yet.
 const UNREACHED_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Time between pings to any other, which would reveal a new firewall.
+const REACHED_INTERVAL: Duration = Duration::from_secs(30);
+
 /// The pings to one task manager.
 #[derive(Debug, Clone)]
 pub(super) struct PortWatch {
@@ -34,13 +37,23 @@ pub(super) struct PortWatch {
     has_outcome: bool,
     /// `None` before the first ping.
     last_ping: Option<Instant>,
+    /// The start of the first ping that has failed since the last answer.
+    failing_since: Option<Instant>,
     /// The time for which the leader has waited for a sign of life; `None` if it awaits none.
     silence: Option<Duration>,
 }
 
 impl PortWatch {
     pub(super) fn new(location: TaskManagerLocation, is_reached: bool) -> Self {
-        Self { location, is_reached, is_in_flight: false, has_outcome: false, last_ping: None, silence: None }
+        Self {
+            location,
+            is_reached,
+            is_in_flight: false,
+            has_outcome: false,
+            last_ping: None,
+            failing_since: None,
+            silence: None,
+        }
     }
 
     pub(super) fn is_unreached(&self) -> bool {
@@ -59,15 +72,19 @@ impl PortWatch {
 impl ResourceManager {
     /// Sends the pings that are due.
     pub(super) fn send_pings(&mut self, now: Instant, actions: &mut Vec<ResourceManagerAction>) {
-        let pairs = self.copies.values().flatten();
+        let pairs = self.pool.copies().values().flatten();
         let watched: BTreeSet<TaskManagerId> =
             pairs.flat_map(|(host, mirrors)| mirrors.iter().chain([host])).copied().collect();
         for (id, port) in &mut self.ports {
+            let has_passed = |interval| port.last_ping.is_none_or(|last| now.since(last) >= interval);
             let is_due = match self.task_managers.get(id).map(|known| &known.link) {
                 None => self.roll_call.has_begun() && !mutant::active(Mutant::NewLeaderDoesNotPing),
                 Some(SessionState::Broken { since }) => port.is_reached || now.since(*since) >= self.settings.grace,
-                Some(_) if port.is_reached => watched.contains(id) || port.silence.is_some(),
-                Some(_) => port.last_ping.is_none_or(|last| now.since(last) >= UNREACHED_INTERVAL),
+                Some(_) if port.is_reached => {
+                    let is_in_doubt = port.silence.is_some() || port.failing_since.is_some();
+                    watched.contains(id) || is_in_doubt || has_passed(REACHED_INTERVAL)
+                }
+                Some(_) => has_passed(UNREACHED_INTERVAL),
             };
             if is_due && !port.is_in_flight {
                 port.is_in_flight = true;
@@ -82,6 +99,10 @@ impl ResourceManager {
         let Some(port) = self.ports.get_mut(&id) else { return };
         port.is_in_flight = false;
         port.has_outcome = true;
+        port.failing_since = port.failing_since.or(port.last_ping).filter(|_| outcome != PingOutcome::Answered);
+        if let (Some(since), Some(known)) = (port.failing_since, self.task_managers.get(&id)) {
+            port.is_reached &= known.heard.since(since) < self.settings.interval;
+        }
         match outcome {
             PingOutcome::Answered | PingOutcome::Denied => {
                 port.is_reached |= outcome == PingOutcome::Answered;
@@ -133,7 +154,7 @@ impl ResourceManager {
         self.pool.withhold(withheld.map(|(id, _)| *id).collect());
         if self.silent != silent {
             self.silent = silent;
-            for job in self.copies.keys() {
+            for job in self.pool.copies().keys() {
                 actions.push(ResourceManagerAction::Tell(*job, JobMasterEvent::HostsSilent(self.silent.clone())));
             }
         }
@@ -142,10 +163,6 @@ impl ResourceManager {
     pub(super) fn note_copies(&mut self, job: JobId, copies: CopyHosts, actions: &mut Vec<ResourceManagerAction>) {
         let silent = if copies.is_empty() { BTreeMap::new() } else { self.silent.clone() };
         actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::HostsSilent(silent)));
-        if copies.is_empty() {
-            self.copies.remove(&job);
-        } else {
-            self.copies.insert(job, copies);
-        }
+        self.pool.set_copies(job, copies);
     }
 }

@@ -10,7 +10,7 @@ use tidemill_model::time::Instant;
 
 use super::{ResourceManager, ResourceManagerAction, SessionState, TaskManager};
 use crate::engine::leader::job_master::JobMasterEvent;
-use crate::engine::leader::message::{JobReport, SessionId};
+use crate::engine::leader::message::{CopyHosts, JobReport, SessionId};
 
 impl ResourceManager {
     pub(super) fn hear(
@@ -162,7 +162,6 @@ impl ResourceManager {
             actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::RollCall { is_open: true }));
         }
         if self.jobs.contains_key(&job) {
-            self.copies.remove(&job);
             let allowance = self.pool.standing(job).and_then(|standing| standing.allowance.clone());
             actions.extend(
                 allowance.map(|it| ResourceManagerAction::Tell(job, JobMasterEvent::AllowanceChanged(Some(it)))),
@@ -206,7 +205,7 @@ impl ResourceManager {
     pub(super) fn job_ended(&mut self, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
         self.pool.release(job);
         self.pool.set_standing(job, None);
-        self.copies.remove(&job);
+        self.pool.set_copies(job, CopyHosts::new());
         self.folders.remove(&job);
         self.unfit.remove(&job);
         self.task_managers.values_mut().for_each(|known| known.live.retain(|attempt| attempt.job != job));

@@ -175,6 +175,7 @@ fn a_new_session_of_the_same_incarnation_supersedes_the_old_one() {
     manager.step(at(0), reported(1, vec![]));
     let closed = Action::Close { session: SessionId(1) };
     assert_eq!(manager.step(at(1), hello(1, 2)), vec![closed, send(2, 1, TaskManagerCommand::Welcome)]);
+    manager.step(at(2), Event::Tick);
     assert_eq!(manager.step(at(2), Event::SessionClosed { session: SessionId(1) }), vec![]);
     assert_eq!(manager.step(at(2), heartbeat(1)), vec![]);
 }
@@ -429,7 +430,7 @@ fn task_manager_that_two_others_cannot_reach_is_unfit() {
     let health = MachineHealth(verdicts.into());
 
     manager.step(at(0), Event::HealthReported { session: SessionId(2), health: health.clone() });
-    assert_eq!(manager.step(at(1), Event::Tick), []);
+    assert_eq!(ticks(&mut manager, 1, 1), []);
     manager.step(at(1), Event::HealthReported { session: SessionId(3), health });
     let reason = format!("no other task manager reaches task manager {}; open its data port", task_manager(1).name);
     let unfit = JobMasterEvent::UnfitHosts([(task_manager(1).id, reason)].into());

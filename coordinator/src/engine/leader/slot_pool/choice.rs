@@ -21,7 +21,7 @@ impl SlotPool {
         self.zones.get(&task_manager).map(String::as_str)
     }
 
-    fn cut_from(&self, job: JobId, id: TaskManagerId) -> impl Iterator<Item = TaskManagerId> + '_ {
+    pub(super) fn cut_from(&self, job: JobId, id: TaskManagerId) -> impl Iterator<Item = TaskManagerId> + '_ {
         self.cuts.iter().filter(move |cut| (cut.0, cut.1) == (job, id)).map(|cut| cut.2)
     }
 
@@ -43,8 +43,8 @@ impl SlotPool {
     /// have the inputs. The placement policy breaks ties. Unfit task managers come last. Either end of a cut may be at
     /// fault, so task managers with fewer cuts come first.
     pub(super) fn choose(&self, job: JobId, count: usize, available: usize, wish: &SlotWish) -> Vec<SlotId> {
-        let held = self.allocated.iter().filter(|(_, holder)| holder.job == job);
-        let hosts: BTreeSet<TaskManagerId> = held.map(|(slot, _)| slot.task_manager).collect();
+        let hosts: BTreeSet<TaskManagerId> = self.hosts_of(job).into_keys().collect();
+        let awaited = self.awaited_mirrors(job);
         let mut free = FreeSlots::new();
         for slot in self.grantable().filter(|slot| self.admits(job, slot)) {
             free.entry(slot.task_manager).or_default().push_back(slot);
@@ -64,7 +64,7 @@ impl SlotPool {
         let wished = wish.missing.iter().flatten().find(|id| sound.contains_key(id)).map(|id| self.zone_of(*id));
         let may_move = !wish.movable.is_empty() && count == wish.missing.len();
         let with_move = Some(count + wish.movable.len()).filter(|all| may_move && *all <= available);
-        let packed = self.zone_for_all(&room, &home, wished, count, with_move);
+        let packed = self.zone_for_all(&room, &home, wished, count, with_move, &awaited);
 
         let mut chosen: Vec<Option<SlotId>> = vec![None; packed.map_or(count, |(_, count)| count)];
         for (slot, host) in chosen.iter_mut().zip(wish.missing.iter().chain(&wish.movable)) {
@@ -84,7 +84,7 @@ impl SlotPool {
                 // A job that must span zones takes the largest next, so that it spans few.
                 let zone = self.zone_of(id);
                 let locality = (!zones.contains(&zone), usize::MAX - room.get(&zone).copied().unwrap_or_default());
-                (health, locality, !hosts.contains(&id), self.rank_of_room(slots.len()))
+                (health, locality, awaited.contains(&id), !hosts.contains(&id), self.rank_of_room(slots.len()))
             });
             let Some((id, slots)) = best else { break };
             *slot = slots.pop_front();
@@ -103,13 +103,23 @@ impl SlotPool {
         wished: Option<ZoneName<'a>>,
         count: usize,
         with_move: Option<usize>,
+        awaited: &BTreeSet<TaskManagerId>,
     ) -> Option<(ZoneName<'a>, usize)> {
         let candidates = room.iter().filter(|(zone, _)| wished.is_none_or(|wished| wished == **zone));
         let fitting = candidates.filter_map(|(zone, free)| {
             let needed = if home.iter().all(|own| own == zone) { count } else { with_move? };
             (needed <= *free).then_some((*zone, needed, *free))
         });
-        let (zone, needed, _) = fitting.min_by_key(|(_, needed, free)| (*needed, self.rank_of_room(*free)))?;
+        let is_awaited = |zone| awaited.iter().any(|id| self.zone_of(*id) == zone);
+        let (zone, needed, _) =
+            fitting.min_by_key(|(zone, needed, free)| (*needed, is_awaited(*zone), self.rank_of_room(*free)))?;
         Some((zone, needed))
+    }
+
+    /// Returns the mirrors of the task managers that other jobs have just lost. Those jobs are about to restart there.
+    fn awaited_mirrors(&self, job: JobId) -> BTreeSet<TaskManagerId> {
+        let copies = self.copies.iter().filter(|(other, _)| **other != job).flat_map(|(_, copies)| copies);
+        let of_lost = copies.filter(|(host, _)| !self.offers.contains_key(host) || self.withheld.contains(host));
+        of_lost.flat_map(|(_, mirrors)| mirrors).copied().collect()
     }
 }

@@ -1,7 +1,8 @@
 //! Takes slots from jobs of a lower priority, for a request that the free slots cannot meet.
 //!
 //! Slots in which nothing runs yet go first. Then the lowest priority doubles up, and only then do its jobs lose their
-//! last slots and wait. Among equals, jobs that resume from a checkpoint go first, and the youngest of them. A
+//! last slots and wait. But the taker's mirrors, and one zone for all of it, count more than doubling up.
+//! Among equals, jobs that resume from a checkpoint go first, and the youngest of them. A
 //! reclaimed slot stays allocated until its job has stopped using it and returns it.
 
 use std::cmp::Reverse;
@@ -11,6 +12,7 @@ use tidemill_model::id::JobId;
 use tidemill_model::slot::SlotId;
 
 use super::SlotPool;
+use super::order::PriorityClaim;
 
 /// An order to a job to give up slots.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +40,7 @@ impl SlotPool {
                 continue;
             }
             let reason = format!("{} has the priority {}, and needs slots", self.title(claim.job), claim.priority);
-            for (slot, job) in self.cheapest(claim.job).into_iter().take(lacking) {
+            for (slot, job) in self.choose_victims(claim, lacking, &precedence.free) {
                 self.reclaimed.insert(slot);
                 let order = SlotReclaim { job, slots: BTreeSet::new(), reason: reason.clone() };
                 orders.entry(job).or_insert(order).slots.insert(slot);
@@ -64,21 +66,44 @@ impl SlotPool {
         })
     }
 
-    /// Sorts the reclaimable slots by the harm that their loss does.
-    fn cheapest(&self, job: JobId) -> Vec<(SlotId, JobId)> {
+    /// Chooses `lacking` slots. They are all in one zone if that harms no higher priority, and gives the taker its
+    /// whole claim there.
+    fn choose_victims(&self, claim: &PriorityClaim, lacking: usize, free: &[SlotId]) -> Vec<(SlotId, JobId)> {
+        let mut anywhere = self.cheapest(claim.job, None);
+        let ceiling = anywhere.iter().take(lacking).map(|(_, holder)| self.priority(*holder)).max();
+        let zone_of = |slot: &SlotId| self.zones.get(&slot.task_manager);
+        let own = self.hosts_of(claim.job);
+        let holds_all = |zone: &&String| {
+            let taken = anywhere
+                .iter()
+                .filter(|(slot, job)| zone_of(slot) == Some(zone) && Some(self.priority(*job)) <= ceiling);
+            let coming = free.iter().chain(&self.reclaimed).filter(|slot| zone_of(slot) == Some(zone));
+            let is_home = own.keys().all(|host| self.zones.get(host) == Some(zone));
+            is_home && coming.count() + taken.take(lacking).count() >= claim.count
+        };
+        let mut tried = BTreeSet::new();
+        if let Some(zone) =
+            anywhere.iter().filter_map(|(slot, _)| zone_of(slot)).filter(|it| tried.insert(*it)).find(holds_all)
+        {
+            anywhere = self.cheapest(claim.job, Some(zone));
+        }
+        anywhere.truncate(lacking);
+        anywhere
+    }
+
+    /// Sorts the reclaimable slots by the harm that their loss does. Those outside a given `zone` come last.
+    fn cheapest(&self, job: JobId, zone: Option<&String>) -> Vec<(SlotId, JobId)> {
         let is_spare = |slot: &SlotId, holder: JobId| self.spare.get(&holder).is_some_and(|spare| spare.contains(slot));
         let mut in_use: BTreeMap<JobId, usize> = BTreeMap::new();
         for (slot, holder) in &self.allocated {
             *in_use.entry(holder.job).or_default() +=
                 usize::from(!is_spare(slot, holder.job) && !self.reclaimed.contains(slot));
         }
-        // Where a holder has a choice, it gives up the slots in the taker's zone.
-        let own = self.allocated.iter().filter(|(_, holder)| holder.job == job).map(|(slot, _)| slot.task_manager);
-        let wished =
-            self.waiting.get(&job).into_iter().flat_map(|waiting| waiting.wish.missing.iter().flatten().copied());
-        let zones: BTreeSet<&String> = own.chain(wished).filter_map(|id| self.zones.get(&id)).collect();
+        let wished = self.waiting.get(&job).map_or(&[][..], |waiting| &waiting.wish.missing);
+        let is_outside = |slot: &SlotId| zone.is_some() && self.zones.get(&slot.task_manager) != zone;
+        let is_cold = |slot: &SlotId| !wished.contains(&Some(slot.task_manager));
         let mut candidates: Vec<(SlotId, JobId)> = self.reclaimable(job).collect();
-        candidates.sort_by_key(|(slot, _)| self.zones.get(&slot.task_manager).is_none_or(|zone| !zones.contains(zone)));
+        candidates.sort_by_key(|(slot, _)| (is_outside(slot), is_cold(slot)));
         let mut ranked = Vec::new();
         for (slot, holder) in candidates {
             let standing = &self.standings[&holder];
@@ -86,8 +111,9 @@ impl SlotPool {
             let left = in_use.entry(holder).or_default();
             *left -= usize::from(is_used);
             let stops = is_used && (!self.shrinks_jobs || *left < standing.slots_min);
-            let harm =
-                (is_used, standing.priority, stops, !standing.takes_checkpoints, Reverse((standing.submitted, holder)));
+            let among_equals =
+                (is_cold(&slot), stops, !standing.takes_checkpoints, Reverse((standing.submitted, holder)));
+            let harm = (is_outside(&slot), is_used, standing.priority, among_equals);
             ranked.push((harm, slot, holder));
         }
         ranked.sort_by_key(|(harm, ..)| *harm);

@@ -17,6 +17,8 @@ pub struct SlotWait {
     pub shortage: String,
     /// The jobs that come first or hold the slots, as clauses that each begin with a semicolon.
     pub others: String,
+    /// Whether the slots would be there without the jobs of a higher priority.
+    pub is_outranked: bool,
 }
 
 impl SlotPool {
@@ -39,7 +41,11 @@ impl SlotPool {
             }
             _ => format!("; {} has lost slots, and comes first", self.title(first)),
         });
-        Some(SlotWait { shortage, others: first.unwrap_or_default() + &self.holders(job) })
+        let waiting = &self.waiting[&job];
+        let higher = self.allocations().filter(|(_, holder)| self.priority(*holder) > self.priority(job)).count();
+        let is_outranked = higher > 0 && free + higher >= waiting.at_least.unwrap_or(waiting.count());
+        let advice = if is_outranked { "; `tidemill job priority` changes the order" } else { "" };
+        Some(SlotWait { shortage, others: first.unwrap_or_default() + &self.holders(job) + advice, is_outranked })
     }
 
     /// Names the other jobs that hold the most slots.

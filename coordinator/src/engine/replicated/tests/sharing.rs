@@ -102,7 +102,7 @@ fn refusal_names_the_quota_and_the_ways_on() {
     assert!(log.accepts("ann", sized(5, 2)));
     assert!(log.accepts("ann", sized(5, 2)), "a retry adds nothing");
     let refused = log.call("ann", CommandBody::SubmitJob { spec: Box::new(sized(6, 2)) });
-    expect![""].assert_eq(&refused.to_string());
+    expect!["rejected: the jobs of user ann would need 4 slots, and the quota is 3; choose a lower parallelism, end another job, or ask an administrator for `tidemill quota set`"].assert_eq(&refused.to_string());
     assert!(log.accepts("bob", sized(6, 9)));
     log.cancel(5);
     assert!(log.accepts("ann", sized(7, 3)));
@@ -161,6 +161,16 @@ fn priorities_wait_for_their_format() {
 }
 
 #[test]
+fn restarting_job_gives_way_from_format_8_on() {
+    let mut log = Log::shared();
+    log.run(&spec(5));
+    for _ in 0..2 {
+        let relocate = CommandBody::Relocate { job: job_id(5), leaving: super::one(), reason: String::new() };
+        assert_eq!(log.apply(relocate), Response::Done);
+    }
+}
+
+#[test]
 fn quotas_and_priorities_are_stored_as_format_8() {
     let mut log = Log::shared();
     log.limit(Some("ann"), slots(3));
@@ -169,7 +179,7 @@ fn quotas_and_priorities_are_stored_as_format_8() {
     let bytes = codec::encode_state(&log.state);
     assert_eq!(bytes[0], 8);
     assert_eq!(codec::decode_state("state", &bytes).expect("decodes"), log.state);
-    expect![""].assert_eq(&format!("{:016x}", codec::checksum(&log.state)));
+    expect!["927135372956b171"].assert_eq(&format!("{:016x}", codec::checksum(&log.state)));
 }
 
 /// Tries every sequence of three requests, each of four kinds and about three jobs.

@@ -33,7 +33,7 @@ impl Harness {
             Progress { copy: Some(MirrorCopy { checkpoint: CheckpointId(1), subtasks }), ..Progress::default() };
         harness.step(JobMasterEvent::Progressed { task_manager: task_manager(3).id, progress });
         assert_eq!(harness.tick_after(Duration::ZERO), "watch 2 hosts\n");
-        assert!(harness.is_protected());
+        assert_eq!(harness.is_protected(), harness.spec.settings.restart != RestartStrategy::None);
         harness
     }
 
@@ -58,7 +58,14 @@ fn job_leaves_a_suspect_without_waiting_for_it() {
         let report = report(attempt(&harness.spec, vertex, 1, 0), state);
         lines += &harness.step(JobMasterEvent::AttemptChanged { task_manager: host(1), report });
     }
-    expect![""].assert_eq(&lines);
+    expect![[r#"
+        propose relocation of v0[0] v1[0]: task manager tm-1 does not answer, and other task managers have current copies
+        tm-1 <- cancel v0[0]#0 v1[0]#0
+        tm-2 <- cancel v0[1]#0 v1[1]#0
+        tm-2 <- acknowledge v0[1]#0
+        tm-2 <- acknowledge v1[1]#0
+        request 1 slots
+    "#]].assert_eq(&lines);
 }
 
 #[test]

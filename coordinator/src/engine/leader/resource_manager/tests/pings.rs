@@ -1,6 +1,8 @@
 //! Tests of what the leader concludes from its pings.
 
-use super::{Action, Event, JobMasterEvent, ResourceManager, SessionId, at, hello, manager, reported, ticks};
+use super::{
+    Action, Event, JobMasterEvent, ResourceManager, SessionId, at, heartbeat, hello, manager, reported, ticks,
+};
 use crate::engine::fixture::{job_id, task_manager};
 use crate::engine::leader::{PingOutcome, Silence};
 
@@ -66,6 +68,16 @@ fn silent_host_is_suspected_until_it_answers() {
     assert_eq!(ticks(&mut manager, 700, 700), told(Some(Silence::Suspected)));
     manager.step(at(750), pinged(1, PingOutcome::Answered));
     assert_eq!(ticks(&mut manager, 800, 800), told(None));
+}
+
+#[test]
+fn port_that_fails_beside_heartbeats_is_no_longer_trusted() {
+    let mut manager = watching();
+    manager.step(at(800), heartbeat(1));
+    assert!(!manager.observe(at(800))[0].is_unreached);
+    manager.step(at(1200), pinged(1, PingOutcome::Silent));
+    assert!(manager.observe(at(1200))[0].is_unreached);
+    assert_eq!(ticks(&mut manager, 1200, 2500), []);
 }
 
 #[test]

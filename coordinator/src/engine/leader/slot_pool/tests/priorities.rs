@@ -7,7 +7,7 @@ use tidemill_model::time::Timestamp;
 use super::{FIRST, SlotPool, SlotWish, job, slot, slots, tm};
 use crate::engine::replicated::JobStanding;
 
-fn standing(n: u64, priority: Priority) -> JobStanding {
+pub(super) fn standing(n: u64, priority: Priority) -> JobStanding {
     let submitted = Timestamp(n);
     let name = format!("job-{n}");
     JobStanding { name, priority, submitted, gives_way: true, takes_checkpoints: true, slots_min: 1, allowance: None }
@@ -57,7 +57,7 @@ fn lower_job_overtakes_only_a_request_that_cannot_be_met() {
     ask(&mut pool, 2, 3);
     ask(&mut pool, 3, 1);
     assert_eq!(reclaimed(&mut pool), [(1, 2)]);
-    expect![""].assert_eq(&pool.wait_of(job(3)).expect("it waits").others);
+    expect![[r#"; job 00000000000000000000000000000002 ("job-2") has the priority high, and comes first; job "job-1" holds 2"#]].assert_eq(&pool.wait_of(job(3)).expect("it waits").others);
     ask(&mut pool, 2, 4);
     assert_eq!(served(&mut pool), [3]);
 }
@@ -105,5 +105,6 @@ fn equal_jobs_and_those_without_restarts_keep_their_slots() {
     pool.set_standing(job(1), Some(JobStanding { gives_way: false, ..standing(1, Low) }));
     ask(&mut pool, 3, 1);
     assert_eq!(reclaimed(&mut pool), []);
-    expect![""].assert_eq(&pool.wait_of(job(3)).expect("it waits").others);
+    expect![[r#"; job "job-1" holds 1 and cannot restart, job "job-2" holds 1"#]]
+        .assert_eq(&pool.wait_of(job(3)).expect("it waits").others);
 }
