@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidemill::{BatchOptions, DataStream, Environment, Json, Pipe, Text, UserError, WatermarkStrategy, Windows};
+use tidemill::{
+    BatchOptions, DataSink, DataStream, Environment, Json, Pipe, Text, UserError, WatermarkStrategy, Windows,
+};
 use tidemill_files::{FolderSink, FolderSource, Lines, Location, Parquet};
 use tidemill_http::HttpSink;
 use tidemill_kafka::{Brokers, KafkaSink, KafkaSource};
@@ -53,6 +55,34 @@ fn nats_login(certificate: &str) -> impl Fn() -> Result<ConnectOptions, UserErro
     move || Ok(ConnectOptions::with_token("mill".into()).add_root_certificates(certificate.clone()))
 }
 
+/// Builds a job whose sink stops at a chosen step.
+fn trapped_job(env: &Environment, name: &str, arguments: &[&str]) -> Result<DataSink, UserError> {
+    Ok(match (name, arguments) {
+        ("kafka-trapped", &[brokers, to, folder]) => {
+            numbers(env).sink_with_marks(trap::CrashingSink { sink: by_digit(brokers, to), folder: folder.into() })
+        }
+        ("kafka-slow-trapped", &[brokers, to, folder]) => {
+            // The short queue keeps transactions open for much of the time.
+            let brokers = Brokers::new(brokers).option("queue.buffering.max.messages", "20");
+            let sink = by_digit(brokers.option("transaction.timeout.ms", "600000"), to);
+            let sink = sink.marks_topic(format!("{to}-marks"));
+            numbers(env).sink_with_marks(trap::CrashingSink { sink, folder: folder.into() })
+        }
+        ("kafka-copy-trapped", &[brokers, from, to, folder]) => {
+            let sink = trap::CrashingSink { sink: by_digit(brokers, to), folder: folder.into() };
+            topics(env, brokers, from, "source").sink_with_marks(sink)
+        }
+        ("postgres-trapped", &[address, table, folder]) => {
+            let sink = PostgresSink::new(address, table).upsert();
+            numbers(env)
+                .map(|number| Number { number })
+                .uid("rows")
+                .sink_with_marks(trap::CrashingSink { sink, folder: folder.into() })
+        }
+        _ => return Err(format!("unknown job {:?}", env.args()).into()),
+    })
+}
+
 fn main() -> Result<(), UserError> {
     if let Ok(page) = std::env::var("MANUAL_PAGE") {
         return Ok(manual::run(&page)?);
@@ -61,20 +91,7 @@ fn main() -> Result<(), UserError> {
     let rows = || numbers(&env).map(|number| Number { number }).uid("rows");
     let sink = match env.args().iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["kafka", brokers, to] => numbers(&env).sink_with_marks(by_digit(brokers, to)),
-        ["kafka-trapped", brokers, to, folder] => {
-            numbers(&env).sink_with_marks(trap::CrashingSink { sink: by_digit(brokers, to), folder: folder.into() })
-        }
-        ["kafka-slow-trapped", brokers, to, folder] => {
-            // The short queue keeps transactions open for much of the time.
-            let brokers = Brokers::new(brokers).option("queue.buffering.max.messages", "20");
-            let sink = by_digit(brokers.option("transaction.timeout.ms", "600000"), to);
-            let sink = sink.marks_topic(format!("{to}-marks"));
-            numbers(&env).sink_with_marks(trap::CrashingSink { sink, folder: folder.into() })
-        }
-        ["kafka-copy-trapped", brokers, from, to, folder] => {
-            let sink = trap::CrashingSink { sink: by_digit(brokers, to), folder: folder.into() };
-            topics(&env, brokers, from, "source").sink_with_marks(sink)
-        }
+        [name, ref arguments @ ..] if name.ends_with("-trapped") => trapped_job(&env, name, arguments)?,
         ["kafka-copy-at-least-once", brokers, from, to] => {
             topics(&env, brokers, from, "source").sink_to(by_digit(brokers, to).at_least_once())
         }
@@ -108,10 +125,6 @@ fn main() -> Result<(), UserError> {
         }
         ["postgres", address, certificate] => {
             rows().sink_with_marks(PostgresSink::new(Database::new(address).root_certificate(certificate), "numbers"))
-        }
-        ["postgres-trapped", address, table, folder] => {
-            let sink = PostgresSink::new(address, table).upsert();
-            rows().sink_with_marks(trap::CrashingSink { sink, folder: folder.into() })
         }
         ["postgres-capture", address, certificate] => {
             let database = Database::new(address).root_certificate(certificate);
