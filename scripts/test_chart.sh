@@ -14,7 +14,7 @@ source scripts/packages.sh
 mode=${1-}
 case $mode in
   quick) run=(unittest -v kubernetes.test_manifests) ;;
-  full) run=(unittest -v kubernetes.test_setup kubernetes.test_operation) ;;
+  full) run=(unittest -v kubernetes.test_setup kubernetes.test_operation kubernetes.test_zones) ;;
   shell) run=(kubernetes.shell) ;;
   *) die "usage: $0 quick|full|shell [ARGUMENT...]" ;;
 esac
