@@ -124,7 +124,7 @@ const CRATES: &[Crate] = &[
     },
     Crate {
         name: "tidemill-demo",
-        contents: "`make demo`: a cluster of real processes whose leader is killed while a job runs",
+        contents: "`make demo`: a cluster of real processes that loses the machine of its leader and its job",
         may_use: "model client test-servers",
     },
     Crate {
