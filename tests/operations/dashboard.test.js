@@ -20,7 +20,7 @@ const tokens = {};
 let job;
 
 before(async () => {
-  cluster = await Cluster.start(["--tls", "--coordinators", "5", "--slots", "54"]);
+  cluster = await Cluster.start(["--tls", "--coordinators", "5", "--slots", "54", "-Dtaskmanager.zone=<b>"]);
   browser = await startBrowser();
   for (const role of ["viewer", "submitter"]) tokens[role] = await cluster.addUser(role, role);
   job = await cluster.runMeasured(NAME, "healthy", tokens.submitter);
@@ -90,6 +90,12 @@ test("each page is accessible, and fits a telephone", async (t) => {
     }
   }
   await cluster.tidemill("cancel", slow);
+});
+
+test("the overview says what a zone's loss would stop", async (t) => {
+  const page = await logIn(t, "viewer", (await cluster.roles()).follower, "/");
+  const zones = page.getByRole("row").filter({ hasText: "Cluster stops" });
+  assert.match(String(await zones.textContent()), /^<b>.*lose their quorum.*<script>.*until slots are free/);
 });
 
 test("a foreign page cannot cancel a job", async (t) => {
