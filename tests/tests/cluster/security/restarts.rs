@@ -19,7 +19,7 @@ async fn may_stop_command_refuses_if_quorum_or_jobs_are_at_risk() -> Result<()> 
     site.start("w2", &[REMOTE]).await?;
     site.until_complete().await?;
     let job = site.start_orders("admin", "JOB", "").await?;
-    site.refused("admin", "cluster may-stop c9", "no member or host")?;
+    site.refused("admin", "cluster may-stop c9", "no member, host or zone")?;
     site.refused("admin", "cluster may-stop w2", "taskmanager drain w2")?;
     site.run("admin", "cluster may-stop --wait c2")?;
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
