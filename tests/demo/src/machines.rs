@@ -47,11 +47,17 @@ impl Machine {
         ProcessName::TaskManager(self.0)
     }
 
-    /// Makes this machine's coordinator the leader.
+    /// Makes this machine's coordinator the leader. Tries again, since another one can win the election on a busy disk.
     pub async fn take_lead(self, cluster: &LocalCluster) -> Result<()> {
-        if Self::of_leader(cluster).await? != self {
-            cluster.client().transfer_leader(Some(&self.coordinator().to_string())).await?;
+        const TRIES: u32 = 5;
+        let mut outcome = Ok(());
+        for _ in 0..TRIES {
+            if Self::of_leader(cluster).await? == self {
+                return Ok(());
+            }
+            outcome = cluster.client().transfer_leader(Some(&self.coordinator().to_string())).await.map(drop);
         }
+        outcome?;
         ensure!(Self::of_leader(cluster).await? == self, "{self} did not become the leader");
         Ok(())
     }
