@@ -271,7 +271,7 @@ soak: build-release ## Kill and restart a cluster's processes for two hours, and
 bench-sizing: build-release ## Measure the memory, CPU time and disk of a job and of a task.
 	"$(CARGO_TARGET_DIR)/release/tidemill-sizing"
 
-soak-elections: build-release ## Count leader changes while executors saturate all cores; SECONDS=600.
+soak-elections: build-release ## Count leader changes while a mirrored job saturates all cores; SECONDS=600.
 	scripts/bench_control.sh --parts soak --seconds $(or $(SECONDS),600)
 
 bench-disk: build-release ## Measure disk usage and time of a coordinator's log and snapshots; JOBS=1000000 for a million submissions.

@@ -3,6 +3,7 @@
 //! Usage: `tidemill-test-job MODE ...`. RATE is in records per second.
 //! - `sequence COUNT RATE OUTPUT [GATE]` sums the numbers below COUNT by last digit. The second half waits for the file
 //!   GATE.half, and the last few numbers for GATE.end.
+//! - `busy` sums numbers forever, as fast as it can, and writes nothing.
 //! - `collect COUNT` collects squares in the client.
 //! - `panic AT OUTPUT` panics at record AT.
 //! - `abort ONCE-FILE COUNT RATE OUTPUT` aborts the process on the first attempt.
@@ -69,6 +70,7 @@ fn main() -> Result<()> {
             };
             sequence(&env, count, number(2)?, argument(3)?.into(), hold)
         }
+        "busy" => busy(&env),
         "collect" => collect(&env, number(1)?),
         "panic" => {
             let at = number(1)?;
@@ -130,6 +132,14 @@ fn sequence(
         .write_as_csv(output, "\n", " ");
     let result = env.execute("sequence")?;
     println!("numbers={}", result.counter("numbers").unwrap_or_default());
+    Ok(())
+}
+
+fn busy(env: &Environment) -> Result<()> {
+    let numbers = env.generate_sequence(0..1_000_000_000_000_000, None).uid("numbers");
+    let ones = numbers.map(|n: u64| (n % 1000, 1_u64));
+    ones.key_by(|pair: &(u64, u64)| pair.0).sum(|pair: &mut (u64, u64)| &mut pair.1).uid("sums").discard();
+    env.execute("busy")?;
     Ok(())
 }
 

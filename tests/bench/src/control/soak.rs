@@ -1,10 +1,14 @@
-//! Counts spurious leader changes while executors saturate all cores.
+//! Counts spurious leader changes while executors saturate all cores, and fails if that load restarts the job.
+//!
+//! The job is mirrored, so half a second of silence from one of its task managers would move it.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tidemill_model::event::Event;
+use tidemill_model::id::ExecutionAttemptId;
+use tidemill_model::status::JobDetails;
 use tidemill_test_servers::{KillOnDrop, poll};
 
 use super::ControlPlaneBench;
@@ -15,15 +19,23 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) async fn measure(bench: &ControlPlaneBench) -> Result<String> {
     let dir = bench.fresh("soak-events")?;
-    let mut cluster = bench.cluster("soak", 2, &[format!("events.dir={}", dir.display())]).await?;
+    let mut cluster = bench.cluster("soak", 4, &[format!("events.dir={}", dir.display())]).await?;
     let mut events = EventFileTailer::of(dir);
     let mut command = Command::new(bench.bin_dir.join("tidemill-test-job"));
-    // Count and rate are effectively unlimited.
-    command.args(["sequence", "1000000000000000", "1000000000000"]).arg(bench.dir.join("soak/sums"));
-    command.args(["-p", "4", "--coordinators", &cluster.addresses().join(",")]);
+    command.args(["busy", "-p", "4", "--coordinators", &cluster.addresses().join(",")]);
+    let checkpoints = format!("execution.checkpointing.dir={}", bench.dir.join("soak/checkpoints").display());
+    for option in ["execution.runtime-mode=streaming", "execution.checkpointing.interval=1s", "state.mirror=true"] {
+        command.args(["-D", option]);
+    }
+    command.args(["-D", &checkpoints]);
     let _program = KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context("start the job")?);
     let client = cluster.client();
-    poll("the job runs", || async { client.list_jobs().await.ok()?.first().map(drop) }).await?;
+    let job = poll("the job is listed", || async { client.list_jobs().await.ok()?.first().map(|job| job.id) }).await?;
+    let before = poll("the job's mirrors are current", || async {
+        let details = client.get_job(job).await.ok()?;
+        (!details.zones.as_ref()?.copies.is_empty()).then_some(details)
+    })
+    .await?;
     let (_, first) = jobs::leader(&cluster.addresses()).await?;
     let mut changes = 0_usize;
     let (busy_before, all_before) = cpu_ticks()?;
@@ -38,15 +50,19 @@ pub(super) async fn measure(bench: &ControlPlaneBench) -> Result<String> {
     }
     let (busy, all) = cpu_ticks()?;
     let used = 100.0 * (busy - busy_before) as f64 / (all - all_before).max(1) as f64;
-    let job = client.list_jobs().await?.first().map(|job| job.id).context("the job")?;
     let details = client.get_job(job).await?;
-    ensure!(details.restarts == 0, "the job was restarted {} times", details.restarts);
+    // A move after a suspicion is not among `restarts`, but replaces attempts.
+    ensure!(attempts(&details) == attempts(&before), "the job was restarted or moved: {:?}", details.history);
     ensure!(details.records_in > 0, "the job has loaded no core; its status is {:?}", details.status);
     let seconds = bench.seconds;
     let records = details.records_in;
-    println!("{seconds} s, {used:.0} % of all cores used, {records} records: {changes} leader changes");
+    println!("{seconds} s, {used:.0} % of all cores used, {records} records: no restart, {changes} leader changes");
     cluster.stop().await?;
     Ok(format!("soak {seconds} s at {used:.0} % CPU: {changes} leader changes"))
+}
+
+fn attempts(job: &JobDetails) -> Vec<ExecutionAttemptId> {
+    job.attempts.iter().map(|attempt| attempt.report.attempt).collect()
 }
 
 /// Returns the machine's busy and total ticks since boot.
