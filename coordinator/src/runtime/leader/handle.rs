@@ -341,8 +341,8 @@ impl LeaderHandle {
         let wait = self.resource_manager.ask(resource_manager::GetJobWaitReason(job)).await.ok().flatten();
         if restarts && wait.is_some_and(|wait| wait.is_outranked) {
             let message = format!(
-                "cannot {verb} job {job}: the job waits for slots that jobs with a higher priority hold; let it run \
-                 first, with `tidemill job priority` or another task manager, or cancel it"
+                "cannot {verb} job {job}: the job waits for slots that jobs with a higher priority hold; add a task \
+                 manager, put those jobs below this one with `tidemill job priority`, or cancel it"
             );
             return Err(Error::Refused { message });
         }

@@ -92,7 +92,7 @@ impl Replica {
             owner,
             history: job.history.clone(),
             attempts: attempts.into_iter().map(attempt).collect(),
-            waiting_reason: observation.waiting_reason.or_else(|| delayed_stop(job, observation.checkpoints.as_ref())),
+            waiting_reason: waiting_reason(job, observation.waiting_reason, observation.checkpoints.as_ref()),
             graph: job.spec.graph.clone(),
             records_in: observation.records_in,
             records_out: observation.records_out,
@@ -218,6 +218,15 @@ fn reshapes(job: &JobState, observed: Option<leader::ReshapeObservation>) -> Vec
     reshapes
 }
 
+/// Adds a pending stop to the leader's own reason. It would otherwise end a waiting job unannounced, once that runs.
+fn waiting_reason(
+    job: &JobState,
+    observed: Option<String>,
+    activity: Option<&leader::CheckpointActivity>,
+) -> Option<String> {
+    observed.into_iter().chain(delayed_stop(job, activity)).reduce(|wait, stop| format!("{wait}; {stop}"))
+}
+
 /// Explains a stop that cannot happen at once.
 fn delayed_stop(job: &JobState, activity: Option<&leader::CheckpointActivity>) -> Option<String> {
     let is_slow = activity.is_some_and(|it| it.pending.iter().any(|pending| pending.age >= STOP_SLOW));
@@ -256,4 +265,23 @@ fn recorded(state: &JobState) -> Vec<AttemptObservation> {
         }
     });
     attempts.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use tidemill_model::job::StopMode;
+    use tidemill_model::time::Timestamp;
+
+    use super::*;
+    use crate::engine::fixture::spec;
+
+    #[test]
+    fn a_job_without_slots_shows_its_pending_stop() {
+        let mut job = JobState::new(spec(1), Timestamp(1));
+        job.status = JobStatus::Restarting;
+        let reason = |job: &JobState| waiting_reason(job, Some("needs 2 slots".to_owned()), None).unwrap();
+        assert_eq!(reason(&job), "needs 2 slots");
+        job.stop = Some(StopMode::Suspend);
+        assert!(reason(&job).starts_with("needs 2 slots; the job cannot stop until"), "{}", reason(&job));
+    }
 }

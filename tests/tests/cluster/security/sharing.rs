@@ -36,7 +36,7 @@ async fn important_job_takes_the_slots_of_a_limited_user() -> Result<()> {
     let names_it =
         || async { site.run("ann", &status).ok().filter(|text| text.contains("holds 4 with the priority high")) };
     poll("the status says whom the job waits for", names_it).await?;
-    site.refused("ann", &format!("stop {orders} {}", site.path("saved").display()), "a higher priority hold")?;
+    site.refused("ann", &format!("stop {orders} {}", site.path("saved").display()), "put those jobs below this one")?;
     site.run("bob", &format!("job priority {important} low"))?;
     site.until_checkpoint(orders).await?;
 
