@@ -32,6 +32,8 @@ impl JobMaster {
                 gap = Some("restarts are disabled");
             } else if self.job.checkpoints.latest().is_none() {
                 gap = Some("the job has no checkpoint");
+            } else if !is_apart && !zone.is_named {
+                gap = Some("no other host had free slots at the last checkpoint; add one, or set taskmanager.zone");
             } else if !is_apart {
                 gap = Some("the other zones had too few free slots at the last checkpoint; add a task manager there");
             } else if copy.is_none() {
