@@ -18,6 +18,8 @@ use super::runtime::{Context, DeadlineTimer, Input, Label, Runtime};
 #[derive(Clone, Serialize, Deserialize)]
 struct Group {
     rows: i64,
+    /// One for each call. A count after them is the time to live with which `sweep` was planned. It has no field of its
+    /// own, because checkpoints of earlier releases hold these fields by position.
     accumulators: Vec<Accumulator>,
     /// The row that later operators have.
     emitted: Option<Cells>,
@@ -25,6 +27,13 @@ struct Group {
     is_waiting: bool,
     /// When a timer discards the group. `None` if the state's own time to live does, or nothing.
     sweep: Option<i64>,
+}
+
+impl Group {
+    /// Returns the time to live behind `sweep`, in milliseconds. `None`: an earlier release has planned it.
+    fn sweep_length(&self, calls: usize) -> Option<i64> {
+        if let Some(Accumulator::Count(length)) = self.accumulators.get(calls) { Some(*length) } else { None }
+    }
 }
 
 /// The values of a `MIN` or `MAX` whose rows are retracted, best first.
@@ -148,11 +157,29 @@ impl GroupAggregate {
     /// Lets the group live for at least `length` more.
     fn plan_sweep(&self, length: i64, context: &mut Context<'_>) {
         let earliest = context.processing_time().saturating_add(length);
-        let sweep = &mut self.group(context).sweep;
-        if sweep.is_none_or(|time| time < earliest) {
+        let group = self.group(context);
+        if group.sweep.is_none_or(|time| time < earliest) || group.sweep_length(self.calls.len()) != Some(length) {
             // The slack spares most rows a new timer.
-            let time = *sweep.insert(earliest.saturating_add(length / 4));
-            context.set_processing_timer(time);
+            self.set_sweep(earliest.saturating_add(length / 4), length, context);
+        }
+    }
+
+    fn set_sweep(&self, time: i64, length: i64, context: &mut Context<'_>) {
+        let group = self.group(context);
+        group.sweep = Some(time);
+        group.accumulators.truncate(self.calls.len());
+        group.accumulators.reserve_exact(1);
+        group.accumulators.push(Accumulator::Count(length));
+        context.set_processing_timer(time);
+    }
+
+    /// Discards a group whose sweep is due, unless the time to live has grown since that sweep was planned.
+    fn sweep(&self, time: i64, length: i64, context: &mut Context<'_>) {
+        let planned = self.group(context).sweep_length(self.calls.len()).unwrap_or(0);
+        if planned < length {
+            self.set_sweep(time.saturating_add(length - planned), length, context);
+        } else {
+            self.discard(context);
         }
     }
 
@@ -233,12 +260,12 @@ impl KeyedProcessFunction<Cells, Row> for GroupAggregate {
     }
 
     fn on_timer(&mut self, timer: Timer, context: &mut Context<'_>, out: &mut Collector<Row>) -> Result<(), UserError> {
-        let Some(&Group { is_waiting, sweep, .. }) = self.group.get(context) else { return Ok(()) };
-        if is_waiting {
+        if self.group.get(context).is_some_and(|group| group.is_waiting) {
             self.emit(context, out)?;
         }
-        if self.sweep_ms.and(sweep).is_some_and(|time| time <= timer.time) {
-            self.discard(context);
+        let due = self.group.get(context).and_then(|group| group.sweep).filter(|time| *time <= timer.time);
+        if let Some((time, length)) = due.zip(self.sweep_ms) {
+            self.sweep(time, length, context);
         }
         Ok(())
     }

@@ -1,6 +1,11 @@
 //! What a time to live forgets, and what it must not.
 
-use crate::program::{program, rows};
+use std::fs;
+use std::time::{Duration, Instant};
+
+use tidemill_test_servers::{LocalCluster, output, until};
+
+use crate::program::{ended, folder_with, program, rows, submission};
 
 /// Returns the last row of a query over the numbers 1 to 40, which take four times the time to live.
 fn last_row(query: &str) -> Vec<String> {
@@ -28,4 +33,33 @@ fn mini_batch_is_emitted_before_its_group_expires() {
           'fields.n.start' = '1', 'fields.n.end' = '10');
         SELECT n, COUNT(*) FROM t GROUP BY n";
     assert_eq!(rows(program("/").args(["-p", "1"]), script).unwrap().len(), 10);
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the job's clock has to pass the old deadline")]
+fn a_longer_time_to_live_saves_the_restored_groups() {
+    let mut cluster = LocalCluster::start(1);
+    let folder = folder_with(&[("1", b"a,1\na,2\n")]);
+    let script = |time: &str| {
+        format!(
+            "SET 'table.exec.state.ttl' = '{time}';
+             CREATE TABLE visits (page STRING, visitor INT)
+             WITH ('connector' = 'filesystem', 'format' = 'csv', 'path' = '{}', 'source.monitor-interval' = '100 ms');
+             CREATE TABLE counts (n BIGINT) WITH ('connector' = 'print');
+             INSERT INTO counts SELECT COUNT(DISTINCT visitor) FROM visits GROUP BY page",
+            folder.path("")
+        )
+    };
+    // A job has no log before its first output.
+    let log = |cluster: &LocalCluster| ended(&mut cluster.command(&["logs", &cluster.job])).unwrap_or_default();
+    cluster.job = output(&mut submission(&cluster, &script("20 s"), &[]));
+    until("two visitors are counted", || log(&cluster).contains("[2]"));
+    // A group lives a quarter longer than its time to live, at most.
+    let old_end = Instant::now() + Duration::from_secs(27);
+    let savepoint = cluster.stop();
+    cluster.job = output(&mut submission(&cluster, &script("1 d"), &["-s", &savepoint]));
+    until("the old time to live has passed", || Instant::now() > old_end);
+    fs::write(folder.path(".2"), "a,3\n").and_then(|()| fs::rename(folder.path(".2"), folder.path("2"))).unwrap();
+    until("the third visitor is counted", || ["+U[", "+I["].iter().any(|kind| log(&cluster).contains(kind)));
+    assert!(log(&cluster).contains("+U[3]"), "{}", log(&cluster));
 }
