@@ -4,13 +4,14 @@ use rustix::time::{ClockId, clock_gettime};
 use tidemill_machine::own_status;
 use tidemill_model::status::ProcessFigures;
 
-/// Leaves the rate to the caller. Memory and threads are 0 without `/proc`.
+/// Leaves the rate to the caller, and the limit to the task manager. Memory and threads are 0 without `/proc`.
 pub(super) fn measure() -> ProcessFigures {
     let cpu = std::time::Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
     ProcessFigures {
         cpu_ms: u64::try_from(cpu.as_millis()).unwrap_or(u64::MAX),
         cpu_ms_per_second: 0,
         memory_bytes: resident_bytes().unwrap_or(0) as u64,
+        memory_limit_bytes: None,
         threads: own_status("Threads:").unwrap_or(0),
     }
 }

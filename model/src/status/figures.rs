@@ -28,6 +28,8 @@ pub struct ProcessFigures {
     pub cpu_ms_per_second: u64,
     /// Resident memory.
     pub memory_bytes: u64,
+    /// The memory at which the process is ended; `None` without a limit, and from task managers of earlier releases.
+    pub memory_limit_bytes: Option<u64>,
     pub threads: u64,
 }
 

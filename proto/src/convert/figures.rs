@@ -30,7 +30,7 @@ macro_rules! alike {
 }
 
 alike! {
-    ProcessFigures { cpu_ms, cpu_ms_per_second, memory_bytes, threads }
+    ProcessFigures { cpu_ms, cpu_ms_per_second, memory_bytes, memory_limit_bytes, threads }
     Work {
         records_in, records_out, bytes_in, bytes_out, busy_ms, idle_ms, back_pressured_ms, waiting_ms, late_records,
         state_misses

@@ -941,6 +941,8 @@ pub struct ProcessFigures {
     pub memory_bytes: u64,
     #[prost(uint64, tag = "4")]
     pub threads: u64,
+    #[prost(uint64, optional, tag = "5")]
+    pub memory_limit_bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubtaskFigures {

@@ -46,7 +46,11 @@ impl Agent {
             (ExecutorMessage::Finalized { kind, failure }, Some(generation)) => {
                 generation.finalized(kind, failure, outbox)
             }
-            (ExecutorMessage::Progress(progress), Some(generation)) => {
+            (ExecutorMessage::Progress(mut progress), Some(generation)) => {
+                for figures in &mut progress.figures {
+                    Arc::make_mut(figures).process.memory_limit_bytes =
+                        generation.memory_limit.map(|limit| limit.bytes);
+                }
                 let earlier = std::mem::replace(&mut generation.progress, progress);
                 if generation.progress.figures.is_empty() {
                     generation.progress.figures = earlier.figures;

@@ -1,6 +1,7 @@
 //! Chooses a job's default parallelism from its load. Vertices share slots, so the busiest one decides for all.
 
 mod load;
+mod memory;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use tidemill_model::time::Instant;
 
 pub(super) use self::load::Sample;
 use self::load::VertexLoad;
+pub(super) use self::memory::JobMemory;
 
 /// Busy shares above and below which the parallelism changes.
 const OVERLOADED: f64 = 0.85;
@@ -55,6 +57,8 @@ pub(super) struct Autoscaler {
     last_shrink: Option<(u32, f64)>,
     /// A subtask's records per second, if a shrink has overloaded the job. Busy time misses waits that overlap.
     capacity: Option<f64>,
+    /// `None` if memory does not limit a shrink.
+    pub(super) memory: Option<JobMemory>,
 }
 
 /// Measurements of the current attempts. Each time is `None` unless its condition holds.
@@ -98,7 +102,7 @@ impl Autoscaler {
         run.samples.push_back((now, sample));
         // Cold caches look like load.
         let is_warm = now.since(*run.began.get_or_insert(now)) >= policy.grow_after;
-        let Some(loads) = loads.filter(|_| is_warm) else { return Advice::stay("measuring the load") };
+        let Some(mut loads) = loads.filter(|_| is_warm) else { return Advice::stay("measuring the load") };
         let Some((vertex, busiest)) = loads.iter().max_by(|one, other| one.1.busy_max.total_cmp(&other.1.busy_max))
         else {
             return Advice::stay("measuring the load");
@@ -108,7 +112,15 @@ impl Autoscaler {
         if backlog > 0 {
             facts += &format!(", and {backlog} records wait");
         }
-        let verdict = if busiest.busy_max > OVERLOADED {
+        let mut is_overloaded = busiest.busy_max > OVERLOADED;
+        if !is_overloaded {
+            for (vertex, source) in loads.iter_mut().filter(|(_, load)| load.falls_behind()) {
+                facts += &format!("; {:?} falls behind, although it is not busy", vertex.name());
+                source.count_waits_as_work(vertex);
+                is_overloaded = true;
+            }
+        }
+        let verdict = if is_overloaded {
             self.run.underused_since = None;
             if let Some(advice) = self.undo_growth(now, policy, &loads, current) {
                 return advice;
@@ -184,6 +196,13 @@ impl Autoscaler {
         if !is_underused || needed >= current {
             return Err("the parallelism fits".to_owned());
         }
+        if loads.iter().any(|(_, load)| load.has_long_backlog()) {
+            return Err("the job does not shrink before it has caught up".to_owned());
+        }
+        let fits = |count: &u32| self.memory.is_none_or(|memory| memory.fits(current, *count));
+        let Some(needed) = (needed..current).find(fits) else {
+            return Err("the state would not fit into the memory of fewer slots".to_owned());
+        };
         self.run.underused_since = Some((since, needed));
         if now.since(since) < policy.shrink_after {
             return Err(format!("the job shrinks if this lasts for {:?}", policy.shrink_after));

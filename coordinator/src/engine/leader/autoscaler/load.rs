@@ -15,6 +15,13 @@ const TARGET_BUSY: f64 = 0.7;
 /// A busy share that hides how much more work there is.
 const SATURATED: f64 = 0.95;
 
+/// A backlog is long if it has this many records, and takes this many seconds to read. Less comes and goes in bursts.
+const LONG_BACKLOG_RECORDS: f64 = 100.0;
+const LONG_BACKLOG_SECONDS: f64 = 10.0;
+
+/// A source falls behind if its backlog grows by more than this share of the rate that it reads.
+const BACKLOG_GROWTH_MAX: f64 = 0.05;
+
 /// The figures of each vertex's running subtasks, in their order.
 pub(in crate::engine::leader) type Sample = BTreeMap<JobVertexId, Vec<SubtaskSample>>;
 
@@ -43,6 +50,7 @@ pub(super) struct VertexLoad {
     demand: Option<f64>,
     /// `None` unless the vertex is a source that knows its backlog.
     pub(super) backlog: Option<u64>,
+    backlog_growth: f64,
     /// The splits that such a source has records in. It cannot use more subtasks.
     pub(super) splits: Option<u64>,
     /// Those of the busiest subtask.
@@ -54,7 +62,6 @@ impl VertexLoad {
     /// Returns `None` unless every subtask has measured again. The backlog is to be read within `catch_up`.
     fn between(earlier: &[SubtaskSample], later: &[SubtaskSample], catch_up: Duration) -> Option<Self> {
         let mut load = Self::default();
-        let mut backlog_growth = 0.0;
         for (before, after) in earlier.iter().zip(later) {
             let work = Some(after.total - before.total).filter(|work| work.period_ms() > 0)?;
             let busy = work.per_second(work.busy_ms) / 1000.0;
@@ -63,7 +70,8 @@ impl VertexLoad {
             load.rate_in += work.per_second(work.records_in);
             load.rate_out += work.per_second(work.records_out);
             if let Some(backlog) = after.backlog_records {
-                backlog_growth += work.per_second(backlog) - work.per_second(before.backlog_records.unwrap_or(backlog));
+                load.backlog_growth +=
+                    work.per_second(backlog) - work.per_second(before.backlog_records.unwrap_or(backlog));
                 load.backlog = Some(backlog.saturating_add(load.backlog.unwrap_or(0)));
                 // A subtask that keeps up has a split too.
                 let splits = after.backlog_splits.map_or(0, |splits| splits.max((work.records_in > 0).into()));
@@ -73,10 +81,26 @@ impl VertexLoad {
                 load.splits = Some(load.splits.unwrap_or(0) + splits).filter(|it| *it > 0);
             }
         }
-        let arrivals = (load.rate_in + backlog_growth).max(0.0);
+        let arrivals = (load.rate_in + load.backlog_growth).max(0.0);
         let needed = load.backlog.map(|backlog| arrivals + backlog as f64 / catch_up.as_secs_f64());
         load.demand = needed.filter(|_| load.rate_in > 0.0).map(|needed| needed / load.rate_in);
         Some(load)
+    }
+
+    pub(super) fn has_long_backlog(&self) -> bool {
+        self.backlog
+            .is_some_and(|backlog| backlog as f64 >= LONG_BACKLOG_RECORDS.max(LONG_BACKLOG_SECONDS * self.rate_in))
+    }
+
+    pub(super) fn falls_behind(&self) -> bool {
+        self.has_long_backlog() && self.backlog_growth > BACKLOG_GROWTH_MAX * self.rate_in
+    }
+
+    /// Treats a source's readers as saturated. One that falls behind waits for its system, and has no time to spare.
+    pub(super) fn count_waits_as_work(&mut self, vertex: &JobVertex) {
+        let readers = self.splits.unwrap_or(u64::MAX).min(vertex.parallelism.into());
+        self.busy = readers as f64;
+        self.busy_max = 1.0;
     }
 
     /// Returns the number of subtasks that the demand would keep fully busy.

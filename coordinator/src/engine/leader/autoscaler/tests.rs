@@ -20,6 +20,10 @@ struct ModelJob {
     has_one_key: bool,
     /// Whether the operator seems idle until its calls reach their limit.
     is_async: bool,
+    /// Whether the subtasks spend their time waiting for the source's system, which counts as idle.
+    waits_for_input: bool,
+    /// The memory of all state. A slot has 1,000 bytes.
+    state_bytes: Option<u64>,
     /// The rate of a shared system, for which all subtasks wait.
     limit: Option<u64>,
     sample: Sample,
@@ -43,6 +47,9 @@ impl ModelJob {
                 vertex.max_parallelism = 128;
             }
             let now = Instant::from_origin(Duration::from_secs(self.seconds));
+            self.autoscaler.memory = self
+                .state_bytes
+                .map(|used_bytes| JobMemory { used_bytes, limit_bytes: 1000 * u64::from(self.parallelism) });
             let advice =
                 self.autoscaler.advise(now, &ScalingPolicy::new(1, 16), &graph, self.parallelism, self.sample.clone());
             self.reason = advice.reason;
@@ -61,7 +68,8 @@ impl ModelJob {
         let capacity = self.limit.unwrap_or(workers * CAPACITY);
         let done = capacity.min(self.backlog + arrivals);
         self.backlog = self.backlog + arrivals - done;
-        let busy_ms = if self.is_async && done < capacity { 100 } else { 1000 * done / capacity };
+        let busy_ms =
+            if self.waits_for_input || self.is_async && done < capacity { 100 } else { 1000 * done / capacity };
         for (vertex, busy_ms) in [(0, 10), (1, busy_ms)] {
             let subtasks = self.sample.entry(JobVertexId(vertex)).or_default();
             subtasks.resize(self.parallelism as usize, SubtaskSample::default());
@@ -99,6 +107,31 @@ fn an_idle_job_shrinks_late_and_by_halves() {
     let mut job = ModelJob::new(8);
     assert_eq!(job.run(10, 0), [0; 0]);
     assert_eq!(job.run(60, 0), [4, 2, 1]);
+}
+
+#[test]
+fn a_job_shrinks_only_as_far_as_its_state_fits() {
+    let mut job = ModelJob { state_bytes: Some(1400), ..ModelJob::new(8) };
+    assert_eq!(job.run(120, 0), [4, 3]);
+    assert!(job.reason.contains("would not fit into the memory"), "{}", job.reason);
+}
+
+#[test]
+fn an_idle_source_that_falls_behind_grows() {
+    let mut job = ModelJob { waits_for_input: true, ..ModelJob::new(4) };
+    let changes = job.run(9, 5000);
+    assert!(!changes.is_empty() && changes.iter().all(|count| *count > 4) && job.backlog == 0, "{changes:?}");
+    // One shrink may teach the autoscaler what a subtask can read.
+    job.run(120, 5000);
+    assert_eq!(job.run(240, 5000), [0; 0]);
+    assert!(job.backlog < 5000, "{}", job.backlog);
+}
+
+#[test]
+fn a_job_with_a_long_backlog_does_not_shrink() {
+    let mut job = ModelJob { waits_for_input: true, limit: Some(1000), ..ModelJob::new(4) };
+    let changes = job.run(120, 2000);
+    assert!(changes.iter().all(|count| *count >= 4), "{changes:?}");
 }
 
 #[test]

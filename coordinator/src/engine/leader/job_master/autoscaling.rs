@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidemill_model::arguments::Arguments;
-use tidemill_model::job::{JobSpec, JobStatus, Program};
+use tidemill_model::job::{JobSpec, JobStatus, Program, StateBackend};
 use tidemill_model::job_graph::JobGraph;
 use tidemill_model::status::{FIGURES_INTERVAL, ReshapeKind, ReshapePhase};
 use tidemill_model::time::Instant;
 
 use super::scaling_progress::ScalingProgress;
+use super::slots::scheduled_slots;
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::autoscaler::{Advice, Sample};
+use crate::engine::leader::autoscaler::{Advice, JobMemory, Sample};
 use crate::engine::leader::placement::slot_keys;
 use crate::engine::replicated::ReshapeCommand;
 
@@ -32,6 +33,7 @@ impl JobMaster {
             self.scaling.advice = Some((Advice::stay(reason), now));
         } else if self.scaling.advice.as_ref().is_none_or(|(_, at)| now.since(*at) >= FIGURES_INTERVAL) {
             let sample = self.sample(now).unwrap_or_default();
+            self.scaling.autoscaler.memory = self.heap_memory(now);
             let spec = &self.job.spec;
             self.scaling.advice = Some((
                 self.scaling.autoscaler.advise(now, &policy, &spec.graph, default_parallelism(spec), sample),
@@ -99,6 +101,23 @@ impl JobMaster {
             sample.entry(vertex.vertex).or_default().push((*measured.get(&(*vertex, at.attempt))?).into());
         }
         Some(sample)
+    }
+
+    /// Returns `None` if RocksDB can take what memory does not, or if no executor has reported a limit.
+    fn heap_memory(&self, now: Instant) -> Option<JobMemory> {
+        if self.job.spec.settings.state_backend != StateBackend::Heap {
+            return None;
+        }
+        let slots = scheduled_slots(self.job.schedule.as_ref());
+        let mut used_bytes = 0;
+        let mut slot_limits = Vec::new();
+        for (name, _, figures) in self.figures(now) {
+            let own = slots.iter().filter(|slot| self.name_of(slot.task_manager) == Some(&name)).count();
+            used_bytes += figures.process.memory_bytes;
+            slot_limits.extend(figures.process.memory_limit_bytes.map(|limit| limit / own.max(1) as u64));
+        }
+        let limit_bytes = slot_limits.into_iter().min()?.saturating_mul(slots.len() as u64);
+        Some(JobMemory { used_bytes, limit_bytes })
     }
 
     /// Explains the autoscaler's newest advice; `None` if it has none.
