@@ -390,3 +390,19 @@ async fn an_overloaded_job_takes_the_free_slots_and_asks_for_more() -> Result<()
     assert_eq!((slots(&end), end.restarts, end.reshapes.len(), end.autoscaler), (3, 0, 1, None));
     Ok(())
 }
+
+#[tokio::test]
+async fn an_overloaded_job_is_rescaled_at_one_barrier() -> Result<()> {
+    let job = RunningJob::start(TestCluster::start(1, 1, 4, &[]).await?, "slow", &[]).await?;
+    let is_congested = |job: &JobDetails| {
+        let mut figures = job.attempts.iter().flat_map(|attempt| &attempt.figures);
+        figures.any(|figures| figures.recent.back_pressured_ms > figures.recent.period_ms() / 4 * 3)
+    };
+    let before = job.until("records queue", is_congested).await?.checkpoints_completed;
+    job.until("barriers wait behind them", |job| job.checkpoints_completed > before + 1).await?;
+    let ended = job.client.rescale(job.id, 4).await?;
+    assert!(ended.cold_reason.as_ref().is_some_and(|reason| reason.contains("the state is small")), "{ended:?}");
+    fs::write(job.cluster.path("relief"), "")?;
+    assert_eq!(job.finish().await?.restarts, 0);
+    Ok(())
+}

@@ -250,8 +250,7 @@ impl CheckpointCoordinator {
     fn completed(&mut self, now: Instant, id: CheckpointId, wishes: &mut Vec<CheckpointRequest>) {
         let pending = self.pending.remove(&id);
         pending.iter().for_each(|pending| self.history.completed(id, pending));
-        let round = self.rounds.as_mut().zip(pending.as_ref());
-        let is_next_due = round.is_some_and(|(rounds, pending)| rounds.completed(id, pending.triggered));
+        let is_next_due = pending.is_some() && self.rounds.as_mut().is_some_and(|rounds| rounds.completed(id));
         let taken_part = pending.map(|pending| pending.attempts()).unwrap_or_default();
         let older: Vec<CheckpointId> = self.pending.range(..id).map(|(&older, _)| older).collect();
         for older in older {

@@ -1,11 +1,13 @@
 //! The checkpoints by which a successor catches up with its running predecessor.
+//!
+//! The successor's lag is the time to write and load one round's changes. It leaves out the time that the barrier waits
+//! behind queued records: the job works meanwhile, and no further round would shorten that wait.
 
 use std::time::Duration;
 
 use tidemill_model::id::CheckpointId;
-use tidemill_model::time::Instant;
 
-/// The successor's lag at which the job is held. Writing and applying the last changes then takes about as long.
+/// The successor's lag at which the job is held. The last changes then take about as long.
 const LAG_GOAL: Duration = Duration::from_millis(50);
 
 /// Sources retain at least a 32nd of their rate.
@@ -21,8 +23,8 @@ pub(in crate::engine::leader) struct Rounds {
     pub(super) slowdown: u8,
     /// `None` until the base is triggered.
     pub(super) first: Option<CheckpointId>,
-    /// The newest completed round with the time of its trigger; `None` once the successor is told to load it.
-    pub(in crate::engine::leader) unloaded: Option<(CheckpointId, Instant)>,
+    /// The newest completed round; `None` once the successor is told to load it.
+    pub(in crate::engine::leader) unloaded: Option<CheckpointId>,
     pub(in crate::engine::leader) loads: u32,
     /// The lag after the previous load; `None` before the first.
     lag: Option<Duration>,
@@ -34,16 +36,18 @@ pub(in crate::engine::leader) struct Rounds {
 impl Rounds {
     /// Returns whether the next round is due at once. The first is never loaded: a task whose barrier outran the command
     /// notes no changes yet.
-    pub(super) fn completed(&mut self, id: CheckpointId, triggered: Instant) -> bool {
+    pub(super) fn completed(&mut self, id: CheckpointId) -> bool {
         self.was_declined = false;
         if self.first.is_some_and(|first| id > first) {
-            self.unloaded = Some((id, triggered));
+            self.unloaded = Some(id);
         }
         self.first == Some(id)
     }
 
-    /// Notes that the successor has loaded a round that began `lag` ago. Returns whether to hold the job now.
-    pub(in crate::engine::leader) fn loaded(&mut self, lag: Duration) -> bool {
+    /// Notes how long the successor took to load a round. Returns whether to hold the job now.
+    pub(in crate::engine::leader) fn loaded(&mut self, took: Duration) -> bool {
+        // Writing takes about as long as loading.
+        let lag = took * 2;
         self.loads += 1;
         if let Some(before) = self.lag.replace(lag) {
             let is_vain = lag > before * 3 / 4;
@@ -61,7 +65,7 @@ mod tests {
     /// Returns the number of loads until the hold, and the last slowdown.
     fn run(lags_ms: impl IntoIterator<Item = u64>) -> (u32, u8) {
         let mut rounds = Rounds::default();
-        assert!(lags_ms.into_iter().any(|lag| rounds.loaded(Duration::from_millis(lag))));
+        assert!(lags_ms.into_iter().any(|lag| rounds.loaded(Duration::from_millis(lag) / 2)));
         (rounds.loads, rounds.slowdown)
     }
 

@@ -51,7 +51,7 @@ struct Standby {
     hosts: BTreeSet<TaskManagerId>,
     /// The hosts that have answered the last command.
     ready: BTreeSet<TaskManagerId>,
-    /// The trigger time of the round that the executors load; `None` between loads.
+    /// When the executors were told to load a round; `None` between loads.
     loading: Option<Instant>,
     /// The preparation must begin again.
     is_outdated: bool,

@@ -1,5 +1,7 @@
 //! Has the standby executors load the job's state round by round, while the job runs.
 
+use std::time::Duration;
+
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::protocol::{Preload, TaskManagerCommand};
 use tidemill_model::time::Instant;
@@ -10,9 +12,24 @@ use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
 /// Loads after which a job on an unfit task manager is held. Slowing its sources would not shorten the rounds.
 const UNFIT_LOADS_MAX: u32 = 2;
 
+/// State that a successor loads in about the time that the last round of a warm hand-over may take.
+const SMALL_STATE_BYTES: u64 = 4 * 1024 * 1024;
+
+/// A checkpoint of small state takes this long only if its barrier waits.
+const SLOW_BARRIER: Duration = Duration::from_secs(1);
+
 impl JobMaster {
     /// Takes the next step after all standbys have answered. Returns whether to hold the job.
     pub(super) fn warm_up(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
+        let has_rounds = self.checkpoints.as_ref().is_some_and(|it| it.rounds.is_some() || it.hold.is_some());
+        if !has_rounds
+            && self.is_small_and_congested(now)
+            && let Some(successor) = &mut self.reshape.current.successor
+        {
+            successor
+                .cold_reason
+                .get_or_insert_with(|| "the state is small, and barriers wait behind a backlog".to_owned());
+        }
         let is_cold = self.reshape.current.successor.as_ref().is_some_and(|it| it.cold_reason.is_some());
         let is_on_unfit = self.hosts.unfit.keys().any(|host| !self.live_on(*host).is_empty());
         let (Some(checkpoints), Some(standby)) = (&mut self.checkpoints, &mut self.reshape.standby) else {
@@ -25,15 +42,15 @@ impl JobMaster {
             checkpoints.make_due();
         }
         let rounds = checkpoints.rounds.get_or_insert_default();
-        if let Some(triggered) = standby.loading.take() {
-            if rounds.loaded(now.since(triggered)) || is_on_unfit && rounds.loads >= UNFIT_LOADS_MAX {
+        if let Some(began) = standby.loading.take() {
+            if rounds.loaded(now.since(began)) || is_on_unfit && rounds.loads >= UNFIT_LOADS_MAX {
                 return true;
             }
             // A round that completed during the load would only add its age to the next lag.
             rounds.unloaded = None;
             checkpoints.make_due();
-        } else if let Some((checkpoint, triggered)) = rounds.unloaded.take() {
-            standby.loading = Some(triggered);
+        } else if let Some(checkpoint) = rounds.unloaded.take() {
+            standby.loading = Some(now);
             let is_base = rounds.loads == 0;
             for host in std::mem::take(&mut standby.ready) {
                 let memory_bytes = if is_base { self.expected_memory_bytes(now, host) } else { 0 };
@@ -42,6 +59,16 @@ impl JobMaster {
             }
         }
         false
+    }
+
+    /// Tells whether each round would wait far longer for its barrier than the successor needs for all state.
+    fn is_small_and_congested(&self, now: Instant) -> bool {
+        let Some(newest) = self.job.checkpoints.completed.values().next_back() else { return false };
+        let executors = self.figures(now);
+        let mut subtasks = executors.iter().flat_map(|(.., figures)| &figures.subtasks);
+        newest.size_bytes() <= SMALL_STATE_BYTES
+            && newest.completed >= newest.triggered + SLOW_BARRIER
+            && subtasks.any(|(_, figures)| figures.recent.back_pressured_ms > figures.recent.period_ms() / 2)
     }
 
     /// Divides the memory of the running executors among the successor's slots.
