@@ -5,6 +5,7 @@ mod preparation;
 mod values;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tidemill_dataflow::flow::{Flow, FlowBuilder};
 use tidemill_dataflow::process::ExecutorRole;
@@ -13,8 +14,8 @@ use tidemill_dataflow::support::instruments::{Gauge, Histogram};
 use tidemill_model::arguments::{Arguments, split_addresses};
 use tidemill_model::config::{
     CLIENT_JOB_KEY, CLIENT_TIMEOUT, CLIENT_VARIABLES, COORDINATOR_ADDRESSES, Configuration,
-    EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS, JOB_PRIORITY, PARALLELISM_DEFAULT, PIPELINE_MAX_PARALLELISM,
-    STATE_MEMORY_FIXED_PER_SLOT, STATE_MIRROR, Scope,
+    EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS, JOB_PRIORITY, PARALLELISM_DEFAULT, PIPELINE_FUTURE_LIMIT,
+    PIPELINE_MAX_PARALLELISM, STATE_MEMORY_FIXED_PER_SLOT, STATE_MIRROR, Scope,
 };
 use tidemill_model::job::{JobResult, JobSettings, Program, RuntimeMode};
 use tidemill_model::sharing::Priority;
@@ -34,6 +35,8 @@ struct JobUnderConstruction {
     runtime_mode: RuntimeMode,
     /// Whether to reset event time when starting from a savepoint.
     ignores_watermarks: bool,
+    /// How far an event time may lead the clock; `None` without a limit.
+    future_limit: Option<Duration>,
     /// The memory of each slot beyond which state spills; `None` for the default.
     slot_state_bytes: Option<u64>,
     wants_mirror: bool,
@@ -217,6 +220,7 @@ impl Environment {
             builder,
             runtime_mode,
             ignores_watermarks,
+            future_limit: configuration.get(&PIPELINE_FUTURE_LIMIT),
             slot_state_bytes: configuration.get(&STATE_MEMORY_FIXED_PER_SLOT),
             wants_mirror: configuration.get(&STATE_MIRROR),
             results: Vec::new(),
@@ -286,6 +290,7 @@ impl Environment {
     pub(crate) fn with_executor_options(&self, flow: Flow) -> Flow {
         let state = self.state();
         flow.ignoring_watermarks(state.ignores_watermarks)
+            .with_future_limit(state.future_limit)
             .with_state_memory(state.slot_state_bytes)
             .with_mirror(state.wants_mirror)
     }

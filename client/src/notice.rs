@@ -10,6 +10,7 @@ use tidemill_dataflow::function::{
     LATE_RECORDS_DROPPED, LATE_VERSIONS, TIMERS_AFTER_END, UNPAIRED_RECORDS, UNREAD_RECORDS_DROPPED,
 };
 use tidemill_dataflow::source::{COLLECTIONS_DIFFER, SPLITS_UNREAD};
+use tidemill_dataflow::support::future_limit::FUTURE_RECORDS;
 use tidemill_model::execution::Accumulators;
 use tidemill_model::id::JobId;
 use tidemill_model::job::{HistoryEntry, JobSettings};
@@ -89,6 +90,16 @@ pub(crate) fn losses(name: &str, counted: &Accumulators) -> impl Iterator<Item =
         .chain(unread_splits(name, counted))
         .chain(unpaired_records(name, counted))
         .chain(other_collections(name, counted))
+        .chain(future_records(name, counted))
+}
+
+/// Returns a warning if records lay beyond the job's limit on event times.
+fn future_records(name: &str, counted: &Accumulators) -> Option<String> {
+    let records = counted.get(FUTURE_RECORDS).filter(|count| **count > 0)?;
+    Some(format!(
+        "warning: job {name:?} has read {records} records whose times lay beyond pipeline.event-time.future-limit; they \
+         are in windows of their own times, so check the clocks and units of their producers"
+    ))
 }
 
 /// Returns a warning if executors have built other collections than the submitted ones.

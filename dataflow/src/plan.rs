@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use tidemill_model::id::{JobVertexId, SubtaskIndex};
 use tidemill_model::job::RuntimeMode;
@@ -31,6 +32,8 @@ pub(crate) struct Plan {
     pub(crate) counters: Counters,
     /// Whether event time starts again when the job is restored from a savepoint.
     pub(crate) ignores_watermarks: bool,
+    /// How far a record's time may lead the clock and still advance the watermark. `None`: without limit.
+    pub(crate) future_limit: Option<Duration>,
     /// The memory of each slot beyond which state spills. `None`: it follows the memory limit or the backend.
     pub(crate) slot_state_bytes: Option<u64>,
     /// Whether other task managers should copy the checkpointed state.

@@ -122,6 +122,13 @@ impl Flow {
         self
     }
 
+    /// Sets how far a record's time may lead the clock and still advance the watermark. `None`: without limit.
+    #[must_use]
+    pub fn with_future_limit(mut self, limit: Option<std::time::Duration>) -> Self {
+        Arc::make_mut(&mut self.plan).future_limit = limit;
+        self
+    }
+
     /// Sets the memory of each slot beyond which state spills. With `None`, that follows the memory limit or the backend.
     #[must_use]
     pub fn with_state_memory(mut self, slot_bytes: Option<u64>) -> Self {

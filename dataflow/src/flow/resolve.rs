@@ -233,6 +233,7 @@ impl FlowBuilder {
             outputs,
             counters,
             ignores_watermarks: false,
+            future_limit: None,
             slot_state_bytes: None,
             wants_mirror: false,
             skips_checkpoints: Arc::default(),

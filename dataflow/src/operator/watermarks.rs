@@ -14,6 +14,7 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{ChainedOrExchangedInput, OperatorPlacement, Pipe};
 use crate::push::{Push, TaskStopped, blame, blame_on};
 use crate::record::{ControlElement, Data, END_OF_TIME, NO_TIME, PendingSplits, SplitTurn, Timestamp};
+use crate::support::future_limit::FutureLimit;
 use crate::task::{Task, TaskContext, TaskSetup};
 
 /// A pipe that assigns event times and generates watermarks.
@@ -60,6 +61,7 @@ where
             first_generator: generator.clone(),
             generator,
             clock: self.clock,
+            future: context.future_limit(),
             awaits_splits: self.awaits_splits,
             splits_wait: false,
             split: None,
@@ -115,6 +117,7 @@ struct AssignTimestampsOperator<F, G, N> {
     first_generator: G,
     generator: G,
     clock: WatermarkTiming,
+    future: FutureLimit,
     awaits_splits: bool,
     /// Whether watermarks are withheld because pending splits may contain earlier records.
     splits_wait: bool,
@@ -281,9 +284,10 @@ where
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         let assigner = &mut self.assigner;
         let generator = &mut self.generator;
+        let future = &mut self.future;
         let (time, watermark) = blame_on(&self.operator, &record, || {
             let time = assigner(&record, time);
-            (time, generator.on_record(&record, time))
+            (time, if future.allows(time) { generator.on_record(&record, time) } else { None })
         });
         if time == NO_TIME {
             return Err(self.refuse());

@@ -289,7 +289,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N
         self.open.push_back(OpenSplit {
             number: self.opened,
             reader,
-            times: self.times.begin(self.context.plan().highest_parallelism()),
+            times: self.times.begin(self.context.plan().highest_parallelism(), self.context.future_limit()),
             resume_at: None,
             seen: false,
             is_behind: false,

@@ -3,6 +3,7 @@
 use crate::engine::watermark_clock::WatermarkTiming;
 use crate::function::WatermarkGenerator;
 use crate::record::Timestamp;
+use crate::support::future_limit::FutureLimit;
 
 /// Assigns event times to each split's records.
 pub trait SplitTimeAssigner<T>: Clone + Send + Sync + 'static {
@@ -13,7 +14,7 @@ pub trait SplitTimeAssigner<T>: Clone + Send + Sync + 'static {
     const ASSIGNS: bool;
 
     /// Creates the state for a new split, given the job's highest parallelism.
-    fn begin(&self, parallelism: u32) -> Self::Split;
+    fn begin(&self, parallelism: u32, future: FutureLimit) -> Self::Split;
 
     /// Returns the watermark interval and idle timeout.
     fn clock(&self) -> WatermarkTiming;
@@ -45,7 +46,7 @@ impl<T> SplitTimeAssigner<T> for NoTimes {
 
     const ASSIGNS: bool = false;
 
-    fn begin(&self, _parallelism: u32) -> Self {
+    fn begin(&self, _parallelism: u32, _future: FutureLimit) -> Self {
         Self
     }
 
@@ -101,12 +102,13 @@ pub struct WithTimes<F, G> {
     generator: G,
     clock: WatermarkTiming,
     splits_in_order: bool,
+    future: FutureLimit,
 }
 
 impl<F, G> WithTimes<F, G> {
     /// Creates the strategy. A split that exceeds `clock`'s idle timeout does not hold back the watermark.
     pub fn new(assigner: F, generator: G, clock: WatermarkTiming) -> Self {
-        Self { assigner, generator, clock, splits_in_order: false }
+        Self { assigner, generator, clock, splits_in_order: false, future: FutureLimit::NONE }
     }
 
     /// Sets whether the splits are in event-time order, so that pending splits do not hold back the watermark.
@@ -125,8 +127,8 @@ where
 
     const ASSIGNS: bool = true;
 
-    fn begin(&self, parallelism: u32) -> Self {
-        let mut split = self.clone();
+    fn begin(&self, parallelism: u32, future: FutureLimit) -> Self {
+        let mut split = Self { future, ..self.clone() };
         if let Some(records) = self.clock.early_after(parallelism) {
             split.generator.allow_early(records);
         }
@@ -148,7 +150,7 @@ impl<T, F: AssignTime<T>, G: WatermarkGenerator<T>> SplitEventTimeTracker<T> for
     #[inline(always)]
     fn on_record(&mut self, record: &T, time: Timestamp) -> (Timestamp, Option<Timestamp>) {
         let time = self.assigner.time(record, time);
-        (time, self.generator.on_record(record, time))
+        (time, if self.future.allows(time) { self.generator.on_record(record, time) } else { None })
     }
 
     fn on_interval(&mut self) -> Option<Timestamp> {
@@ -158,10 +160,30 @@ impl<T, F: AssignTime<T>, G: WatermarkGenerator<T>> SplitEventTimeTracker<T> for
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicI64, Ordering};
     use std::time::Duration;
 
     use super::*;
     use crate::function::BoundedOutOfOrderness;
+    use crate::support::clock::ProcessingClock;
+    use crate::support::counter::Counters;
+
+    #[test]
+    fn a_time_in_the_future_waits_for_the_clock() {
+        let now = Arc::new(AtomicI64::new(1_000));
+        let clock = ProcessingClock::Manual(Arc::clone(&now));
+        let limit = FutureLimit::new(Duration::from_secs(1), clock, &Counters::default());
+        let generator = BoundedOutOfOrderness::new(Duration::ZERO);
+        let mut split = WithTimes::new(|time: &Timestamp| *time, generator, WatermarkTiming::default()).begin(1, limit);
+        let mut watermark_after = |time| {
+            assert_eq!(split.on_record(&time, 0).0, time);
+            SplitEventTimeTracker::<Timestamp>::on_interval(&mut split)
+        };
+        assert_eq!([2_000, 2_001, 9_000].map(&mut watermark_after), [Some(1_999); 3]);
+        now.store(8_000, Ordering::Relaxed);
+        assert_eq!(watermark_after(9_000), Some(8_999));
+    }
 
     #[test]
     fn record_count_watermarks_get_rarer_as_parallelism_grows() {
@@ -172,7 +194,7 @@ mod tests {
             WatermarkTiming { allows_early: true, ..WatermarkTiming::default() },
         );
         for (parallelism, expected) in [(1, 8), (2, 8), (4, 2), (u32::MAX, 0)] {
-            let mut split = times.begin(parallelism);
+            let mut split = times.begin(parallelism, FutureLimit::NONE);
             assert_eq!((0..64_000).filter_map(|time| split.on_record(&time, time).1).count(), expected);
         }
     }

@@ -5,6 +5,7 @@ pub(crate) mod any_path;
 pub(crate) mod async_pool;
 pub mod clock;
 pub mod counter;
+pub mod future_limit;
 pub mod instruments;
 pub(crate) mod mailbox;
 pub(crate) mod progress;

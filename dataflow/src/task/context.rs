@@ -24,6 +24,7 @@ use crate::record::Timestamp;
 use crate::state::{StateBackend, spill};
 use crate::support::async_pool::AsyncPool;
 use crate::support::clock::ProcessingClock;
+use crate::support::future_limit::FutureLimit;
 use crate::support::mailbox::{Mail, TaskWaker};
 use crate::support::progress::{OutageReport, ProgressCounters, WatermarkReport};
 use crate::support::watermark_group::WatermarkAlignedSubtask;
@@ -370,6 +371,12 @@ impl TaskContext {
 
     pub(crate) fn clock(&self) -> ProcessingClock {
         self.inner.environment.clock.clone()
+    }
+
+    /// Returns the job's limit on event times, for one watermark generator.
+    pub(crate) fn future_limit(&self) -> FutureLimit {
+        let plan = self.plan();
+        plan.future_limit.map_or(FutureLimit::NONE, |lead| FutureLimit::new(lead, self.clock(), &plan.counters))
     }
 
     /// Schedules [`ControlElement::ProcessingTime`](crate::record::Control::ProcessingTime) for `time` or soon after. Only the

@@ -60,7 +60,8 @@ pub struct TaskSetup {
     has_replayed: Cell<bool>,
     /// The time of the restored checkpoint. `None` unless another shape of this job took it.
     reshaped_at: Option<Timestamp>,
-    /// Restored watermarks beyond this time are discarded. `None` unless the job returns to its previous program.
+    /// Restored watermarks beyond this time are discarded. `None` unless the job limits times in the future, or returns
+    /// to its previous program.
     future: Option<Timestamp>,
     former_parallelism_max: u32,
 }
@@ -185,9 +186,12 @@ impl TaskSetup {
         let restored = RestoredSnapshots::open(earlier, &storage, place, origin)
             .map_err(|error| context.restore_failure(&error))?;
         self.check_in_flight(&restored).map_err(|error| context.restore_failure(&error))?;
-        if let Some(PredecessorCheckpoint { completed, counted, is_return }) = predecessor {
+        let lead = context.plan().future_limit.map(|lead| lead.as_millis().try_into().unwrap_or(Timestamp::MAX));
+        let limited = lead.map(|lead| context.processing_time().saturating_add(lead));
+        let returned = predecessor.as_ref().filter(|it| it.is_return).map(|it| it.completed);
+        self.future = limited.into_iter().chain(returned).min().map(|time| time.saturating_add(CLOCK_SKEW_MS));
+        if let Some(PredecessorCheckpoint { completed, counted, .. }) = predecessor {
             self.reshaped_at = Some(completed);
-            self.future = is_return.then(|| completed.saturating_add(CLOCK_SKEW_MS));
             for state in counted {
                 self.continue_counters(
                     &RestoredSnapshots::of_one(state, &storage).map_err(|error| context.restore_failure(&error))?,

@@ -234,6 +234,8 @@ options! {
     EXECUTION_STATE_RECOVERY_IGNORE_UNCLAIMED: bool = "execution.state-recovery.ignore-unclaimed-state", JOB, flag("false");
     /// Whether to reset event time when restoring a savepoint, for programs that deliberately read earlier records. Otherwise, the savepoint's watermarks apply, and late records stay late.
     EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS: bool = "execution.state-recovery.ignore-watermarks", JOB, flag("false");
+    /// How far a record's time may lie ahead of the clock. A later record is counted and passed on, but does not advance the watermark. A restore discards watermarks beyond the limit.
+    PIPELINE_FUTURE_LIMIT: Option<Duration> = "pipeline.event-time.future-limit", JOB, optional_duration("no limit");
     /// Storage for keyed state: `heap`, or `rocksdb` on the local disk with active keys cached in memory.
     STATE_BACKEND_TYPE: StateBackendKind = "state.backend.type", JOB, state_backend("heap");
     /// Memory per slot for keyed state in RocksDB: active keys, block cache and write buffers.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tidemill::testing::TestStream;
-use tidemill::{DataStream, Pipe, Windows};
+use tidemill::{DataStream, Pipe, WatermarkStrategy, Windows};
 
-use super::{SingleInputTestJob, places};
+use super::{RestoreSetup, SingleInputTestJob, places};
 
 type Sale = (char, u64);
 
@@ -80,4 +80,25 @@ fn restored_interval_join_keeps_its_watermark() {
         job.push([(1_002, ('a', 2)), (1_008, ('a', 3))]);
         assert_eq!(job.records(), [('a', 13), ('a', 33)]);
     }
+}
+
+#[test]
+fn a_future_limit_mends_and_protects_event_time() {
+    const YEAR_2099: i64 = 4_070_908_800_000;
+    let counts = |times: TestStream<i64>| {
+        let times = times.assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(|time: &i64| *time));
+        let windows = times.uid("times").key_by(|_| 'a').window(Windows::tumbling(Duration::from_secs(10)));
+        windows.count().uid("counts")
+    };
+    let places = RestoreSetup::new(("heap", "heap"), (1, 1));
+    let mut job = places.before(counts);
+    job.push([(0, YEAR_2099)]);
+    job.job.set_processing_time(1_000).unwrap();
+    places.save(job);
+    let mut job = places.after(&["pipeline.event-time.future-limit=1h"], counts);
+    for (step, time) in (1..).zip([1_000, YEAR_2099 + 60_000, 2_000, 3_000, 11_000]) {
+        job.push([(0, time)]);
+        job.job.set_processing_time(step * 1_000).unwrap();
+    }
+    assert_eq!(job.records(), [('a', 3)]);
 }

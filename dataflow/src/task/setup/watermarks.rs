@@ -15,7 +15,7 @@ impl TaskSetup {
     }
 
     /// Returns whether event time starts again instead of resuming from a stored time. A time in the future would make
-    /// all records late, so the previous program does not take it from a faulty successor.
+    /// all records late, so neither a job with a limit takes it, nor the previous program from a faulty successor.
     pub(crate) fn discards_time(&self, stored: Timestamp) -> bool {
         self.ignores_watermarks() || stored != END_OF_TIME && self.future.is_some_and(|future| stored > future)
     }
@@ -27,11 +27,7 @@ impl TaskSetup {
         }
         let watermark = self.stored_watermark(id)?;
         if self.discards_time(watermark) {
-            tracing::warn!(
-                operator = id.operator,
-                watermark,
-                "discarding the replaced program's watermark in the future"
-            );
+            tracing::warn!(operator = id.operator, watermark, "discarding a stored watermark in the future");
             return Ok(Timestamp::MIN);
         }
         Ok(watermark)

@@ -72,7 +72,8 @@ pub(super) fn wrong_timestamps(patient: &JobWithMetrics<'_>) -> Option<Cause> {
             let percent = recent.late_records.min(recent.records_in) * 100 / recent.records_in;
             (
                 format!("{name} drops {percent} % of its records as late"),
-                "check whether a timestamp lay far in the future, or allow more out-of-orderness",
+                "if a timestamp lay far in the future, run `tidemill upgrade JOB -D pipeline.event-time.future-limit=1h`; \
+                 otherwise allow more out-of-orderness",
             )
         } else if recent.records_out == 0 && watermark.is_some_and(|time| SECONDS.contains(&time)) {
             (
