@@ -43,6 +43,8 @@ enum VariantCoverage {
     Whole,
     /// Cannot be generated.
     Impossible,
+    /// No variant has this number. The enum lists more names than variants, because some are aliases.
+    Absent,
 }
 
 /// Position in a value, as nested field indices.
@@ -85,6 +87,8 @@ pub(super) struct SampleGenerator<'a> {
     last: Option<(Path, usize)>,
     /// Last field named, until its value is requested.
     named: Option<Path>,
+    /// The enum's position and the variant's number, if the enum has just refused that number.
+    refused_variant: Option<(Path, usize)>,
     choices: Vec<OmittableSamplePart>,
     /// Enums under construction, with their variants.
     enums: Vec<(&'static str, usize)>,
@@ -113,6 +117,7 @@ impl<'a> SampleGenerator<'a> {
             field: "",
             last: None,
             named: None,
+            refused_variant: None,
             choices: Vec::new(),
             enums: Vec::new(),
             is_deep: false,
@@ -125,6 +130,7 @@ impl<'a> SampleGenerator<'a> {
         self.field = "";
         self.last = None;
         self.named = None;
+        self.refused_variant = None;
         self.is_deep = false;
         self.path.clear();
         self.choices.clear();
@@ -148,13 +154,22 @@ impl<'a> SampleGenerator<'a> {
         for known in self.variants.values_mut().flatten() {
             *known = match *known {
                 VariantCoverage::Made => made,
-                VariantCoverage::Nothing | VariantCoverage::Whole | VariantCoverage::Impossible => *known,
+                VariantCoverage::Nothing
+                | VariantCoverage::Whole
+                | VariantCoverage::Impossible
+                | VariantCoverage::Absent => *known,
             };
         }
     }
 
     /// Selects another alternative after a failure. Returns `false` if none remains.
     pub(super) fn learn(&mut self) -> bool {
+        if let Some((place, index)) = self.refused_variant.take() {
+            let Some(known) = self.variants.get_mut(&place).and_then(|variants| variants.get_mut(index)) else {
+                return false;
+            };
+            return std::mem::replace(known, VariantCoverage::Absent) == VariantCoverage::Nothing;
+        }
         if let Some(name) = self.named.take() {
             return self.doubled.insert(name);
         }
@@ -251,7 +266,9 @@ impl<'a> SampleGenerator<'a> {
             let mut places = self.variants.range(below.clone()..).take_while(|(place, _)| place.starts_with(&below));
             places.any(|(_, known)| known.contains(&VariantCoverage::Nothing))
         };
-        let possible = || (0..count).filter(|index| known[*index] != VariantCoverage::Impossible);
+        let possible = || {
+            (0..count).filter(|index| !matches!(known[*index], VariantCoverage::Impossible | VariantCoverage::Absent))
+        };
         possible().find(is_unfinished).or_else(|| possible().next()).map(|index| (index, false))
     }
 

@@ -87,7 +87,12 @@ impl ErasedEnumAccess<'static> for SampleEnumAccess<'_, '_> {
     fn name(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
         // By name, an alias would pass for a variant, although it takes no number in the wire form.
         if self.inventor.trace.is_some() {
-            return seed.read(&mut VariantNumber(self.index as u64));
+            let read = seed.read(&mut VariantNumber(self.index as u64));
+            if read.is_err() {
+                let place = self.inventor.path.split_last().map(|(_, place)| place.to_vec());
+                self.inventor.refused_variant = place.map(|place| (place, self.index));
+            }
+            return read;
         }
         seed.read(&mut IdentifierDeserializer(self.name))
     }

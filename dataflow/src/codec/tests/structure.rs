@@ -56,6 +56,11 @@ fn all_versions_of_a_type_have_different_digests() {
         { enum T { B, A } }
         { enum T { A, B, C } }
         { enum T { A, C, B } }
+        { enum T { #[serde(alias = "B")] A, C } }
+        { enum T { C, #[serde(alias = "B")] A } }
+        { enum T { #[serde(alias = "B")] A, D, C } }
+        { enum T { #[serde(alias = "B")] A, C(u8, Vec<U>) } enum U { #[serde(alias = "E")] D, F(u8) } }
+        { enum T { #[serde(alias = "B")] A, C(u8, Vec<U>) } enum U { #[serde(alias = "E")] D, F(i8) } }
         { enum T { A(u8), B } }
         { enum T { A, B(u8) } }
         { enum T { A, B(i8) } }
@@ -93,7 +98,6 @@ fn a_type_with_an_unreachable_part_has_no_digest() {
         { enum T { A, B(Vec<serde_json::Value>) } }
         { #[serde(untagged)] enum T { A(u8), B(String) } }
         { struct T { #[serde(flatten)] a: U } struct U { b: u8 } }
-        { enum T { #[serde(alias = "B")] A, C } }
         { struct T(Option<U>); enum U {} }
     };
     assert_eq!(versions.iter().find(|(_, digest)| digest.is_some()), None);
