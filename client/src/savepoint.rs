@@ -81,14 +81,19 @@ pub fn function_snapshots(path: &str, is_wanted: impl Fn(&str) -> bool + Send) -
 }
 
 /// Checks a job against its savepoint, if any. The saved operators must exist and be able to read a sample of their
-/// state. Warns of each state that its operator no longer asks for. Blocks.
+/// state. Warns of each state that its operator no longer asks for, or that cannot be verified. Blocks.
 pub(crate) fn check(runtime: &Runtime, settings: &JobSettings, flow: &Arc<Flow>) -> Result<(), Error> {
     let Some(restore) = &settings.savepoint else { return Ok(()) };
     runtime.block_on(check_operators(restore, flow.graph()))?;
-    let discarded =
+    let doubtful =
         check_savepoint(flow, restore).map_err(|failure| Error::State { path: restore.path.clone(), failure })?;
     if restore.unclaimed == UnclaimedStatePolicy::Refuse {
-        discarded.iter().for_each(|state| eprintln!("{}", notice::discarded_state(state)));
+        for state in &doubtful.discarded {
+            eprintln!("{}", notice::discarded_state(state));
+        }
+    }
+    for state in &doubtful.unproven {
+        eprintln!("warning: {}", state_check::unproven_warning(state));
     }
     Ok(())
 }

@@ -4,8 +4,7 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::Failure;
 
-use crate::engine::snapshot::ValueType;
-use crate::exchange::gate::{ChainElementConsumer, InputGate, InputTask};
+use crate::exchange::gate::{ChainElementConsumer, InputGate, InputTask, RecordType};
 use crate::flow::{FlowBuilder, UnkeyedPartitioning, VertexIndex, exchanging};
 use crate::push::Push;
 use crate::record::Data;
@@ -142,7 +141,7 @@ impl<T: Data> Pipe for Input<T> {
     type Placed = Self;
 
     fn fuse<N: Push<T> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
-        let gate = InputGate::open(ValueType::of::<T>(), setup)?;
+        let gate = InputGate::open(RecordType::of::<T>(), setup)?;
         Ok(Box::new(InputTask::new(gate, Box::new(ChainElementConsumer::<T, N>::new(next)))))
     }
 

@@ -1,5 +1,6 @@
 //! Checks that a program can restore a savepoint, before its submission or an upgrade.
 
+mod difference;
 mod unclaimed;
 mod upgrade;
 
@@ -19,6 +20,7 @@ use uuid::Uuid;
 use self::unclaimed::{holds_data, unclaimed_states};
 pub(crate) use self::upgrade::check_removed_operators;
 pub use self::upgrade::check_upgrade;
+pub use crate::checkpoint::unproven_warning;
 use crate::checkpoint::{OpenedSavepoint, RestoreSourceKind, checkpoint_failure, first_value};
 use crate::engine::snapshot::StateId;
 use crate::flow::Flow;
@@ -29,26 +31,36 @@ use crate::support::clock::ProcessingClock;
 use crate::support::mailbox::TaskWaker;
 use crate::task::{KeyedStateLocation, RestoreSource, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 
+/// The states of a savepoint that deserve a warning.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct DoubtfulStates {
+    /// Their operators do not ask for them.
+    pub discarded: BTreeSet<StateId>,
+    /// An earlier release has stored them without a proof of their fields or their aggregate.
+    pub unproven: BTreeSet<StateId>,
+}
+
 /// Checks that every operator can read its state in a savepoint. Decodes a sample: one key group of each keyed state,
-/// and some non-keyed values. Returns the states that the job will discard, because their operators do not ask for them.
+/// and some non-keyed values.
 ///
 /// Opens keyed functions, because only they know their states. Processes no records and opens no sources or sinks.
 /// Blocks, so it must not be called inside an asynchronous runtime.
 ///
 /// # Errors
 /// Returns the failure that the job would hit at start-up. It names the operator, the state, both types and the reason.
-pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<BTreeSet<StateId>, Failure> {
+pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<DoubtfulStates, Failure> {
     let source = OpenedSavepoint::open(restore).map_err(|error| checkpoint_failure(&error))?;
     let known = |vertex: &&JobVertex| source.savepoint.of(&vertex.operators).next().is_some();
-    let mut discarded = BTreeSet::new();
+    let mut doubtful = DoubtfulStates::default();
     for vertex in flow.graph().vertices.iter().filter(known) {
         let setup = try_vertex(flow, vertex, &source, RestoreSourceKind::Sample)?;
         let Some(restored) = setup.as_ref().and_then(TaskSetup::restored) else { continue };
         let claims = restored.take_claims();
         let lost = unclaimed_states(vertex, restored, &claims).filter(|state| holds_data(state));
-        discarded.extend(lost.map(|state| state.id.clone()));
+        doubtful.discarded.extend(lost.map(|state| state.id.clone()));
+        doubtful.unproven.extend(restored.take_unproven());
     }
-    Ok(discarded)
+    Ok(doubtful)
 }
 
 /// Returns a snapshot of each unkeyed function in a savepoint whose uid `is_wanted`. Blocks like [`check_savepoint`].

@@ -15,6 +15,7 @@
 //! | `crashing` | aborts at its start once the file `poison` exists |
 //! | `reduced` | its operator with state is of another kind |
 //! | `timely` | gathers its output in windows of event time |
+//! | `fragile` | as `timely`, but it panics once the file `poison` exists |
 //! | `ahead` | as `timely`, but its times lie far in the future, and it panics once the file `poison` exists |
 
 use std::collections::BTreeMap;
@@ -60,7 +61,7 @@ pub fn run(env: &Environment, folder: &Path, version: &str) -> Result<()> {
     if version == "crashing" && poison.exists() {
         std::process::abort();
     }
-    let has_windows = matches!(version, "timely" | "ahead");
+    let has_windows = matches!(version, "timely" | "fragile" | "ahead");
     let mut numbers = env.generate_sequence(0.., Some(500)).uid("numbers").boxed();
     if has_windows {
         let first_ms = if version == "ahead" { FUTURE_MS } else { 0 };
@@ -113,7 +114,7 @@ pub fn run(env: &Environment, folder: &Path, version: &str) -> Result<()> {
     let version = version.to_owned();
     let write = move |(number, count): (u64, u64)| {
         match version.as_str() {
-            "second" | "wider" | "clogged" | "ahead" => assert!(!poison.exists(), "poisoned"),
+            "second" | "wider" | "clogged" | "fragile" | "ahead" => assert!(!poison.exists(), "poisoned"),
             "moved" if poison.exists() => std::process::abort(),
             "hanging" if poison.exists() => loop {
                 std::thread::park();

@@ -108,7 +108,7 @@ where
         let Self { stream, mut selector } = self;
         // Exchange only keys and counts. Batch mode combines the counts before the exchange.
         let keys = stream.map(move |record| (S::into_key(selector.select(&record)), 1u64)).inserted("Key");
-        keys.key_by_ref(|pair| &pair.0).reduce_as("Count", |count, one| count.1 += one.1)
+        keys.key_by_ref(|pair| &pair.0).reduce_as("Count", Some("count"), |count, one| count.1 += one.1)
     }
 }
 

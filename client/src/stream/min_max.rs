@@ -28,7 +28,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: PartialOrd + Clone,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Min", move |least, mut record| {
+        self.reduce_as("Min", Some("min"), move |least, mut record| {
             let least = field(least);
             let value = field(&mut record);
             if beats(value, least, Ordering::Less) {
@@ -57,7 +57,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: PartialOrd + Clone,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Max", move |greatest, mut record| {
+        self.reduce_as("Max", Some("max"), move |greatest, mut record| {
             let greatest = field(greatest);
             let value = field(&mut record);
             if beats(value, greatest, Ordering::Greater) {
@@ -84,7 +84,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: PartialOrd,
         F: Fn(&P::Out) -> N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Min By", move |least, record| {
+        self.reduce_as("Min By", Some("min_by"), move |least, record| {
             if beats(&value(&record), &value(least), Ordering::Less) {
                 *least = record;
             }
@@ -109,7 +109,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: PartialOrd,
         F: Fn(&P::Out) -> N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Max By", move |greatest, record| {
+        self.reduce_as("Max By", Some("max_by"), move |greatest, record| {
             if beats(&value(&record), &value(greatest), Ordering::Greater) {
                 *greatest = record;
             }

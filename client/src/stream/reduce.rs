@@ -29,10 +29,15 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
     where
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Reduce", function)
+        self.reduce_as("Reduce", None, function)
     }
 
-    pub(super) fn reduce_as<F>(self, name: &str, function: F) -> DataStream<Rolling<P::Out, S, ReduceFunction<F>>>
+    pub(super) fn reduce_as<F>(
+        self,
+        name: &str,
+        built_in: Option<&str>,
+        function: F,
+    ) -> DataStream<Rolling<P::Out, S, ReduceFunction<F>>>
     where
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
@@ -45,7 +50,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
             (vertex, builder.add_operator(vertex, name, keyed_types::<S::Key, P::Out, P::Out>()))
         });
         environment.build(|builder| builder.mark_aggregates(operator));
-        let pipe = Rolling::new(self.selector, ReduceFunction(function), operator);
+        let pipe = Rolling::new(self.selector, ReduceFunction(function), operator).computing(built_in);
         DataStream { environment, pipe, vertex, operator }
     }
 }

@@ -29,6 +29,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: AddAssign + Copy + 'static,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Sum", move |sum, mut record| crate::stream::checked_add::add(field(sum), *field(&mut record)))
+        self.reduce_as("Sum", Some("sum"), move |sum, mut record| {
+            crate::stream::checked_add::add(field(sum), *field(&mut record))
+        })
     }
 }

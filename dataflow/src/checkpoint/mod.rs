@@ -43,9 +43,10 @@ pub(crate) use notices::CheckpointNotifications;
 pub(crate) use piece::{LocalFileRange, StagedSinkBytes};
 #[cfg(feature = "rocksdb")]
 pub(crate) use restore::FetchSettings;
+pub use restore::unproven_warning;
 pub(crate) use restore::{
     LoadedLayers, PreviousSubtaskSnapshot, RestoreSourceKind, RestoredInProgressFile, RestoredLog, RestoredSnapshots,
-    StateMatch, first_value,
+    StateChange, StateMatch, first_value,
 };
 pub(crate) use rounds::RoundCommand;
 pub(crate) use savepoint::OpenedSavepoint;
@@ -58,6 +59,10 @@ pub(crate) struct CheckpointConfig {
     pub(crate) storage: JobStorage,
 }
 
+/// The remedy for changed types in a checkpoint. A savepoint of the running job has the names that the checkpoint lacks.
+const KEEP_TYPES: &str = "keep the earlier types until the job runs, and then change them with `tidemill upgrade` or a \
+                          new savepoint; or rename the state, which then begins empty";
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
@@ -68,16 +73,18 @@ pub(crate) enum Error {
     Record { state: StateName, source: crate::record::Error },
     #[error("cannot restore {state}: {reason}")]
     Content { state: StateName, reason: String },
-    #[error(
-        "cannot restore {state}: the checkpoint has the type {old:?}, but the program has {new:?}; rename the state, \
-         or start from a savepoint, which allows added fields"
-    )]
+    #[error("cannot restore {state}: the checkpoint has the type {old:?}, but the program has {new:?}; {KEEP_TYPES}")]
     Types { state: StateName, old: Vec<String>, new: Vec<String> },
     #[error(
         "cannot restore {state}: the fields or variants of {types:?} have changed, and this snapshot stores them by \
-         position; keep the earlier types, or rename the state"
+         position; {KEEP_TYPES}"
     )]
     Structure { state: StateName, types: Vec<String> },
+    #[error(
+        "cannot restore {state}: the snapshot holds the results of `{old}`, but the program computes `{new}`; keep `{old}`, or \
+         begin anew with another uid and --allow-non-restored-state"
+    )]
+    BuiltIn { state: StateName, old: String, new: String },
     #[error(
         "cannot restore {state}: the stored type {old:?} cannot be read as {new:?}: {source}; add #[serde(default)] \
          to new fields, or rename the state"
@@ -165,6 +172,7 @@ impl Error {
             | Self::Content { .. }
             | Self::Types { .. }
             | Self::Structure { .. }
+            | Self::BuiltIn { .. }
             | Self::SpilledTypes { .. }
             | Self::Evolution { .. }
             | Self::Shape { .. }

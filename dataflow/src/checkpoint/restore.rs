@@ -1,7 +1,7 @@
 //! Restores a subtask from its predecessors' snapshots in a checkpoint or savepoint.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use tidemill_model::checkpoint::{StateHandle, SubtaskState};
@@ -29,7 +29,8 @@ mod spilled;
 #[cfg(feature = "rocksdb")]
 mod store;
 
-pub(crate) use claims::StateMatch;
+pub use claims::unproven_warning;
+pub(crate) use claims::{StateChange, StateMatch};
 pub(crate) use files::RestoredInProgressFile;
 pub(crate) use layers::LoadedLayers;
 pub(crate) use spilled::RestoredLog;
@@ -135,6 +136,8 @@ pub(crate) struct RestoredSnapshots {
     store_is_open: Cell<bool>,
     /// The states that the program has asked for.
     claims: RefCell<BTreeMap<StateId, StateMatch>>,
+    /// Those of them that an earlier release has stored without a proof.
+    unproven: RefCell<BTreeSet<StateId>>,
 }
 
 /// An earlier subtask's store, which this subtask restores in whole or in part.
@@ -169,6 +172,7 @@ impl RestoredSnapshots {
             origin,
             store_is_open,
             claims: RefCell::default(),
+            unproven: RefCell::default(),
         })
     }
 
@@ -244,6 +248,9 @@ impl RestoredSnapshots {
             match snapshot.content(id, wanted)? {
                 Some((form, StateDataLocation::Keyed(_) | StateDataLocation::Changes(_))) => {
                     self.sections_of(snapshot, (id, form), (range, max_parallelism), &mut |section| {
+                        if section.is_described_by_position() {
+                            snapshot.check_positions(id, wanted)?;
+                        }
                         take(section).map_err(|source| self.unreadable(id, wanted.types, source))
                     })?;
                 }
@@ -283,14 +290,31 @@ impl RestoredSnapshots {
 
     /// Returns a state's value from each snapshot that this subtask inherits.
     pub(crate) fn values(&self, id: &StateId, wanted: ValueType) -> Result<Vec<EncodedOperatorState>, Error> {
-        self.claim(id, wanted.expected())?;
-        self.values_of_any_type(id)
+        self.claimed_values(id, wanted, self.snapshots.iter().filter(|snapshot| self.owns(snapshot)))
     }
 
     /// Returns a state's value from every snapshot, regardless of owner.
     pub(crate) fn union_values(&self, id: &StateId, wanted: ValueType) -> Result<Vec<EncodedOperatorState>, Error> {
+        self.claimed_values(id, wanted, self.snapshots.iter())
+    }
+
+    fn claimed_values<'a>(
+        &self,
+        id: &StateId,
+        wanted: ValueType,
+        snapshots: impl Iterator<Item = &'a OpenedSubtaskSnapshot>,
+    ) -> Result<Vec<EncodedOperatorState>, Error> {
         self.claim(id, wanted.expected())?;
-        self.values_of(id, self.snapshots.iter())
+        let mut values = Vec::new();
+        for snapshot in snapshots {
+            for value in self.values_of(id, std::iter::once(snapshot))? {
+                if value.is_described_by_position() {
+                    snapshot.check_positions(id, wanted.expected())?;
+                }
+                values.push(value);
+            }
+        }
+        Ok(values)
     }
 
     /// Returns the inherited values without a type check, for callers that already know the type.

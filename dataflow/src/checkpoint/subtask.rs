@@ -377,7 +377,7 @@ impl SnapshotInProgress<'_> {
             base.files.extend(self.files.cloned().unwrap_or_default());
         }
         let finished = self.occasion == SnapshotTrigger::End;
-        let index = SnapshotIndex { finished, states: self.states }.encode()?;
+        let index = SnapshotIndex { finished, states: self.states, may_lack_proof: false }.encode()?;
         let index = match index.len() {
             0..=INLINE_BYTES_MAX if !self.file.is_wanted() && !is_layered => StateHandle::Inline(index),
             _ => {

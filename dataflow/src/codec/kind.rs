@@ -25,6 +25,8 @@ pub(crate) enum TypeEncoding {
     PositionWithoutGaps,
     /// By position, if a round trip succeeds.
     TriedPosition,
+    /// By field name, unless only the position gives the value back. Stored values of a type without a digest have it.
+    TriedName,
     /// By field name.
     Name,
 }
@@ -122,6 +124,14 @@ pub(crate) fn carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Resul
     let kind = kind(TypeId::of::<T>());
     let known = kind.known.get().unwrap_or_else(|| kind.look(values));
     known.as_ref().copied().map_err(|reason| lost::<T>(reason))
+}
+
+/// Returns the encoding of values in a checkpoint, which another program may restore.
+///
+/// Only a digest proves that such a program has the same fields in the same positions. A type without one needs names.
+pub(crate) fn stored_carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Result<TypeEncoding, Error> {
+    let found = carrier(values)?;
+    Ok(if digest::<T>().is_some() { found } else { found.max(TypeEncoding::TriedName) })
 }
 
 #[cold]

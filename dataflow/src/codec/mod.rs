@@ -3,7 +3,8 @@
 //! Most types are encoded by field position with bitcode, which is compact and fast but not self-describing. Types that
 //! need a self-describing format (`#[serde(tag)]`, `untagged`, `flatten`, `serde_json::Value`) are encoded by
 //! [name](named). So are types that read and write different fields. The encoding is chosen once per type, using
-//! generated values ([`trial`], [`inventor`]). If these are inconclusive, it is chosen per list.
+//! generated values ([`trial`], [`inventor`]). If these are inconclusive, it is chosen per list. Checkpoints also store a
+//! type by name if it has no [digest](structure).
 //!
 //! ```text
 //! list := a list in the form of bitcode | 0 (the same in the named form)
@@ -20,11 +21,14 @@ mod structure;
 mod texts;
 mod trial;
 
+use std::any::type_name;
+use std::sync::Once;
+
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
 pub(crate) use self::heap_bytes::heap_bytes;
-pub(crate) use self::kind::{TypeEncoding, carrier, check, digest};
+pub(crate) use self::kind::{TypeEncoding, carrier, check, digest, stored_carrier};
 pub(crate) use self::skipped::struct_with_skipped_fields;
 pub use self::structure::StructureDigest;
 pub(crate) use self::trial::example;
@@ -93,8 +97,22 @@ fn by_position<B: Serialize + DeserializeOwned>(value: &impl Serialize, carrier:
         TypeEncoding::PositionWithoutGaps if trial::leaves_out(value) => None,
         TypeEncoding::PositionWithoutGaps => trial::serialize(value),
         TypeEncoding::TriedPosition => trial::round_trip::<B>(value),
+        TypeEncoding::TriedName if trial::returns_by_name::<B>(value) => None,
+        TypeEncoding::TriedName => trial::round_trip::<B>(value).inspect(|_| warn_of_positions(type_name::<B>())),
         TypeEncoding::Name => None,
     }
+}
+
+#[cold]
+fn warn_of_positions(r#type: &str) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        tracing::warn!(
+            r#type,
+            "a restore cannot notice changed fields: this type has no digest, and does not read the names that it \
+             writes; make it round-trip through JSON"
+        );
+    });
 }
 
 /// Appends a value by the position of its fields.

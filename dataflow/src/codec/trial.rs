@@ -65,6 +65,12 @@ pub(super) fn round_trip<B: Serialize + DeserializeOwned>(value: &impl Serialize
     if leaves_out(value) { None } else { catch_unwind(AssertUnwindSafe(trip)).unwrap_or(None) }
 }
 
+/// Returns whether the named form gives a value back unchanged, as far as its encoding by position shows.
+pub(super) fn returns_by_name<B: Serialize + DeserializeOwned>(value: &impl Serialize) -> bool {
+    let back = named::encode(value, Vec::new()).and_then(|bytes| named::decode::<B>(&bytes));
+    back.is_ok_and(|back| serialize(&back) == serialize(value))
+}
+
 /// Round-trips a value. `columns` accumulates over all values of the type.
 fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut InferredColumns) -> SampleRoundTripOutcome {
     let has_gaps = leaves_out(value);

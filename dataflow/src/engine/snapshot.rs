@@ -4,11 +4,12 @@
 //! written bytes, or ranges of older checkpoint files with unchanged key groups.
 //!
 //! ```text
-//! table := version (1 byte) | SnapshotIndex | shape of each state | digest of each state
+//! table := version (1 byte) | SnapshotIndex | shape of each state | digest of each state | built-in of each state
 //! ```
 //!
-//! The last three parts are in postcard, and the last two are optional. Earlier releases stop after the parts they know.
+//! All parts but the version are in postcard. Earlier releases write only the parts that they know, and ignore the rest.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tidemill_model::checkpoint::StateHandle;
 
@@ -89,6 +90,10 @@ pub struct SnapshotIndex {
     pub finished: bool,
     /// The states, without duplicates.
     pub states: Vec<StateIndexEntry>,
+    /// Whether a release before 0.4.0 wrote the snapshot. It then names no built-in aggregates, and may store a type by
+    /// position without a digest.
+    #[serde(skip)]
+    pub may_lack_proof: bool,
 }
 
 /// One state in a snapshot.
@@ -310,6 +315,10 @@ impl SnapshotIndex {
         let bytes = postcard::to_extend(self, vec![version]).map_err(failed)?;
         let shapes: Vec<_> = self.states.iter().map(|state| state.shape.as_ref()).collect();
         let digests: Vec<_> = self.states.iter().map(|state| state.digest).collect();
+        if !self.may_lack_proof {
+            let built_ins: Vec<_> = shapes.iter().map(|shape| (*shape)?.built_in.as_deref()).collect();
+            return postcard::to_extend(&(shapes, digests, built_ins), bytes).map_err(failed);
+        }
         if digests.iter().any(Option::is_some) {
             return postcard::to_extend(&(shapes, digests), bytes).map_err(failed);
         }
@@ -331,15 +340,18 @@ impl SnapshotIndex {
             [] => (index.states.iter().map(|state| StateShape::of_types(&state.types)).collect(), rest),
             rest => postcard::take_from_bytes(rest).map_err(|_| Error::Damaged)?,
         };
-        let digests: Vec<Option<StructureDigest>> = match rest {
-            [] => vec![None; shapes.len()],
-            rest => postcard::from_bytes(rest).map_err(|_| Error::Damaged)?,
-        };
-        if shapes.len() != index.states.len() || digests.len() != shapes.len() {
+        let (digests, rest) = optional_part::<StructureDigest>(rest, shapes.len())?;
+        index.may_lack_proof = rest.is_empty();
+        let (built_ins, _) = optional_part::<String>(rest, shapes.len())?;
+        if shapes.len() != index.states.len() {
             return Err(Error::Damaged);
         }
-        index.states.iter_mut().zip(shapes).for_each(|(state, shape)| state.shape = shape);
-        index.states.iter_mut().zip(digests).for_each(|(state, digest)| state.digest = digest);
+        for ((state, shape), (digest, built_in)) in
+            index.states.iter_mut().zip(shapes).zip(digests.into_iter().zip(built_ins))
+        {
+            state.shape = shape.map(|shape| StateShape { built_in, ..shape });
+            state.digest = digest;
+        }
         Ok(index)
     }
 
@@ -381,6 +393,15 @@ impl SnapshotIndex {
     }
 }
 
+/// Decodes a part with an item for each of `count` states, and returns the bytes after it. A missing part has no items.
+fn optional_part<T: DeserializeOwned + Clone>(bytes: &[u8], count: usize) -> Result<(Vec<Option<T>>, &[u8]), Error> {
+    if bytes.is_empty() {
+        return Ok((vec![None; count], bytes));
+    }
+    let part = postcard::take_from_bytes::<Vec<Option<T>>>(bytes).ok();
+    part.filter(|(items, _)| items.len() == count).ok_or(Error::Damaged)
+}
+
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
@@ -404,7 +425,7 @@ mod tests {
             state(StateId::store(), &[], ValueEncoding::Wire, store),
             state(id("part"), &[], ValueEncoding::Described, file),
         ];
-        SnapshotIndex { finished: false, states }
+        SnapshotIndex { finished: false, states, may_lack_proof: true }
     }
 
     fn state(id: StateId, types: &[&str], form: ValueEncoding, content: StateDataLocation) -> StateIndexEntry {
@@ -463,8 +484,22 @@ mod tests {
         let bytes = digested.encode().unwrap();
         assert_eq!(SnapshotIndex::decode(&bytes).unwrap(), digested);
         let (earlier, rest) = postcard::take_from_bytes::<SnapshotIndex>(&bytes[1..]).unwrap();
-        assert_eq!((bytes[0], earlier), (VERSION, index()));
+        assert_eq!((bytes[0], earlier.states), (VERSION, index().states));
         assert_eq!(postcard::from_bytes::<Vec<Option<StateShape>>>(rest).unwrap(), vec![None; 5]);
+    }
+
+    /// Durable bytes: the part that earlier releases read must come first.
+    #[test]
+    fn built_ins_follow_the_digests() {
+        let mut earlier = index();
+        earlier.states[0].shape = Some(StateShape::of(StateKind::Reducing));
+        earlier.states[0].digest = digest::<u64>();
+        let mut current = SnapshotIndex { may_lack_proof: false, ..earlier.clone() };
+        current.states[0].shape = Some(StateShape::of(StateKind::Reducing).computed_by(Some("sum")));
+        let bytes = current.encode().unwrap();
+        let built_ins = bytes.strip_prefix(&earlier.encode().unwrap()[..]).unwrap();
+        expect!["05010373756d00000000"].assert_eq(&hex(built_ins));
+        assert_eq!(SnapshotIndex::decode(&bytes).unwrap(), current);
     }
 
     #[test]

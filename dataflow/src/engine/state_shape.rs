@@ -73,6 +73,10 @@ pub struct StateShape {
     pub time_to_live: Option<StoredTimeToLive>,
     /// Window layout. `None`: the state is per key.
     pub windows: Option<WindowLayout>,
+    /// The built-in aggregate whose results the state holds, such as `sum`. It is stored after the digests.
+    /// `None`: the program's own function, or not recorded by an earlier release.
+    #[serde(skip)]
+    pub built_in: Option<String>,
 }
 
 /// Suffix of the first type name of user state with a time to live, as in earlier releases.
@@ -82,7 +86,13 @@ impl StateShape {
     /// Describes per-key state without expiry.
     #[must_use]
     pub fn of(kind: StateKind) -> Self {
-        Self { kind, time_to_live: None, windows: None }
+        Self { kind, time_to_live: None, windows: None, built_in: None }
+    }
+
+    /// Declares the built-in aggregate whose results the state holds.
+    #[must_use]
+    pub(crate) fn computed_by(self, built_in: Option<&str>) -> Self {
+        Self { built_in: built_in.map(str::to_owned), ..self }
     }
 
     /// Infers the shape from the type names, which all releases store. For user state, the first name is the kind.

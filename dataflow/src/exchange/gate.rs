@@ -15,13 +15,13 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::job::RuntimeMode;
 
 use self::channel::InputChannel;
+pub(crate) use self::element::RecordType;
 use self::element::{ChannelCloseReason, ChannelItem, ChannelReadMode, Element};
 pub(crate) use self::intake::{ChainElementConsumer, ElementConsumer};
 use self::overtaking::UnalignedSnapshot;
 use crate::engine::alignment::{GateAlignment, InFlightElementKind};
 use crate::engine::pieces::AdaptiveChunkSize;
 use crate::engine::read_order::{ChannelReadOrder, PollResult};
-use crate::engine::snapshot::ValueType;
 use crate::engine::width::ChannelCount;
 use crate::figures::ThreadActivity;
 use crate::network::doorbell::{InputGateWakeup, WakeCondition};
@@ -48,7 +48,7 @@ const LENT_RECORDS_MIN: usize = 32;
 pub struct InputGate {
     channels: Vec<InputChannel>,
     /// The record type, for checkpoints.
-    record_type: ValueType,
+    record_type: RecordType,
     alignment: GateAlignment,
     /// The unaligned snapshot in progress, if any.
     overtaking: Option<UnalignedSnapshot>,
@@ -68,14 +68,14 @@ pub struct InputGate {
 
 impl InputGate {
     /// Opens the channels from all producers. Elements that were in flight at the restored checkpoint come first.
-    pub(crate) fn open(record_type: ValueType, setup: &TaskSetup) -> Result<Self, Failure> {
+    pub(crate) fn open(record_type: RecordType, setup: &TaskSetup) -> Result<Self, Failure> {
         let context = setup.context().clone();
         let mut channels = Vec::new();
         let edges = || context.plan().input_edges(context.attempt().vertex.vertex);
         let bell =
             InputGateWakeup::new(edges().map(|edge| context.plan().producers(edge, context.subtask()).len()).sum());
         for edge in edges() {
-            let mut restored = setup.restored_in_flight(edge, record_type)?;
+            let mut restored = setup.restored_in_flight(edge, record_type.stored)?;
             for from in context.plan().producers(edge, context.subtask()) {
                 let id = ChannelId { edge, from: SubtaskIndex(from), to: context.subtask() };
                 let half = setup.receiver(id, bell.button(channels.len()))?;
@@ -193,7 +193,7 @@ impl InputGate {
         } else if self.alignment.take_overtaken().is_some()
             && let Some(overtaking) = self.overtaking.take()
         {
-            overtaking.leave(self.record_type, &self.context);
+            overtaking.leave(&self.context);
         }
         Ok(())
     }

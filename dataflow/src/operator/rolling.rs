@@ -159,24 +159,29 @@ pub struct Rolling<T, S, R> {
     input: Input<T>,
     selector: S,
     function: R,
+    shape: StateShape,
     operator: OperatorIndex,
 }
 
-impl<T, S, R> Rolling<T, S, R> {
+impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Rolling<T, S, R> {
     /// Aggregates records keyed by `selector` with `function`.
     pub fn new(selector: S, function: R, operator: OperatorIndex) -> Self {
-        Self { input: Input::new(), selector, function, operator }
+        Self { input: Input::new(), selector, function, shape: StateShape::of(R::KIND), operator }
     }
-}
 
-impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Rolling<T, S, R> {
+    /// Names the built-in aggregate that the function computes, if any. Another one cannot restore its state.
+    #[must_use]
+    pub fn computing(self, built_in: Option<&str>) -> Self {
+        Self { shape: self.shape.computed_by(built_in), ..self }
+    }
+
     fn state(&self, context: &TaskContext) -> StateId {
         context.operator_uid(self.operator).state(VALUES)
     }
 
     fn open_table(&self, setup: &TaskSetup) -> Result<KeyedTable<S::Key, R::Value>, Failure> {
-        let (types, shape) = (value_types::<S::Key, R::Value>(), StateShape::of(R::KIND));
-        let of = ExpectedStateType::keyed::<S::Key, R::Value>(&types, &shape);
+        let types = value_types::<S::Key, R::Value>();
+        let of = ExpectedStateType::keyed::<S::Key, R::Value>(&types, &self.shape);
         let state = self.state(setup.context());
         let mut table = setup.unpark(&state).map_or_else(|| setup.empty_table(&state), Ok)?;
         setup.restore_keyed(&state, of, |section| table.restore_section(section))?;
@@ -194,6 +199,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Pipe for Rolling
             table: self.open_table(setup)?,
             deferral: Deferral::of::<R::Value>(setup),
             state: self.state(context),
+            shape: self.shape.clone(),
             selector: self.selector.clone(),
             function: self.function.clone(),
             operator: context.operator_name(self.operator),
@@ -230,6 +236,7 @@ struct RollingOperator<T, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N> {
     /// `None` unless the table can spill.
     deferral: OptionalDeferral<S::Key, R::Value, T>,
     state: StateId,
+    shape: StateShape,
     selector: S,
     function: R,
     operator: OperatorName,
@@ -367,8 +374,8 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         if matches!(control, ControlElement::Barrier(_)) && self.context.takes_checkpoints() {
             let frozen = self.table.freeze();
             self.settle()?;
-            let (types, shape) = (value_types::<S::Key, R::Value>(), StateShape::of(R::KIND));
-            let of = ExpectedStateType::keyed::<S::Key, R::Value>(&types, &shape);
+            let types = value_types::<S::Key, R::Value>();
+            let of = ExpectedStateType::keyed::<S::Key, R::Value>(&types, &self.shape);
             self.context.keep_keyed(self.state.clone(), of, frozen);
         } else if matches!(control, ControlElement::ProcessingTime(_)) {
             self.reporter.report(|| self.table.estimate_bytes());

@@ -166,17 +166,16 @@ impl ExecutorRole {
         let spec = self.spec();
         let check = || {
             lost_files(spec, flow).map_or(Ok(()), Err)?;
-            spec.settings.savepoint.as_ref().map_or(Ok(false), |sample| check_upgrade(flow, &spec.graph, sample))
+            spec.settings.savepoint.as_ref().map_or(Ok(None), |sample| check_upgrade(flow, &spec.graph, sample))
         };
         // The check blocks, which the program's own asynchronous runtime would forbid on this thread.
         let checked = std::thread::scope(|scope| scope.spawn(check).join());
-        let has_same_state = match checked.unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
-            Ok(has_same_state) => has_same_state,
+        let difference = match checked.unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
+            Ok(difference) => difference,
             Err(failure) => self.refuse(Failure { vertex: None, ..failure }),
         };
         let implicit_rebalances = flow.plan().implicit_rebalances();
-        let plan =
-            JobPlan { graph: flow.graph().clone(), settings, has_same_state, implicit_rebalances, run: Some(run) };
+        let plan = JobPlan { graph: flow.graph().clone(), settings, difference, implicit_rebalances, run: Some(run) };
         // An earlier exit could reach the task manager before the plan.
         exit(self.control.write(ExecutorMessage::Planned(Box::new(plan))).and_then(|()| self.control.read()).map(drop))
     }

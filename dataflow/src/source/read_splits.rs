@@ -22,9 +22,9 @@ use super::enumerate::count_unread;
 use super::split_output::{DownstreamOutputs, Output, OutputStopReason};
 use super::upgrade::UpgradeStateScope;
 use super::{Error, Reading, Source, SplitReader, SplitStatus, SplitTimeAssigner, StateUpgrade};
-use crate::engine::snapshot::ValueType;
+use crate::checkpoint::StateMatch;
 use crate::engine::split_watermarks::SplitWatermarks;
-use crate::exchange::gate::{ChainElementConsumer, InputGate, InputTask};
+use crate::exchange::gate::{ChainElementConsumer, InputGate, InputTask, RecordType};
 use crate::function::SideOutputs;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
@@ -61,7 +61,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
     pub(crate) fn open<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
         let waiting = Rc::new(RefCell::new(restored::restored_splits(&self.source, setup)?));
-        let gate = InputGate::open(ValueType::of::<S::Split>(), setup)?;
+        let gate = InputGate::open(RecordType::of::<S::Split>(), setup)?;
         let input = InputTask::new(gate, Box::new(ChainElementConsumer::new(Rc::clone(&waiting))));
         let mut source = self.source.clone();
         source.set_job(&context.attempt().job.to_string());
@@ -114,7 +114,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
             let splits = StateUpgrade::splits(self.source.upgrade(), setup, &state, UpgradeStateScope::All)?;
             if splits.iter().any(|split| self.source.discards_position(split) || name == SPLITS && falls_behind(split))
             {
-                setup.note_discarded(&state);
+                setup.note_match(&state, StateMatch::Discarded);
             }
             Ok(())
         })

@@ -2,6 +2,7 @@
 
 use tidemill_model::execution::Failure;
 
+use crate::checkpoint::{StateChange, StateMatch};
 use crate::engine::snapshot::StateId;
 use crate::record::Data;
 use crate::task::TaskSetup;
@@ -66,7 +67,7 @@ fn converting<Old: Data, New>(convert: impl Fn(Old) -> New + 'static) -> Read<Ne
     Box::new(move |setup, id, scope| {
         let old = setup.is_stored_as::<Old>(id).then(|| scope.read(setup, id)).transpose()?;
         if old.is_some() {
-            setup.note_change(id);
+            setup.note_match(id, StateMatch::Changed(StateChange::Types));
         }
         Ok(old.map(|old| old.into_iter().map(&convert).collect()))
     })

@@ -23,7 +23,7 @@ use crate::record::{self, Data};
 /// Large enough to make the encoder's setup cost negligible.
 const ENTRIES_PER_CHUNK: usize = 1024;
 
-const LENGTH_BYTES: usize = 4;
+pub(super) const LENGTH_BYTES: usize = 4;
 
 /// A point-in-time view of one state in one subtask, for writing on another thread.
 ///

@@ -1,7 +1,7 @@
 //! The two encodings of stored state, and values that are encoded outside the task thread.
 //!
-//! A checkpoint is read by the program that wrote it, so it uses the records' [wire form](Form::Wire). That form is the
-//! fastest, but a changed type would misread it. A savepoint must survive program changes, so its [described
+//! A checkpoint uses the records' [wire form](Form::Wire). That form is the fastest, but a changed type would misread
+//! it, so a restore compares the types' digests. A savepoint must survive program changes, so its [described
 //! form](Form::Described) includes field names and shapes. Another version of a type reads it by serde's rules:
 //! - Fields are matched by name, and removed fields are skipped.
 //! - New fields need `#[serde(default)]`.
@@ -23,18 +23,32 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
 use super::changes::{EncodedChanges, PaneProgress};
-use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier};
+use super::frozen::LENGTH_BYTES;
+use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier, stored_carrier};
 use crate::engine::snapshot::ValueEncoding;
 use crate::erased::{self, ErasedSeed, FieldNameRequest, SeedAdapter, SeedWithResult};
 use crate::record::{Data, Error, not_decoded, not_encoded};
 
 impl ValueEncoding {
+    fn carrier<'a, T: Data>(self, values: impl Iterator<Item = &'a T>) -> Result<TypeEncoding, Error> {
+        match self {
+            Self::Wire => stored_carrier(values),
+            Self::Described => carrier(values),
+        }
+    }
+
+    /// Chooses the encoding for a state, given a sample of its entries.
+    pub(super) fn carrier_of<K: Key, V: Data>(self, entries: &[(&K, &V)]) -> Result<TypeEncoding, Error> {
+        let keys = self.carrier(entries.iter().map(|(key, _)| *key))?;
+        Ok(keys.max(self.carrier(entries.iter().map(|(_, value)| *value))?))
+    }
+
     /// Encodes a value in this form, or in the described form if its type requires that.
     ///
     /// # Errors
     /// The value cannot be encoded, or could not be decoded again.
     pub(crate) fn encode<T: Data>(self, value: &T) -> Result<(Self, Bytes), Error> {
-        let carrier = carrier(std::iter::once(value))?;
+        let carrier = self.carrier(std::iter::once(value))?;
         let by_position = match (self, carrier) {
             (Self::Wire, _) => codec::encode_value(value, carrier),
             (Self::Described, TypeEncoding::TriedPosition | TypeEncoding::Name) => None,
@@ -61,7 +75,7 @@ impl ValueEncoding {
     /// # Errors
     /// An entry cannot be encoded, or could not be decoded again.
     pub(crate) fn encode_entries<K: Key, V: Data>(self, entries: &[(&K, &V)]) -> Result<Vec<u8>, Error> {
-        let carrier = carrier_of(entries)?;
+        let carrier = self.carrier_of(entries)?;
         let bytes = match (self, carrier) {
             (Self::Wire, _) => codec::encode_list::<Vec<(K, V)>>(&entries, carrier, EncodingPurpose::Kept),
             (Self::Described, TypeEncoding::TriedPosition | TypeEncoding::Name) => {
@@ -84,12 +98,6 @@ impl ValueEncoding {
 
 /// Prefix of a wire-form value within the described form. The MessagePack encoding never starts with this byte.
 const BY_POSITION: u8 = 1;
-
-/// Chooses the encoding for a state, given a sample of its entries.
-pub(super) fn carrier_of<K: Key, V: Data>(entries: &[(&K, &V)]) -> Result<TypeEncoding, Error> {
-    let keys = carrier(entries.iter().map(|(key, _)| *key))?;
-    Ok(keys.max(carrier(entries.iter().map(|(_, value)| *value))?))
-}
 
 fn describe(value: &impl Serialize, carrier: TypeEncoding) -> Result<Vec<u8>, erased::Error> {
     if carrier == TypeEncoding::PositionOnly {
@@ -136,6 +144,11 @@ impl EncodedOperatorState {
     pub(crate) fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.form.decode(&self.bytes)
     }
+
+    /// Returns whether the value lacks its names, although it is in the described form.
+    pub(crate) fn is_described_by_position(&self) -> bool {
+        self.form == ValueEncoding::Described && self.bytes.first() == Some(&BY_POSITION)
+    }
 }
 
 /// A state's encoded entries for one key group, from a snapshot.
@@ -152,6 +165,11 @@ pub struct EncodedKeyGroup {
 }
 
 impl EncodedKeyGroup {
+    /// Returns whether the entries lack their names, although they are in the described form.
+    pub(crate) fn is_described_by_position(&self) -> bool {
+        self.form == ValueEncoding::Described && self.bytes.get(LENGTH_BYTES) == Some(&BY_POSITION)
+    }
+
     /// Returns how far the newest layer's panes had fired. `None`: no layer has panes.
     pub(crate) fn pane_progress(&self) -> Option<PaneProgress> {
         self.changes.last()?.panes
@@ -319,6 +337,46 @@ pub(crate) mod tests {
         assert!(read.iter().all(|order| order.customer.is_empty()));
         assert_eq!(read[1].status, NewStatus::Paid { by: Some(None), cents: 5 });
         assert_eq!(read[3].status, NewStatus::Open);
+    }
+
+    #[test]
+    fn a_checkpoint_names_the_fields_of_a_type_without_a_digest() {
+        /// No generated value passes its check.
+        #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+        #[serde(try_from = "u64")]
+        struct Number(u64);
+
+        impl TryFrom<u64> for Number {
+            type Error = &'static str;
+
+            fn try_from(number: u64) -> Result<Self, Self::Error> {
+                (number > 1000).then_some(Self(number)).ok_or("too small")
+            }
+        }
+
+        #[derive(Clone, Serialize, Deserialize)]
+        struct Old {
+            number: Number,
+            orders: u64,
+            cents: u64,
+        }
+
+        #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+        struct New {
+            number: Number,
+            cents: u64,
+            orders: u64,
+        }
+
+        assert_eq!(codec::digest::<Old>(), None);
+        let old = Old { number: Number(4711), orders: 97, cents: 97_000 };
+        let new = New { number: Number(4711), cents: 97_000, orders: 97 };
+        let (form, value) = ValueEncoding::Wire.encode(&old).unwrap();
+        assert_eq!(form.decode::<New>(&value).unwrap(), new);
+        let entries = ValueEncoding::Wire.encode_entries(&[(&1_u8, &old)]).unwrap();
+        assert_eq!(ValueEncoding::Wire.decode_entries::<u8, New>(&entries).unwrap(), [(1, new.clone())]);
+        let in_flight = crate::support::any_batch::AnyBatch::encode(&crate::record::Batch::from(vec![old])).unwrap();
+        assert_eq!(crate::record::decode_batch::<New>(&in_flight[0]).unwrap().records, [new]);
     }
 
     #[test]

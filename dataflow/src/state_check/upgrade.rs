@@ -5,41 +5,57 @@ use std::sync::Arc;
 
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job_graph::{JobGraph, JobVertex};
+use tidemill_model::protocol::StateDifference;
 use tidemill_model::savepoint::{SavepointRestore, UnclaimedStatePolicy};
 
+use super::difference::WorstDifference;
 use super::try_vertex;
 use super::unclaimed::{has_operator, holds_data, is_auxiliary, is_of_program, unclaimed_states};
-use crate::checkpoint::{OpenedSavepoint, RestoreSourceKind, RestoredSnapshots, StateMatch, checkpoint_failure};
+use crate::checkpoint::{
+    OpenedSavepoint, RestoreSourceKind, RestoredSnapshots, StateMatch, StateName, checkpoint_failure,
+};
 use crate::flow::Flow;
 use crate::sink::{holds_output, loss_without};
 use crate::task::TaskSetup;
 
 /// Tries a program on a checkpoint of the `running` job, like [`check_savepoint`](super::check_savepoint). Returns
-/// whether both programs certainly have the same states and sinks, and so read each other's checkpoints.
+/// `None` if both programs certainly have the same states and sinks, and so read each other's checkpoints.
 ///
 /// # Errors
 /// The program cannot restore the state, or the hand-over would lose output.
-pub fn check_upgrade(flow: &Arc<Flow>, running: &JobGraph, sample: &SavepointRestore) -> Result<bool, Failure> {
+pub fn check_upgrade(
+    flow: &Arc<Flow>,
+    running: &JobGraph,
+    sample: &SavepointRestore,
+) -> Result<Option<StateDifference>, Failure> {
     let source = OpenedSavepoint::open(sample).map_err(|error| checkpoint_failure(&error))?;
-    let drops_state = check_removed_operators(&source, flow.graph(), sample.unclaimed)?;
-    let mut is_same = !drops_state && sink_names(running) == sink_names(flow.graph());
+    let mut difference = WorstDifference::default();
+    for operator in check_removed_operators(&source, flow.graph(), sample.unclaimed)? {
+        difference.add(format!("operator {operator} is removed"));
+    }
+    let old_sinks = sink_names(running);
+    let new_sinks = sink_names(flow.graph());
+    if old_sinks != new_sinks {
+        difference.add(format!("the job ends in {new_sinks:?} instead of {old_sinks:?}"));
+    }
     for vertex in &flow.graph().vertices {
         let setup = try_vertex(flow, vertex, &source, RestoreSourceKind::UpgradeSample)?;
-        is_same &= setup
-            .as_ref()
-            .and_then(TaskSetup::restored)
-            .map_or(Ok(false), |restored| compare_claims(vertex, running, restored, sample.unclaimed))?;
+        match setup.as_ref().and_then(TaskSetup::restored) {
+            Some(restored) => compare_claims(vertex, running, restored, sample.unclaimed, &mut difference)?,
+            None => difference.add(format!("a function of {:?} panicked when its states were compared", vertex.name())),
+        }
     }
-    Ok(is_same)
+    Ok(difference.0)
 }
 
-/// Returns whether a vertex has asked for exactly the stored states of its operators.
+/// Notes where a vertex has not asked for exactly the stored states of its operators.
 fn compare_claims(
     vertex: &JobVertex,
     running: &JobGraph,
     restored: &RestoredSnapshots,
     policy: UnclaimedStatePolicy,
-) -> Result<bool, Failure> {
+    difference: &mut WorstDifference,
+) -> Result<(), Failure> {
     let mut claims = restored.take_claims();
     claims.retain(|id, _| !id.is_dispensable());
     if let Some((id, _)) =
@@ -51,14 +67,13 @@ fn compare_claims(
             id.operator
         )));
     }
-    let mut is_same = claims.iter().all(|(id, found)| match found {
-        StateMatch::Same => true,
-        StateMatch::Changed | StateMatch::Discarded => false,
+    for (id, found) in &claims {
         // Most operators leave no state at the end of their input.
-        StateMatch::Absent => {
-            has_operator(&running.vertices, &id.operator) && (is_auxiliary(id) || restored.finished())
+        let may_be_absent = has_operator(&running.vertices, &id.operator) && (is_auxiliary(id) || restored.finished());
+        if *found != StateMatch::Absent || !may_be_absent {
+            difference.add_state(id, *found);
         }
-    });
+    }
     for state in unclaimed_states(vertex, restored, &claims) {
         if holds_output(state) {
             return Err(refusal(format!(
@@ -74,12 +89,14 @@ fn compare_claims(
                 state.id.name, state.id.operator
             )));
         }
-        is_same &= !is_of_program(state);
+        if is_of_program(state) {
+            difference.add(format!("{} is discarded", StateName(state.id.clone())));
+        }
     }
-    Ok(is_same)
+    Ok(())
 }
 
-/// Checks the state of the operators that `graph` lacks. Returns whether there is any.
+/// Checks the state of the operators that `graph` lacks. Returns the uids and names of those that have any.
 ///
 /// # Errors
 /// The policy forbids dropping that state, or it holds output that would be lost.
@@ -87,7 +104,7 @@ pub(crate) fn check_removed_operators(
     source: &OpenedSavepoint,
     graph: &JobGraph,
     policy: UnclaimedStatePolicy,
-) -> Result<bool, Failure> {
+) -> Result<BTreeSet<String>, Failure> {
     let failed = |error| checkpoint_failure(&error);
     let mut unclaimed = BTreeSet::new();
     for old in &source.savepoint.vertices {
@@ -110,7 +127,7 @@ pub(crate) fn check_removed_operators(
         }
     }
     if unclaimed.is_empty() || policy == UnclaimedStatePolicy::Leave {
-        return Ok(!unclaimed.is_empty());
+        return Ok(unclaimed);
     }
     Err(refusal(format!(
         "no operator takes the state of {}; restore the previous uids, or discard that state with \

@@ -4,7 +4,7 @@ use std::any::Any;
 
 use bytes::Bytes;
 
-use crate::codec::{EncodingPurpose, carrier};
+use crate::codec::{EncodingPurpose, carrier, stored_carrier};
 use crate::record::{Batch, ControlElement, Data, Error, encode_batch_for, encoded_length};
 
 /// A batch with an erased record type.
@@ -45,7 +45,7 @@ impl<T: Data> AnyBatch for Batch<T> {
     }
 
     fn encode(&self) -> Result<Vec<Bytes>, Error> {
-        encode_batch_for(self, carrier(self.records.iter())?, EncodingPurpose::Kept)
+        encode_batch_for(self, stored_carrier(self.records.iter())?, EncodingPurpose::Kept)
     }
 }
 

@@ -9,7 +9,9 @@ pub use executor::{
     CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, InputWatermark,
     MirrorCopy, Progress,
 };
-pub use preparation::{JobPlan, PlanningRun, Preload, Preparation, PreparationOutcome, PreparationReport};
+pub use preparation::{
+    JobPlan, PlanningRun, Preload, Preparation, PreparationOutcome, PreparationReport, StateDifference,
+};
 pub use task_manager::{
     ExecutorProcess, FencedCommand, FinalizationKind, FinalizationReport, MirrorOrder, Report, TaskManagerCommand,
     TaskManagerHello, TaskManagerMessage,

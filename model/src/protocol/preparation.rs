@@ -38,13 +38,31 @@ pub struct Preload {
 pub struct JobPlan {
     pub graph: JobGraph,
     pub settings: JobSettings,
-    /// Whether the program has exactly the states of the savepoint that it tried, with the same types. Both programs
-    /// then read each other's checkpoints.
-    pub has_same_state: bool,
+    /// `None` if the program has tried no savepoint, or has exactly its states, with the same types. Both programs then
+    /// read each other's checkpoints.
+    pub difference: Option<StateDifference>,
     /// The indices of the edges that rebalance only because their ends differ in parallelism.
     pub implicit_rebalances: Vec<u32>,
     /// `None` from a program or a task manager of an earlier release.
     pub run: Option<PlanningRun>,
+}
+
+/// Why a program must take over from a savepoint of the running job, and not from a checkpoint.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StateDifference {
+    /// A clause that names the operator and the cause.
+    pub reason: String,
+    /// Whether the running program can still read the new program's checkpoints, as a rollback needs.
+    pub can_go_back: bool,
+}
+
+impl StateDifference {
+    /// Stands for the difference that an earlier release reports without a cause.
+    #[must_use]
+    pub fn unexplained() -> Self {
+        let reason = "the states, their types or the sinks differ, or windows have spilled".to_owned();
+        Self { reason, can_go_back: false }
+    }
 }
 
 /// What a program's run has yielded besides the graph and the settings.

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use tidemill_model::id::{AttemptNumber, CheckpointId};
-use tidemill_model::protocol::{JobPlan, PlanningRun, Preload, Preparation, PreparationOutcome, PreparationReport};
+use tidemill_model::protocol::{
+    JobPlan, PlanningRun, Preload, Preparation, PreparationOutcome, PreparationReport, StateDifference,
+};
 use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget, ScalingPolicy};
 use tidemill_model::savepoint::UnclaimedStatePolicy;
 use tidemill_model::status::{AutoscalerStatus, Reshape, ReshapeKind, ReshapePhase};
@@ -176,14 +178,22 @@ impl TryFrom<pb::Preload> for Preload {
 }
 
 impl From<JobPlan> for pb::JobPlan {
-    fn from(JobPlan { graph, settings, has_same_state, implicit_rebalances, run }: JobPlan) -> Self {
+    fn from(JobPlan { graph, settings, difference, implicit_rebalances, run }: JobPlan) -> Self {
         let run = run.map(|PlanningRun { job_name, variables, arguments, warnings }| pb::PlanningRun {
             job_name,
             variables,
             arguments: arguments.map(|values| Arguments { values }),
             warnings,
         });
-        Self { graph: Some(graph.into()), settings: Some(settings.into()), has_same_state, implicit_rebalances, run }
+        Self {
+            graph: Some(graph.into()),
+            settings: Some(settings.into()),
+            has_same_state: difference.is_none(),
+            difference: difference
+                .map(|StateDifference { reason, can_go_back }| pb::StateDifference { reason, can_go_back }),
+            implicit_rebalances,
+            run,
+        }
     }
 }
 
@@ -194,7 +204,10 @@ impl TryFrom<pb::JobPlan> for JobPlan {
         Ok(Self {
             graph: required(plan.graph, "JobPlan.graph")?.try_into()?,
             settings: required(plan.settings, "JobPlan.settings")?.try_into()?,
-            has_same_state: plan.has_same_state,
+            difference: match plan.difference {
+                Some(pb::StateDifference { reason, can_go_back }) => Some(StateDifference { reason, can_go_back }),
+                None => (!plan.has_same_state).then(StateDifference::unexplained),
+            },
             implicit_rebalances: plan.implicit_rebalances,
             run: plan.run.map(|pb::PlanningRun { job_name, variables, arguments, warnings }| PlanningRun {
                 job_name,

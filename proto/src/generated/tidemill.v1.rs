@@ -1304,6 +1304,18 @@ pub struct JobPlan {
     /// Absent in earlier releases.
     #[prost(message, optional, tag = "5")]
     pub run: ::core::option::Option<PlanningRun>,
+    /// Absent with has_same_state, and in earlier releases.
+    #[prost(message, optional, tag = "6")]
+    pub difference: ::core::option::Option<StateDifference>,
+}
+/// Why a program must take over from a savepoint of the running job.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateDifference {
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// Whether the running program can still read the new program's checkpoints.
+    #[prost(bool, tag = "2")]
+    pub can_go_back: bool,
 }
 /// What a program's run has yielded besides the graph and the settings.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -3,7 +3,7 @@
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::CheckpointId;
 use tidemill_model::job::JobSpec;
-use tidemill_model::protocol::{ExecutorMessage, JobPlan};
+use tidemill_model::protocol::{ExecutorMessage, JobPlan, StateDifference};
 use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorId};
 
 use super::fact::ObservedEvent;
@@ -32,7 +32,7 @@ impl World {
                 Ok(has_same_state) => ExecutorMessage::Planned(Box::new(JobPlan {
                     graph,
                     settings: spec.settings.clone(),
-                    has_same_state,
+                    difference: (!has_same_state).then(StateDifference::unexplained),
                     implicit_rebalances: Vec::new(),
                     run: None,
                 })),

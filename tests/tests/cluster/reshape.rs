@@ -148,7 +148,7 @@ async fn upgrades_change_program_state_type_and_backend() -> Result<()> {
     let ReshapeTarget::Program(wider) = job.version("wider") else { unreachable!() };
     let options = vec!["state.backend.type=rocksdb".to_owned(), "parallelism.default=1".to_owned()];
     let ended = job.client.upgrade(job.id, Path::new(JOB), ProgramChange { options, ..wider }).await?;
-    assert!(ended.cold_reason.is_some_and(|reason| reason.contains("types")));
+    assert_eq!(ended.cold_reason.as_deref(), Some("the state backend differs, so the upgrade also has no trial"));
     assert_eq!(job.until_committed().await?, "wider");
     let end = job.finish().await?;
     assert_eq!((end.restarts, slots(&end)), (0, 1));
@@ -241,9 +241,26 @@ async fn failing_successors_are_rolled_back() -> Result<()> {
     fs::write(job.cluster.path("poison"), "")?;
     job.until_phase(ReshapeKind::Upgrade, ReshapePhase::RolledBack).await?;
     assert_eq!(job.until_committed().await?, "first");
-    job.change(job.version("wider"), ReshapePhase::RolledBack, "poisoned").await?;
+    let wider = job.change(job.version("wider"), ReshapePhase::RolledBack, "poisoned").await?;
+    let reason = wider.cold_reason.unwrap_or_default();
+    assert!(reason.ends_with("of operator \"counts\" has other types, so the upgrade also has no trial"), "{reason}");
     assert_eq!(job.until_committed().await?, "first");
     job.finish().await.map(drop)
+}
+
+#[tokio::test]
+async fn an_upgrade_of_spilled_windows_has_a_trial() -> Result<()> {
+    let little_memory = ["-Dstate.memory.fixed-per-slot=1"];
+    let job = RunningJob::start(TestCluster::start(1, 1, 2, &[]).await?, "timely", &little_memory).await?;
+    let ended = job.change(job.version("fragile"), ReshapePhase::Completed, "").await?;
+    assert_eq!(ended.cold_reason.as_deref(), Some("the windows of operator \"windows\" have spilled"));
+    fs::write(job.cluster.path("poison"), "")?;
+    job.until_phase(ReshapeKind::Upgrade, ReshapePhase::RolledBack).await?;
+    job.until_written_by("timely").await?;
+    job.until_committed().await?;
+    let numbers = versions::numbers(&versions::committed(&job.cluster.path(""))?);
+    assert!(numbers.is_sorted_by(|one, next| one < next), "a number is repeated");
+    Ok(())
 }
 
 #[tokio::test]

@@ -252,7 +252,8 @@ where
         let add = |count: &mut u64, _| *count += 1;
         let pair = R::keyed::<S::Key, _>;
         let merge = |count: &mut u64, other| *count += other;
-        self.operate("Window Count", AggregateWindow::new(FoldAggregator::new(0, add, merge), pair))
+        let window = AggregateWindow::new(FoldAggregator::new(0, add, merge), pair);
+        self.operate("Window Count", window.computing(Some("count")))
     }
 
     /// Selects the `count` records with the greatest values, greatest first. Emits `(key, records)` pairs. NaN is least,
@@ -283,9 +284,7 @@ where
             top.truncate(count);
             R::keyed(key, window, top)
         };
-        self.operate(
-            "Window Top",
-            AggregateWindow::new(FoldAggregator::new(Vec::new(), add, merge), pair).keeping(count as u64),
-        )
+        let window = AggregateWindow::new(FoldAggregator::new(Vec::new(), add, merge), pair);
+        self.operate("Window Top", window.keeping(count as u64).computing(Some("top_by")))
     }
 }

@@ -36,7 +36,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
     where
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Reduce", function)
+        self.reduce_as("Window Reduce", None, function)
     }
 
     /// Sums one field per window. The other fields come from the first record.
@@ -60,7 +60,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: AddAssign + Copy + 'static,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Sum", move |sum, mut record| {
+        self.reduce_as("Window Sum", Some("sum"), move |sum, mut record| {
             crate::stream::checked_add::add(field(sum), *field(&mut record))
         })
     }
@@ -84,7 +84,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: PartialOrd + Clone,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Min", move |least, mut record| {
+        self.reduce_as("Window Min", Some("min"), move |least, mut record| {
             let least = field(least);
             let value = field(&mut record);
             if beats(value, least, Ordering::Less) {
@@ -112,7 +112,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: PartialOrd + Clone,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Max", move |greatest, mut record| {
+        self.reduce_as("Window Max", Some("max"), move |greatest, mut record| {
             let greatest = field(greatest);
             let value = field(&mut record);
             if beats(value, greatest, Ordering::Greater) {
@@ -141,7 +141,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: PartialOrd,
         F: Fn(&P::Out) -> N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Min By", move |least, record| {
+        self.reduce_as("Window Min By", Some("min_by"), move |least, record| {
             if beats(&value(&record), &value(least), Ordering::Less) {
                 *least = record;
             }
@@ -168,7 +168,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: PartialOrd,
         F: Fn(&P::Out) -> N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Max By", move |greatest, record| {
+        self.reduce_as("Window Max By", Some("max_by"), move |greatest, record| {
             if beats(&value(&record), &value(greatest), Ordering::Greater) {
                 *greatest = record;
             }
@@ -178,11 +178,13 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
     fn reduce_as<F>(
         self,
         name: &str,
+        built_in: Option<&'static str>,
         function: F,
     ) -> DataStream<impl Pipe<Out = R::Reduced<S::Key, P::Out>> + use<P, S, W, E, R, F>>
     where
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
-        self.operate(name, AggregateWindow::new(ReduceAggregator(function), R::reduced::<S::Key, P::Out>))
+        let window = AggregateWindow::new(ReduceAggregator(function), R::reduced::<S::Key, P::Out>);
+        self.operate(name, window.computing(built_in))
     }
 }

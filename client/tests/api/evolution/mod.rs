@@ -1,5 +1,6 @@
 //! Tests of restoring a savepoint after a program changes its windows, time to live or kind of state.
 
+mod aggregates;
 mod event_time;
 mod paths;
 mod states;

@@ -65,7 +65,7 @@ impl RestoredSnapshots {
         for snapshot in &self.snapshots {
             let Some(state) = snapshot.index.state(id) else { continue };
             let StateDataLocation::Spilled(locations) = &state.content else { return Err(beyond(id)) };
-            if self.claim(id, wanted).is_err() || state.digest != wanted.digest {
+            if self.claim(id, wanted).is_err() {
                 return Err(Error::SpilledTypes { state: StateName(id.clone()), types: state.types.clone() });
             }
             if snapshot.overlap(range, max_parallelism).is_some() && !self.origin.is_sample() {

@@ -23,7 +23,7 @@ fn operator_state_is_restored_exactly_once_at_any_parallelism() {
             form: ValueEncoding::Wire,
             content: StateDataLocation::Value(location),
         }];
-        let index = SnapshotIndex { finished: false, states }.encode().unwrap();
+        let index = SnapshotIndex { finished: false, states, may_lack_proof: false }.encode().unwrap();
         let state = SubtaskState(vec![StateHandle::Inline(index), StateHandle::Inline(bytes)]);
         PreviousSubtaskSnapshot { subtask: u32::from(subtask), parallelism: 3, state }
     };
@@ -56,7 +56,7 @@ fn kept(shape: Option<StateShape>, types: &[&str], form: ValueEncoding) -> Previ
         form,
         content: StateDataLocation::Keyed(Vec::new()),
     };
-    let index = SnapshotIndex { finished: false, states: vec![state] }.encode().unwrap();
+    let index = SnapshotIndex { finished: false, states: vec![state], may_lack_proof: true }.encode().unwrap();
     PreviousSubtaskSnapshot { subtask: 0, parallelism: 1, state: SubtaskState(vec![StateHandle::Inline(index)]) }
 }
 
@@ -85,5 +85,61 @@ fn restoring_list_state_as_another_kind_is_refused() {
         assert_eq!(open(value(), &["value", "u8", "Sale"], StateKind::Value), Ok(()));
         assert!(open(value(), &["list", "u8", "Sale"], StateKind::List).unwrap_err().contains("converted to list"));
         assert_eq!(open(kept(None, &["u8", "Sale"], form), &["u8", "Sale"], StateKind::Reducing), Ok(()));
+    }
+}
+
+/// Opens one snapshot with a value in the described form.
+fn described<T: record::Data>(storage: &JobStorage, id: &StateId, value: &T) -> RestoredSnapshots {
+    let (form, bytes) = ValueEncoding::Described.encode(value).unwrap();
+    let location =
+        HandleByteRange { handle: 1, offset: 0, length: bytes.len() as u64, checksum: crc32fast::hash(&bytes) };
+    let ValueType { name, digest } = ValueType::of::<T>();
+    let content = StateDataLocation::Value(location);
+    let state = StateIndexEntry { id: id.clone(), types: stored_names(&[name]), shape: None, digest, form, content };
+    let index = SnapshotIndex { finished: false, states: vec![state], may_lack_proof: false }.encode().unwrap();
+    let handles = vec![StateHandle::Inline(index), StateHandle::Inline(bytes.into())];
+    RestoredSnapshots::of_one(SubtaskState(handles), storage).unwrap()
+}
+
+#[test]
+fn a_savepoint_without_names_needs_the_same_fields() {
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    struct Old {
+        #[serde(rename(serialize = "written", deserialize = "read"))]
+        orders: u64,
+        cents: u64,
+    }
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    struct New {
+        cents: u64,
+        #[serde(rename(serialize = "written", deserialize = "read"))]
+        orders: u64,
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap().folder();
+    let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
+    let restored = described(&storage, &id, &Old { orders: 97, cents: 97_000 });
+    assert_eq!(restored.values(&id, ValueType::of::<Old>()).unwrap().len(), 1);
+    assert!(matches!(restored.values(&id, ValueType::of::<New>()), Err(Error::Structure { .. })));
+}
+
+#[test]
+fn state_of_an_earlier_release_is_restored_as_unproven() {
+    let folder = tempfile::tempdir().unwrap();
+    let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap().folder();
+    let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
+    let types = ["u8", "u64"];
+    let cases = [
+        (ValueEncoding::Wire, None, true),
+        (ValueEncoding::Described, Some("sum"), true),
+        (ValueEncoding::Described, None, false),
+    ];
+    for (form, built_in, is_unproven) in cases {
+        let snapshot = kept(Some(StateShape::of(StateKind::Reducing)), &types, form);
+        let restored = RestoredSnapshots::open(vec![snapshot], &storage, (0, 1), RestoreSourceKind::Savepoint).unwrap();
+        let shape = StateShape::of(StateKind::Reducing).computed_by(built_in);
+        let wanted = ExpectedStateType::keyed::<u8, u64>(&types, &shape);
+        restored.sections(&id, wanted, (&KeyGroupRange(0..1), 1), &mut |_| Ok(())).unwrap();
+        assert_eq!(restored.take_unproven().contains(&id), is_unproven, "{form:?} {built_in:?}");
     }
 }

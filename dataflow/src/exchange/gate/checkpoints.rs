@@ -51,7 +51,8 @@ impl InputTask {
         if let Some(checkpoint) = self.gate.alignment.overtake(context.processing_time()) {
             self.gate.keep_time();
             self.next.control(ControlElement::Barrier(checkpoint))?;
-            self.gate.begin_overtaking(UnalignedSnapshot::new(checkpoint, context.begin_snapshot(checkpoint)));
+            let parts = context.begin_snapshot(checkpoint);
+            self.gate.begin_overtaking(UnalignedSnapshot::new(checkpoint, parts, self.gate.record_type));
         } else if let Some(overtake_at) = self.gate.alignment.overtakes_at() {
             context.wake_at(overtake_at);
         }

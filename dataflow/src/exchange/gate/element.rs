@@ -1,12 +1,27 @@
 //! Elements of an input channel, local or encoded.
 
+use bytes::Bytes;
 use crossbeam_channel::TryRecvError;
 
+use crate::engine::snapshot::ValueType;
 use crate::exchange::sending::HOLD_BIT;
 use crate::network::wiring::ReceivingHalf;
 use crate::network::{ConnectionLost, WireElement};
-use crate::record::{ControlElement, Error};
-use crate::support::any_batch::StreamElement;
+use crate::record::{ControlElement, Data, Error, decode_batch};
+use crate::support::any_batch::{AnyBatch, StreamElement};
+
+/// The type of a gate's records, as far as its snapshots need it.
+#[derive(Clone, Copy)]
+pub(crate) struct RecordType {
+    pub(super) stored: ValueType,
+    encode_again: fn(&[u8]) -> Result<Vec<Bytes>, Error>,
+}
+
+impl RecordType {
+    pub(crate) fn of<T: Data>() -> Self {
+        Self { stored: ValueType::of::<T>(), encode_again: |bytes| decode_batch::<T>(bytes)?.encode() }
+    }
+}
 
 /// An element from this process, or an encoded element from another process or a checkpoint.
 pub(super) enum Element {
@@ -63,11 +78,15 @@ impl Element {
     }
 
     /// Encodes a batch or watermark for a snapshot. A batch may yield several parts; other signals yield nothing.
-    pub(super) fn kept(&self) -> Result<Vec<WireElement>, Error> {
+    pub(super) fn kept(&self, records: RecordType) -> Result<Vec<WireElement>, Error> {
         Ok(match self {
             Self::Local(StreamElement::Batch(batch)) => batch.encode()?.into_iter().map(WireElement::Batch).collect(),
             Self::Local(StreamElement::Control(ControlElement::Watermark(time))) => vec![WireElement::Watermark(*time)],
             Self::Local(StreamElement::Control(_)) => Vec::new(),
+            // Without a digest, a snapshot needs the names that an exchange leaves out.
+            Self::Encoded(WireElement::Batch(bytes)) if records.stored.digest.is_none() => {
+                (records.encode_again)(bytes)?.into_iter().map(WireElement::Batch).collect()
+            }
             Self::Encoded(element @ (WireElement::Batch(_) | WireElement::Watermark(_))) => vec![element.clone()],
             Self::Encoded(
                 WireElement::Barrier(_)

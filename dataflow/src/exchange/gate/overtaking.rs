@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use tidemill_model::mutant::{self, Mutant};
 
-use super::element::Element;
+use super::element::{Element, RecordType};
 use crate::checkpoint::{SnapshotContent, StateSnapshotEntry};
 use crate::engine::in_flight::InFlightElements;
-use crate::engine::snapshot::ValueType;
 use crate::network::ChannelId;
 use crate::task::TaskContext;
 
@@ -19,13 +18,14 @@ const IN_FLIGHT_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub(super) struct UnalignedSnapshot {
     checkpoint: u64,
     parts: Vec<StateSnapshotEntry>,
+    record_type: RecordType,
     /// In-flight data by edge.
     in_flight: BTreeMap<u32, InFlightElements>,
 }
 
 impl UnalignedSnapshot {
-    pub(super) fn new(checkpoint: u64, parts: Vec<StateSnapshotEntry>) -> Self {
-        Self { checkpoint, parts, in_flight: BTreeMap::new() }
+    pub(super) fn new(checkpoint: u64, parts: Vec<StateSnapshotEntry>, record_type: RecordType) -> Self {
+        Self { checkpoint, parts, record_type, in_flight: BTreeMap::new() }
     }
 
     pub(super) fn checkpoint(&self) -> u64 {
@@ -37,7 +37,7 @@ impl UnalignedSnapshot {
     /// # Errors
     /// Encoding fails or the size limit is exceeded. The error is the reason for declining.
     pub(super) fn keep(&mut self, channel: ChannelId, element: &Element) -> Result<(), String> {
-        for kept in element.kept().map_err(|error| error.to_string())? {
+        for kept in element.kept(self.record_type).map_err(|error| error.to_string())? {
             self.in_flight.entry(channel.edge).or_default().push(channel, kept).map_err(|error| error.to_string())?;
         }
         if self.in_flight.values().map(InFlightElements::len).sum::<usize>() > IN_FLIGHT_BYTES_MAX {
@@ -47,15 +47,15 @@ impl UnalignedSnapshot {
     }
 
     /// Submits the snapshot to the writer, after all barriers have arrived.
-    pub(super) fn leave(self, record_type: ValueType, context: &TaskContext) {
-        let Self { checkpoint, mut parts, in_flight } = self;
+    pub(super) fn leave(self, context: &TaskContext) {
+        let Self { checkpoint, mut parts, record_type, in_flight } = self;
         for (edge, in_flight) in in_flight {
             if mutant::active(Mutant::InFlightForgotten) {
                 continue;
             }
             let id = context.in_flight_state(edge);
             let content = SnapshotContent::InFlight(in_flight.into_bytes());
-            parts.push(StateSnapshotEntry::new(id, record_type.expected(), content));
+            parts.push(StateSnapshotEntry::new(id, record_type.stored.expected(), content));
         }
         context.leave_snapshot(checkpoint, parts);
     }

@@ -13,7 +13,7 @@ use crate::function::{Collector, KeyedContext, KeyedProcessFunction, StateRegist
 use crate::operator::KeyedProcess;
 use crate::sink::UserError;
 use crate::state::{StateDescriptor, TimeToLive};
-use crate::state_check::check_upgrade;
+use crate::state_check::{check_savepoint, check_upgrade};
 
 /// A job that has taken checkpoint 1.
 struct Predecessor {
@@ -36,11 +36,28 @@ impl Predecessor {
         Self { folder, graph }
     }
 
+    fn sample(&self, unclaimed: UnclaimedStatePolicy) -> SavepointRestore {
+        SavepointRestore { path: format!("{}/{}/1", settings(self.folder.path()).directory, job()), unclaimed }
+    }
+
+    /// Returns the reason for a cold hand-over, if any.
+    fn difference(&self, flow: FlowBuilder, unclaimed: UnclaimedStatePolicy) -> Result<Option<String>, String> {
+        let flow = Arc::new(flow.build(RuntimeMode::Streaming).unwrap());
+        let found = check_upgrade(&flow, &self.graph, &self.sample(unclaimed)).map_err(|failure| failure.message)?;
+        Ok(found.map(|difference| difference.reason))
+    }
+
+    /// Returns whether the states count as the same.
     fn plan(&self, flow: FlowBuilder, unclaimed: UnclaimedStatePolicy) -> Result<bool, String> {
-        let sample =
-            SavepointRestore { path: format!("{}/{}/1", settings(self.folder.path()).directory, job()), unclaimed };
-        check_upgrade(&Arc::new(flow.build(RuntimeMode::Streaming).unwrap()), &self.graph, &sample)
-            .map_err(|failure| failure.message)
+        self.difference(flow, unclaimed).map(|difference| difference.is_none())
+    }
+
+    /// Checks a new job that starts from the checkpoint.
+    fn check_start(&self, flow: FlowBuilder) -> Result<(), String> {
+        let flow = Arc::new(flow.build(RuntimeMode::Streaming).unwrap());
+        let doubtful = check_savepoint(&flow, &self.sample(Refuse)).map_err(|failure| failure.message)?;
+        assert_eq!(doubtful, Default::default());
+        Ok(())
     }
 
     fn successor(&self, flow: FlowBuilder, unclaimed: UnclaimedStatePolicy) -> Generation {
@@ -66,6 +83,8 @@ enum StateVersion {
     NoState,
     Expiring,
     Untraceable,
+    Aliased,
+    AliasedWithNewVariant,
 }
 
 impl KeyedProcessFunction<u64, u64> for StateVersion {
@@ -78,6 +97,23 @@ impl KeyedProcessFunction<u64, u64> for StateVersion {
             struct Totals {
                 sum: u64,
                 count: u64,
+            }
+            states.value::<Totals>("totals")?;
+        } else if *self == Self::Aliased {
+            #[derive(Clone, Serialize, Deserialize)]
+            enum Totals {
+                #[serde(alias = "Trial")]
+                Free,
+                Paid,
+            }
+            states.value::<Totals>("totals")?;
+        } else if *self == Self::AliasedWithNewVariant {
+            #[derive(Clone, Serialize, Deserialize)]
+            enum Totals {
+                #[serde(alias = "Trial")]
+                Free,
+                Blocked,
+                Paid,
             }
             states.value::<Totals>("totals")?;
         } else if *self != Self::NoState {
@@ -134,9 +170,32 @@ fn only_equal_traceable_states_count_as_the_same() {
 }
 
 #[test]
-fn swapped_fields_are_refused_in_the_wire_form() {
-    let job = Predecessor::new(keyed("totals", StateVersion::First, 2), Some(Periodic));
-    job.assert_both_refuse(|| keyed("totals", StateVersion::SwappedFields, 2), Refuse, "stores them by position");
+fn moved_fields_and_variants_are_refused_from_a_checkpoint() {
+    use StateVersion::{Aliased, AliasedWithNewVariant, First, SwappedFields};
+    for (old, new) in [(First, SwappedFields), (Aliased, AliasedWithNewVariant)] {
+        let job = Predecessor::new(keyed("totals", old, 2), Some(Periodic));
+        job.assert_both_refuse(|| keyed("totals", new, 2), Refuse, "stores them by position");
+        let refusal = job.check_start(keyed("totals", new, 2)).unwrap_err();
+        assert!(refusal.contains("keep the earlier types until the job runs"), "{refusal}");
+        assert_eq!(job.check_start(keyed("totals", old, 3)), Ok(()));
+        assert_eq!(job.plan(keyed("totals", old, 2), Refuse), Ok(true));
+    }
+}
+
+#[test]
+fn a_cold_upgrade_names_the_operator_and_the_cause() {
+    use StateVersion::{Expiring, First, FurtherState, NoState, SwappedFields};
+    let job = Predecessor::new(keyed("totals", First, 2), Some(Savepoint));
+    let programs = [SwappedFields, Expiring, FurtherState, NoState].map(|version| keyed("totals", version, 2));
+    let programs = programs.into_iter().chain([keyed("renamed", First, 2)]);
+    let reasons: Vec<String> = programs.map(|flow| job.difference(flow, Leave).unwrap().unwrap()).collect();
+    expect_test::expect![[r#"
+        state "totals" of operator "totals" has other types
+        state "totals" of operator "totals" has another time to live
+        state "further" of operator "totals" is new
+        state "totals" of operator "totals" is discarded
+        operator "totals" (totals) is removed"#]]
+    .assert_eq(&reasons.join("\n"));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tidemill_model::mutant::{self, Mutant};
 use super::rolling::{PartsState, RollingPartWriter};
 use super::shared_folder::{OpenedFolder, SharedFolderCheck, check_mount, check_next_part, check_own_part};
 use super::staged::{self, StagedOutput, StagedPart, StagedPosition};
-use crate::checkpoint::{FilePrefix, RestoredInProgressFile};
+use crate::checkpoint::{FilePrefix, RestoredInProgressFile, StateChange, StateMatch};
 use crate::engine::snapshot::StateId;
 use crate::format::Format;
 use crate::id::{OperatorIndex, OutputIndex};
@@ -234,7 +234,7 @@ impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
         let (new, _) = output.place();
         let Some((old, _)) = earlier_place(&state, setup)?.filter(|(old, _)| *old != new) else { return Ok(()) };
         if output.is_rolling() {
-            setup.note_change(&state);
+            setup.note_match(&state, StateMatch::Changed(StateChange::OutputPath));
             return Ok(());
         }
         let message = format!(

@@ -193,13 +193,14 @@ pub struct AggregateWindow<A, W, O> {
     aggregate: A,
     finish: W,
     records_kept: Option<u64>,
+    built_in: Option<&'static str>,
     out: PhantomData<fn() -> O>,
 }
 
 impl<A, W, O> AggregateWindow<A, W, O> {
     /// Aggregates with `aggregate` and passes each result to `finish`.
     pub fn new(aggregate: A, finish: W) -> Self {
-        Self { aggregate, finish, records_kept: None, out: PhantomData }
+        Self { aggregate, finish, records_kept: None, built_in: None, out: PhantomData }
     }
 
     /// Declares that the accumulator holds at most this many of a window's records.
@@ -207,11 +208,17 @@ impl<A, W, O> AggregateWindow<A, W, O> {
     pub fn keeping(self, records: u64) -> Self {
         Self { records_kept: Some(records), ..self }
     }
+
+    /// Names the built-in aggregate that this is, if any.
+    #[must_use]
+    pub fn computing(self, built_in: Option<&'static str>) -> Self {
+        Self { built_in, ..self }
+    }
 }
 
 impl<A: Clone, W: Clone, O> Clone for AggregateWindow<A, W, O> {
     fn clone(&self) -> Self {
-        Self { records_kept: self.records_kept, ..Self::new(self.aggregate.clone(), self.finish.clone()) }
+        Self { aggregate: self.aggregate.clone(), finish: self.finish.clone(), ..*self }
     }
 }
 
@@ -235,6 +242,10 @@ where
 
     fn records_kept(&self) -> Option<u64> {
         self.records_kept
+    }
+
+    fn built_in(&self) -> Option<&'static str> {
+        self.built_in
     }
 
     #[inline(always)]

@@ -69,6 +69,11 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Returns the built-in aggregate whose results the contents are, if any. Another one cannot restore them.
+    fn built_in(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Called once in each subtask, before the first record.
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
         Ok(())

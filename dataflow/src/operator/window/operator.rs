@@ -7,7 +7,8 @@ use tidemill_model::key::{Key, KeyHash};
 
 use super::host::{KeyedWindowCallbacks, WindowOperatorContext};
 use super::state::{
-    DISCARDED, HAS_SPILLED, RECORDS_KEPT, WindowRepresentation, WindowState, arm, spilled_types, typed,
+    DISCARDED, HAS_SPILLED, RECORDS_KEPT, SPILLED_RECORDS, WindowRepresentation, WindowState, arm, record_structure,
+    spilled_types, typed,
 };
 use super::{SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
@@ -212,6 +213,7 @@ where
                 }
                 if panes.spilling.as_ref().is_some_and(|spilling| spilling.has_spilled) {
                     runtime.task.keep_value(runtime.state(HAS_SPILLED), true);
+                    runtime.task.keep_value(runtime.state(SPILLED_RECORDS), record_structure::<T>());
                 }
                 frozen
             }
@@ -224,7 +226,9 @@ where
     fn keep(&mut self) -> Result<(), TaskStopped> {
         let frozen = self.freeze(self.works.runtime.task.snapshot_scope())?;
         let runtime = &self.works.runtime;
-        typed::<S::Key, T, F, _>(&self.windowing, |of| runtime.task.keep_keyed(self.state.clone(), of, frozen));
+        typed::<S::Key, T, F, _>(&self.windowing, &self.works.function, |of| {
+            runtime.task.keep_keyed(self.state.clone(), of, frozen)
+        });
         runtime.keep_watermark();
         if let Some(records) = self.works.function.records_kept() {
             runtime.task.keep_value(runtime.state(RECORDS_KEPT), records);

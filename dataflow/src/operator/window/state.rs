@@ -11,9 +11,10 @@ use super::by_session::SessionWindowState;
 use super::loading::{OTHER_FORM, WindowLoading};
 use super::spilling::WindowFolder;
 use super::{Window, WindowFunction};
-use crate::checkpoint::RestoredLog;
+use crate::checkpoint::{RestoredLog, StateChange, StateMatch};
 use crate::engine::snapshot::{ExpectedStateType, StateId};
 use crate::engine::state_shape::StateShape;
+use crate::engine::stored_type::{are_moved, stored_name};
 use crate::engine::window::{KeyWindows, TimeDomain, WindowDefinition};
 use crate::function::{KeyedOperatorServices, ParkedServices};
 use crate::key_selector::KeySelector;
@@ -33,6 +34,21 @@ pub(super) const RECORDS_KEPT: &str = "$records-kept";
 /// State name of the mark that an attempt has had spilled panes.
 pub(super) const HAS_SPILLED: &str = "$has-spilled";
 
+/// State name of the [`RecordStructure`] of spilled records, which a savepoint does not show otherwise.
+pub(super) const SPILLED_RECORDS: &str = "$spilled-records";
+
+/// A record type's stored name and its digest.
+pub(super) type RecordStructure = (String, Option<StructureDigest>);
+
+pub(super) fn record_structure<T: Data>() -> RecordStructure {
+    (stored_name(type_name::<T>()), digest::<T>())
+}
+
+fn is_structure_of<T: Data>((name, stored): &RecordStructure) -> bool {
+    let (own_name, own) = record_structure::<T>();
+    stored.is_some() && *stored == own && are_moved(std::slice::from_ref(name), &[own_name])
+}
+
 /// Calls `show` with the type description of spilled panes, which have records beside their contents.
 pub(super) fn spilled_types<K: Key, A: Data, T: Data, R>(show: impl FnOnce(ExpectedStateType<'_>) -> R) -> R {
     let digest = StructureDigest::of_parts([digest::<K>(), digest::<A>(), digest::<T>()]);
@@ -45,9 +61,11 @@ pub(super) fn spilled_types<K: Key, A: Data, T: Data, R>(show: impl FnOnce(Expec
 /// Calls `show` with the window state's type description, which snapshots store and restores compare.
 pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
     windowing: &WindowDefinition<T>,
+    function: &F,
     show: impl FnOnce(ExpectedStateType<'_>) -> R,
 ) -> R {
-    let shape = StateShape { windows: Some(windowing.layout()), ..StateShape::of(F::KIND) };
+    let shape =
+        StateShape { windows: Some(windowing.layout()), ..StateShape::of(F::KIND) }.computed_by(function.built_in());
     show(ExpectedStateType::keyed::<K, KeyWindows<F::Contents>>(
         &[type_name::<K>(), type_name::<F::Contents>()],
         &shape,
@@ -150,20 +168,23 @@ impl<K: Key, A: Data, T: Data> WindowState<K, A, T> {
         }
         let windowing = window.windowing.clone().with_discarded(discarded);
         // The new program would add the spilled records. Only a savepoint has them added by the old one.
-        if setup.tries_upgrade() && !setup.restored_values::<bool>(&runtime.state(HAS_SPILLED))?.is_empty() {
-            setup.note_change(&state);
+        if setup.tries_upgrade() && !setup.union_values::<bool>(&runtime.state(HAS_SPILLED))?.is_empty() {
+            let stored = setup.union_values::<RecordStructure>(&runtime.state(SPILLED_RECORDS))?;
+            let can_go_back = stored.first().is_some_and(is_structure_of::<T>);
+            let changed = StateMatch::Changed(StateChange::SpilledRecords);
+            setup.note_match(&state, if can_go_back { StateMatch::Spilled } else { changed });
         }
         let logs = spilled_types::<K, A, T, _>(|of| setup.spilled_logs(&state, of))?;
         let mut opened = Self { table, state, runtime, path: WindowRepresentation::General };
         if let Some(path) = parked_path {
             opened.path = path;
-            typed::<K, T, F, _>(&windowing, |of| opened.apply_layers(&windowing, of, &logs, setup))?;
+            typed::<K, T, F, _>(&windowing, &window.function, |of| opened.apply_layers(&windowing, of, &logs, setup))?;
         } else {
             let operator = setup.context().operator_name(window.operator);
             let folder =
                 WindowFolder { selector: window.selector.clone(), function: window.function.clone(), operator };
             let loading = WindowLoading { windowing: &windowing, by_pane: F::BY_PANE, folder: &folder, setup };
-            typed::<K, T, F, _>(&windowing, |of| loading.load(&mut opened, of, logs, &mut merge))?;
+            typed::<K, T, F, _>(&windowing, &window.function, |of| loading.load(&mut opened, of, logs, &mut merge))?;
         }
         if let Some(time) = opened.runtime.queue(TimeDomain::Processing).next_time() {
             setup.context().wake_at(time);

@@ -19,7 +19,6 @@ use crate::record::{self, Data, not_encoded};
 use crate::state::cache::CacheBackingStore;
 use crate::state::dirty_entries::DirtyEntries;
 use crate::state::frozen::encode_entries;
-use crate::state::kept::carrier_of;
 use crate::state::{KeyedStateSnapshot, RocksStateFiles};
 use crate::user_error::UserError;
 
@@ -182,7 +181,7 @@ pub(super) fn put<K: Key, V: Data>(
     }
     let known = match *carrier {
         Some(carrier) => carrier,
-        None => *carrier.insert(carrier_of(entries)?),
+        None => *carrier.insert(ValueEncoding::Wire.carrier_of(entries)?),
     };
     let bytes = codec::encode_list::<Vec<(K, V)>>(&entries, known, EncodingPurpose::Kept);
     let bytes = bytes.map_err(|error| not_encoded::<(K, V)>(&error))?;

@@ -8,7 +8,7 @@ use tidemill_model::key::Key;
 
 use super::segment::SegmentKind;
 use super::{Error, SpillBudget, SpillLog, SpilledPartition};
-use crate::codec::{EncodingPurpose, carrier, encode_list, heap_bytes};
+use crate::codec::{EncodingPurpose, encode_list, heap_bytes, stored_carrier};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{Data, Timestamp, not_encoded};
 use crate::state::frozen::encode_entries;
@@ -99,7 +99,7 @@ impl<K: Key, V: Data, T: Data> Spill<K, V, T> {
             }
             let batch = (&records[..], &times[..]);
             let encoded =
-                encode_list::<(Vec<T>, Vec<Timestamp>)>(&batch, carrier(records.iter())?, EncodingPurpose::Kept);
+                encode_list::<(Vec<T>, Vec<Timestamp>)>(&batch, stored_carrier(records.iter())?, EncodingPurpose::Kept);
             let encoded = encoded.map_err(|error| not_encoded::<T>(&error))?;
             // Each record may bring a new key, and an entry may retain its records.
             let is_retained = needs_drop::<(K, V)>() || size_of::<V>() == 0;

@@ -3,7 +3,9 @@
 use tidemill_model::execution::Failure;
 
 use super::TaskSetup;
-use crate::checkpoint::{Error, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateMatch, StateName};
+use crate::checkpoint::{
+    Error, RestoreSourceKind, RestoredInProgressFile, RestoredSnapshots, StateChange, StateMatch, StateName,
+};
 use crate::engine::snapshot::{ExpectedStateType, StateId, ValueType};
 use crate::engine::state_shape::StateShape;
 use crate::record::{Data, Timestamp};
@@ -35,9 +37,11 @@ impl TaskSetup {
         self.restored.as_ref().is_some_and(|restored| restored.origin() == RestoreSourceKind::UpgradeSample)
     }
 
-    /// Notes that the program will not store a state as it found it.
-    pub(crate) fn note_change(&self, id: &StateId) {
-        self.restored.iter().for_each(|restored| restored.note(id, StateMatch::Changed));
+    /// Notes a difference between the program and a state that the state's types do not show.
+    pub(crate) fn note_match(&self, id: &StateId, found: StateMatch) {
+        if let Some(restored) = &self.restored {
+            restored.note(id, found);
+        }
     }
 
     /// Notes that a savepoint's check cannot tell which states an operator takes. An upgrade must know.
@@ -45,12 +49,9 @@ impl TaskSetup {
         let Some(restored) = self.restored.as_ref().filter(|it| it.origin() == RestoreSourceKind::Sample) else {
             return;
         };
-        restored.states().filter(|id| id.operator == operator).for_each(|id| restored.note(id, StateMatch::Changed));
-    }
-
-    /// Notes that the program will drop a part of a state.
-    pub(crate) fn note_discarded(&self, id: &StateId) {
-        self.restored.iter().for_each(|restored| restored.note(id, StateMatch::Discarded));
+        for id in restored.states().filter(|id| id.operator == operator) {
+            restored.note(id, StateMatch::Changed(StateChange::Unknown));
+        }
     }
 
     /// Returns whether a restored value has the type `T`, by its name.

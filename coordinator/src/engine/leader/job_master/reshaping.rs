@@ -65,6 +65,8 @@ struct CurrentReshape {
     seen: Option<Instant>,
     /// `None` until the plan has arrived.
     successor: Option<Successor>,
+    /// Whether the successor cannot read a checkpoint of the running job.
+    needs_savepoint: bool,
     /// The checkpoint on which the successor is tried, if any.
     sample: Option<CheckpointId>,
     lacks_slots_since: Option<Instant>,

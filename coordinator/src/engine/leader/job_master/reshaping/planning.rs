@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use tidemill_model::id::CheckpointId;
 use tidemill_model::job::{JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{JobGraph, Partitioning};
-use tidemill_model::protocol::JobPlan;
+use tidemill_model::protocol::{JobPlan, StateDifference};
 use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
 use tidemill_model::savepoint::SavepointRestore;
 use tidemill_model::sharing::PRIORITY_VARIABLE;
 
-use super::switching::has_same_chains;
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
 use crate::engine::replicated::{JobState, Successor};
 
@@ -63,7 +62,9 @@ impl JobMaster {
         let Some(request) = self.job.reshaping.pending.as_ref().and_then(|pending| pending.request.as_ref()) else {
             return;
         };
-        match successor(&self.job, request, plan) {
+        let difference = difference(&self.job, request, &plan);
+        self.reshape.current.needs_savepoint = difference.is_some();
+        match successor(&self.job, request, plan, difference) {
             Ok(successor) => self.reshape.current.successor = Some(successor),
             Err(reason) => self.reshape.current.obstacle = Some(reason),
         }
@@ -88,8 +89,31 @@ fn target_program(job: &JobState, request: &ReshapeRequest) -> Program {
     Program::Artifact(program)
 }
 
-fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<Successor, String> {
-    let JobPlan { graph, settings, mut has_same_state, implicit_rebalances, run } = plan;
+/// Returns why the successor cannot start from a checkpoint. Only a savepoint suits other backends and chains.
+fn difference(job: &JobState, request: &ReshapeRequest, plan: &JobPlan) -> Option<StateDifference> {
+    let backend = |settings: &JobSettings| std::mem::discriminant(&settings.state_backend);
+    if backend(&plan.settings) != backend(&job.spec.settings) {
+        return Some(StateDifference { reason: "the state backend differs".to_owned(), can_go_back: false });
+    }
+    let is_rescale = matches!(request.target, ReshapeTarget::Parallelism(_));
+    plan.difference.clone().filter(|_| !is_rescale).or_else(|| {
+        let reason = "the operators are chained differently".to_owned();
+        (!has_same_chains(&plan.graph, &job.spec.graph)).then_some(StateDifference { reason, can_go_back: true })
+    })
+}
+
+/// Tells whether the same operators share vertices. A checkpoint holds one RocksDB store for a whole vertex.
+fn has_same_chains(one: &JobGraph, other: &JobGraph) -> bool {
+    one.vertices.iter().map(|vertex| &vertex.operators).eq(other.vertices.iter().map(|vertex| &vertex.operators))
+}
+
+fn successor(
+    job: &JobState,
+    request: &ReshapeRequest,
+    plan: JobPlan,
+    difference: Option<StateDifference>,
+) -> Result<Successor, String> {
+    let JobPlan { graph, settings, implicit_rebalances, run, .. } = plan;
     graph.validate().map_err(|error| error.to_string())?;
     let folder = |settings: &JobSettings| {
         Some(settings.checkpointing.as_ref()?.directory.trim_start_matches("file://").trim_end_matches('/').to_owned())
@@ -116,11 +140,7 @@ fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<
                  harm, use `tidemill upgrade -p {wanted}`, or add `rebalance` or `key_by` to the program"
             ));
         }
-        has_same_state = true;
     }
-    // Only a savepoint's form suits both state backends.
-    has_same_state &=
-        std::mem::discriminant(&settings.state_backend) == std::mem::discriminant(&job.spec.settings.state_backend);
     let settings = JobSettings { savepoint: job.spec.settings.savepoint.clone(), ..settings };
     let mut program = target_program(job, request);
     if let (Program::Artifact(program), Some(run)) = (&mut program, run) {
@@ -128,12 +148,10 @@ fn successor(job: &JobState, request: &ReshapeRequest, plan: JobPlan) -> Result<
         program.environment.extend(run.variables);
     }
     let spec = JobSpec { graph, settings, program, ..job.spec.clone() };
-    let cold_reason = if has_same_state {
-        (!has_same_chains(&spec.graph, &job.spec.graph)).then_some("the operators are chained differently")
-    } else {
-        Some("the states, their types, the sinks or the state backend differ, or windows have spilled")
-    };
-    Ok(Successor { spec, has_same_state, cold_reason: cold_reason.map(str::to_owned) })
+    let has_same_state = difference.as_ref().is_none_or(|difference| difference.can_go_back);
+    let consequence = if has_same_state { "" } else { ", so the upgrade also has no trial" };
+    let cold_reason = difference.map(|difference| difference.reason + consequence);
+    Ok(Successor { spec, has_same_state, cold_reason })
 }
 
 /// Names an operator whose records stayed in order, but are dealt round robin over one of the `rescaled` graph's

@@ -26,11 +26,10 @@ impl JobMaster {
     /// Hands over once the sinks have committed the held checkpoint, because the successor may have other sinks.
     pub(super) fn switch(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let current = &mut self.reshape.current;
-        let (Some(checkpoints), Some(successor)) = (&mut self.checkpoints, &current.successor) else { return };
+        let Some(checkpoints) = self.checkpoints.as_mut().filter(|_| current.successor.is_some()) else { return };
         let Some(Hold::Triggered { id, at }) = checkpoints.hold else {
-            let is_alike = successor.has_same_state && has_same_chains(&successor.spec.graph, &self.job.spec.graph);
-            checkpoints.hold =
-                Some(Hold::Wanted(if is_alike { CheckpointKind::Periodic } else { CheckpointKind::Savepoint }));
+            let kind = if current.needs_savepoint { CheckpointKind::Savepoint } else { CheckpointKind::Periodic };
+            checkpoints.hold = Some(Hold::Wanted(kind));
             return;
         };
         current.held = Some(at);
@@ -51,7 +50,10 @@ impl JobMaster {
     ) {
         let Some(mut successor) = self.reshape.current.successor.clone().map(Box::new) else { return };
         if schedule.is_none() {
-            successor.cold_reason = Some("the job was not running".to_owned());
+            // The earlier reason says why there is no trial.
+            let earlier = successor.cold_reason.take().filter(|_| !successor.has_same_state);
+            let further = earlier.map(|reason| format!(", and {reason}")).unwrap_or_default();
+            successor.cold_reason = Some(format!("the job was not running{further}"));
         } else if let Some(name) = self.dropped_finished_operator(&successor.spec.graph) {
             self.reshape.current.obstacle = Some(format!(
                 "the new program lacks the operator {name:?}, of which a subtask has finished and may hold unpublished \
@@ -132,9 +134,4 @@ impl JobMaster {
         let delay = request.map(|request| request.trial.min(FIRST_CHECKPOINT_DELAY)).unwrap_or_default();
         is_final && now.since(*current.started.get_or_insert(now)) < delay
     }
-}
-
-/// Tells whether the same operators share vertices. A checkpoint holds one RocksDB store for a whole vertex.
-pub(super) fn has_same_chains(one: &JobGraph, other: &JobGraph) -> bool {
-    one.vertices.iter().map(|vertex| &vertex.operators).eq(other.vertices.iter().map(|vertex| &vertex.operators))
 }
