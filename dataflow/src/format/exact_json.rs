@@ -10,7 +10,7 @@ use std::panic::RefUnwindSafe;
 use serde::de::DeserializeOwned;
 use tidemill_types::{DecimalText, Shape};
 
-/// serde reads no longer tuples.
+/// serde reads no longer tuples, but a tuple struct may have more fields.
 const TUPLE_LENGTH_MAX: usize = 16;
 
 /// Tells whether a word may be a number that a float or a `Decimal` rounds. Dates and integers of 64 bits are not.
@@ -62,6 +62,8 @@ fn quote<T: DeserializeOwned>(json: &str) -> Result<Option<String>, String> {
     let mut done = 0;
     let mut answers = BTreeMap::new();
     let has_hidden_fields = LazyCell::new(|| has_shape::<T>(&is_hidden));
+    let is_long_tuple = |shape: &Shape| matches!(shape, Shape::Tuple(items) if items.len() > TUPLE_LENGTH_MAX);
+    let has_long_tuple = LazyCell::new(|| has_shape::<T>(&is_long_tuple));
     let mut path = Vec::new();
     for place in tokens(json) {
         let token = &json[place.clone()];
@@ -80,6 +82,7 @@ fn quote<T: DeserializeOwned>(json: &str) -> Result<Option<String>, String> {
         for (level, step) in shared.iter_mut().rev().enumerate() {
             if let Step::Index(index @ TUPLE_LENGTH_MAX..) = step
                 && (level == 0 || !*has_hidden_fields)
+                && !*has_long_tuple
             {
                 *index = TUPLE_LENGTH_MAX;
             }
@@ -181,6 +184,15 @@ mod tests {
     fn tuples_in_a_long_list_keep_their_types() {
         let json = format!("[{}]", ["[#, #]"; 2000].join(","));
         assert_eq!(read::<Vec<(f64, Decimal)>>(&json), [(rounded(), exact()); 2000]);
+    }
+
+    #[test]
+    fn the_last_fields_of_a_long_tuple_struct_keep_their_types() {
+        #[derive(Deserialize)]
+        #[expect(dead_code, reason = "the first fields only make the struct long")]
+        struct Long(u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, u8, f64, Decimal);
+        let long: Long = read(&format!("[{}#, #]", "0, ".repeat(16)));
+        assert_eq!((long.16, long.17), (rounded(), exact()));
     }
 
     #[test]
