@@ -131,7 +131,14 @@ pub(crate) fn carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Resul
 /// Only a digest proves that such a program has the same fields in the same positions. A type without one needs names.
 pub(crate) fn stored_carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Result<TypeEncoding, Error> {
     let found = carrier(values)?;
-    Ok(if digest::<T>().is_some() { found } else { found.max(TypeEncoding::TriedName) })
+    if digest::<T>().is_some() {
+        return Ok(found);
+    }
+    if found == TypeEncoding::PositionOnly {
+        super::warn_of_positions(std::any::type_name::<T>());
+        return Ok(found);
+    }
+    Ok(found.max(TypeEncoding::TriedName))
 }
 
 #[cold]
