@@ -35,9 +35,9 @@ is_found_by backups-pile-up scheduled_backups_are_retained
 is_found_by cut-snapshot-installed snapshot_that_is_cut_off
 is_found_by returned-leader-deposed follower_that_was_refused
 
-tests=(-p tidemill-coordinator --features mutants --lib)
-cargo test -q "${tests[@]}" --no-run
-is_found_by quota-unchecked no_order_of_requests_exceeds_a_quota
+# Engine code cannot read the environment, so this test activates its bug itself.
+cargo test -q -p tidemill-coordinator --features mutants --lib unchecked_quota_is_found
+echo "quota-unchecked is found by the test no_order_of_requests_exceeds_a_quota"
 
 tests=(-p tidemill-dataflow --features mutants --lib)
 cargo test -q "${tests[@]}" --no-run

@@ -209,3 +209,11 @@ fn no_order_of_requests_exceeds_a_quota() {
         }
     }
 }
+
+#[cfg(feature = "mutants")]
+#[test]
+#[should_panic(expected = "sequence ")]
+fn unchecked_quota_is_found() {
+    use tidemill_model::mutant::{self, Mutant};
+    mutant::with(Some(Mutant::QuotaUnchecked), no_order_of_requests_exceeds_a_quota);
+}
