@@ -12,6 +12,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::{Mutex, PoisonError};
 
 use serde::de::Error as _;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -90,7 +91,6 @@ impl ReadTrace {
             Item::Char(letter) => self.mix(&u32::from(*letter).to_le_bytes()),
             Item::F32(number) => self.mix(&number.to_le_bytes()),
             Item::F64(number) => self.mix(&number.to_le_bytes()),
-
             Item::None => self.mix(&[]),
             _ => {
                 let whole = WholeNumber::of(item).unwrap_or_default();
@@ -215,6 +215,19 @@ pub(crate) fn report_renamed(owner: &str, ignored: &[String]) {
         );
         if RENAMED.with_borrow_mut(|renamed| renamed.insert(finding.clone())) {
             tracing::warn!("{finding}");
+        }
+    }
+}
+
+/// Warns once of fields that are gone while a new one takes its default. That is allowed, but a rename looks the same.
+pub(crate) fn warn_of_replaced(owner: &str, ignored: &[String]) {
+    static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    for field in ignored {
+        let warning = format!(
+            "{owner} discards the stored field `{field}`; if you have renamed it, add #[serde(alias = {field:?})]"
+        );
+        if WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(warning.clone()) {
+            tracing::warn!("{warning}");
         }
     }
 }

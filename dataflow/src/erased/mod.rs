@@ -19,7 +19,7 @@ mod reader;
 use std::fmt::{self, Display};
 
 pub(crate) use self::format::{FieldNameRequest, SeedAdapter};
-pub(crate) use self::lossless::{LosslessSeed, SuspectedRename, report_renamed, take_renamed};
+pub(crate) use self::lossless::{LosslessSeed, SuspectedRename, report_renamed, take_renamed, warn_of_replaced};
 pub(crate) use self::numbers::rounding;
 pub(crate) use self::reader::SeedWithResult;
 

@@ -11,6 +11,7 @@ use crate::function::{StateRegistry, SubtaskStates};
 use crate::id::Subtask;
 use crate::key_selector::KeySelector;
 use crate::record::Data;
+use crate::state::EncodedOperatorState;
 use crate::user_error::UserError;
 
 /// Processes a stream using state that a broadcast stream updates. Each record may produce any number of records.
@@ -218,7 +219,7 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
                 Err(_) => snapshot.into(),
             };
             // All subtasks had the same broadcast state.
-            self.state = ValueEncoding::Described.decode(&state)?;
+            self.state = EncodedOperatorState { form: ValueEncoding::Described, bytes: state }.decode_checked()?;
         }
         warn_of_copies(own.len());
         if own.is_empty() { Ok(()) } else { self.function.restore(own) }

@@ -131,7 +131,7 @@ impl<F> TransactionalSinkAdapter<F> {
             let id = StateId { operator: uid.to_owned(), name: TRANSACTIONS.to_owned() };
             restored.values_of_any_type(&id)?.iter().try_for_each(|state| {
                 let mut function = function.clone();
-                let transactions: Transactions<F::Transaction> = state.decode()?;
+                let transactions: Transactions<F::Transaction> = state.decode_checked()?;
                 transactions.iter().try_for_each(|transaction| function.commit(transaction))
             })
         })

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::outline::Outline;
 use crate::codec::{decode_list, is_named};
-use crate::erased::{SuspectedRename, report_renamed, rounding};
+use crate::erased::{SuspectedRename, report_renamed, rounding, warn_of_replaced};
 use crate::record::Error;
 
 /// The values at one place.
@@ -19,7 +19,10 @@ use crate::record::Error;
 struct Census {
     /// The number of values other than `None`.
     values: usize,
-    /// Sums up the texts and numbers, in a way that rounding does not change.
+    nones: usize,
+    /// For each set of field names, those that have had a value. It tells the structs of a tuple or an enum apart.
+    filled: BTreeMap<Vec<String>, BTreeSet<String>>,
+    /// Sums up the texts, flags and numbers, in a way that rounding does not change.
     checksum: u64,
     /// How often each integer occurs.
     integers: BTreeMap<i128, usize>,
@@ -51,6 +54,8 @@ pub(super) fn check(
         if missing.iter().any(|name| read.is_ever_empty(name).unwrap_or(has_gaps)) {
             report_renamed(owner, ignored);
             reported.extend(ignored.iter().cloned());
+        } else {
+            warn_of_replaced(owner, ignored);
         }
     }
     if is_named(stored) {
@@ -92,6 +97,7 @@ impl Census {
                 self.sum_up(&(number as f32).to_le_bytes());
             }
             Outline::Text(text) => self.sum_up(text.as_bytes()),
+            Outline::Flag(flag) => self.sum_up(&[flag.into()]),
             Outline::List(elements) => {
                 for element in elements {
                     self.elements.get_or_insert_default().add(element);
@@ -104,11 +110,16 @@ impl Census {
                 }
             }
             Outline::Fields(fields) => {
+                let filled = self.filled.entry(fields.keys().cloned().collect()).or_default();
                 for (name, field) in fields {
+                    if !matches!(field, Outline::Null) && !filled.contains(&name) {
+                        filled.insert(name.clone());
+                    }
                     self.fields.entry(name).or_default().add(field);
                 }
             }
-            Outline::Null | Outline::Other => {}
+            Outline::Null => self.nones += 1,
+            Outline::Other => {}
         }
     }
 
@@ -116,10 +127,11 @@ impl Census {
         self.checksum = self.checksum.wrapping_add(xxh3_64(bytes));
     }
 
-    /// Returns whether a field of this name is always `None` at some place. `None`: no place has such a field.
+    /// Returns whether a field of this name is always `None` in some struct. `None`: no struct has such a field.
     fn is_ever_empty(&self, name: &str) -> Option<bool> {
         let below = self.fields.values().chain(self.elements.as_deref()).chain(self.mapped.as_deref());
-        let here = self.fields.get(name).map(|field| field.values == 0);
+        let owners = self.filled.iter().filter(|(names, _)| names.iter().any(|it| it == name));
+        let here = owners.map(|(_, filled)| !filled.contains(name));
         below.filter_map(|place| place.is_ever_empty(name)).chain(here).max()
     }
 
@@ -146,12 +158,26 @@ impl Census {
         self.compare_numbers(read)?;
         let new = read.fields.iter().filter(|(name, _)| !self.fields.contains_key(*name));
         let new: Vec<&Self> = new.map(|(_, field)| field).collect();
-        let has_new_option = has_gaps || new.iter().any(|field| field.values == 0);
+        let gains_only_nones = |(name, field): (&String, &Self)| match self.fields.get(name) {
+            Some(before) => field.nones > before.nones && field.values == before.values,
+            None => field.values == 0,
+        };
+        let has_new_option = has_gaps || read.fields.iter().any(gains_only_nones);
+        let gains_values =
+            |(name, field): (&String, &Self)| field.values > self.fields.get(name).map_or(0, |it| it.values);
+        let only_loses = read.fields.iter().any(gains_only_nones) && !read.fields.iter().any(gains_values);
         let mut has_lost_field = false;
         for (name, field) in self.fields.iter().filter(|(_, field)| field.values > 0) {
             let is_alias = |other: &&Self| other.values == field.values && other.checksum == field.checksum;
             match read.fields.get(name).or_else(|| new.iter().copied().find(is_alias)) {
-                Some(successor) => has_lost_field |= field.compare(successor, has_gaps, renamed)?,
+                Some(successor) => {
+                    has_lost_field |= field.compare(successor, has_gaps, renamed)?;
+                    // Another struct at this place may still have a field of that name.
+                    let is_rarer = successor.values < field.values && read.values == self.values;
+                    if is_rarer && only_loses {
+                        renamed.push(name.clone());
+                    }
+                }
                 None => {
                     has_lost_field = true;
                     renamed.extend(has_new_option.then(|| name.clone()));

@@ -42,6 +42,7 @@ pub(super) enum Outline {
     Whole(i128),
     Float(f64),
     Text(String),
+    Flag(bool),
     List(Vec<Self>),
     Fields(BTreeMap<String, Self>),
     /// The entries of a map whose keys are neither texts nor integers.
@@ -116,7 +117,7 @@ impl<'de> Visitor<'de> for OutlineVisitor {
         visit_u128(number: u128) => number.try_into().map_or(Outline::Other, Outline::Whole);
         visit_f64(number: f64) => Outline::Float(number);
         visit_str(text: &str) => Outline::Text(text.to_owned());
-        visit_bool(_: bool) => Outline::Other;
+        visit_bool(flag: bool) => Outline::Flag(flag);
         visit_bytes(_: &[u8]) => Outline::Other;
         visit_none() => Outline::Null;
         visit_unit() => Outline::Null;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::*;
+use crate::engine::snapshot::ValueEncoding;
 use crate::erased::take_renamed;
 use crate::record::Data;
 use crate::state::snapshot::kept::tests::FORMS;
@@ -87,4 +88,34 @@ fn losses_within_a_tagged_enum_are_found() {
     assert!(take_renamed().is_empty());
     restore(&json!({"type": "Sent", "email": "a@b"})).unwrap();
     assert!(take_renamed().iter().any(|finding| finding.contains("`email`")));
+}
+
+#[test]
+fn renamed_option_is_found_beside_a_namesake() {
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Old {
+        email: Option<u8>,
+    }
+
+    #[derive(Clone, Serialize, Deserialize)]
+    struct New {
+        mail: Option<u8>,
+    }
+
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Other {
+        id: u8,
+        mail: u8,
+    }
+
+    fn is_found<T: Data>(stored: &impl Data) -> bool {
+        let bytes = ValueEncoding::Described.encode_entries(&[(&1_u8, stored)]).unwrap();
+        ValueEncoding::Described.decode_entries::<u8, T>(&bytes).unwrap();
+        take_renamed().iter().any(|finding| finding.contains("`email`"))
+    }
+
+    assert!(is_found::<(New, Other)>(&(Old { email: Some(1) }, Other { id: 2, mail: 3 })));
+    let sent = json!({"type": "Sent", "email": "a@b"});
+    assert!(is_found::<(Booking, Other)>(&json!([sent, {"id": 2, "mail": 3}])));
+    assert!(is_found::<(Booking, Old)>(&json!([sent, {"email": 3}])));
 }
