@@ -15,7 +15,7 @@ use tidemill_model::arguments::{Arguments, split_addresses};
 use tidemill_model::config::{
     CLIENT_JOB_KEY, CLIENT_TIMEOUT, CLIENT_VARIABLES, COORDINATOR_ADDRESSES, Configuration,
     EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS, JOB_PRIORITY, PARALLELISM_DEFAULT, PIPELINE_FUTURE_LIMIT,
-    PIPELINE_MAX_PARALLELISM, STATE_MEMORY_FIXED_PER_SLOT, STATE_MIRROR, Scope,
+    PIPELINE_MAX_PARALLELISM, STATE_MEMORY_FIXED_PER_SLOT, STATE_MIRROR, STATE_RESET_SKIPPED_FIELDS, Scope,
 };
 use tidemill_model::job::{JobResult, JobSettings, Program, RuntimeMode};
 use tidemill_model::sharing::Priority;
@@ -39,6 +39,7 @@ struct JobUnderConstruction {
     future_limit: Option<Duration>,
     /// The memory of each slot beyond which state spills; `None` for the default.
     slot_state_bytes: Option<u64>,
+    resets_skipped_fields: bool,
     wants_mirror: bool,
     /// The results of the `execute` calls so far.
     results: Vec<JobResult>,
@@ -222,6 +223,7 @@ impl Environment {
             ignores_watermarks,
             future_limit: configuration.get(&PIPELINE_FUTURE_LIMIT),
             slot_state_bytes: configuration.get(&STATE_MEMORY_FIXED_PER_SLOT),
+            resets_skipped_fields: configuration.get(&STATE_RESET_SKIPPED_FIELDS),
             wants_mirror: configuration.get(&STATE_MIRROR),
             results: Vec::new(),
             awaited: JobResultCache::default(),
@@ -292,6 +294,7 @@ impl Environment {
         flow.ignoring_watermarks(state.ignores_watermarks)
             .with_future_limit(state.future_limit)
             .with_state_memory(state.slot_state_bytes)
+            .with_skipped_fields_reset(state.resets_skipped_fields)
             .with_mirror(state.wants_mirror)
     }
 

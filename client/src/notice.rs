@@ -10,7 +10,6 @@ use tidemill_dataflow::function::{
     LATE_RECORDS_DROPPED, LATE_VERSIONS, TIMERS_AFTER_END, UNPAIRED_RECORDS, UNREAD_RECORDS_DROPPED,
 };
 use tidemill_dataflow::source::{COLLECTIONS_DIFFER, SPLITS_UNREAD};
-use tidemill_dataflow::support::counter::UNPROVEN_STATES;
 use tidemill_dataflow::support::future_limit::FUTURE_RECORDS;
 use tidemill_model::execution::Accumulators;
 use tidemill_model::id::JobId;
@@ -92,16 +91,6 @@ pub(crate) fn losses(name: &str, counted: &Accumulators) -> impl Iterator<Item =
         .chain(unpaired_records(name, counted))
         .chain(other_collections(name, counted))
         .chain(future_records(name, counted))
-        .chain(unproven_states(name, counted))
-}
-
-/// Returns a warning if state may have lost a skipped field on disk.
-fn unproven_states(name: &str, counted: &Accumulators) -> Option<String> {
-    counted.get(UNPROVEN_STATES).filter(|count| **count > 0)?;
-    Some(format!(
-        "warning: job {name:?} has moved state to disk, which resets fields with #[serde(skip)]; if the type that its \
-         log names has such a field, serialize that field, or raise state.memory.fixed-per-slot"
-    ))
 }
 
 /// Returns a warning if records lay beyond the job's limit on event times.
@@ -212,12 +201,6 @@ mod tests {
     use tidemill_model::job::RuntimeMode;
 
     use super::*;
-
-    #[test]
-    fn unproven_state_on_disk_causes_a_warning() {
-        let counted = Accumulators::from([(UNPROVEN_STATES.to_owned(), 1)]);
-        assert!(losses("totals", &counted).any(|warning| warning.contains("#[serde(skip)]")));
-    }
 
     #[test]
     fn batch_job_with_a_checkpoint_interval_gets_a_warning() {

@@ -36,6 +36,8 @@ pub(crate) struct Plan {
     pub(crate) future_limit: Option<Duration>,
     /// The memory of each slot beyond which state spills. `None`: it follows the memory limit or the backend.
     pub(crate) slot_state_bytes: Option<u64>,
+    /// Whether state may lose its `#[serde(skip)]` fields on disk.
+    pub(crate) resets_skipped_fields: bool,
     /// Whether other task managers should copy the checkpointed state.
     pub(crate) wants_mirror: bool,
     /// Whether tasks act as if the job took no checkpoints. Only a test sets it, between the snapshots that it asks for.

@@ -1,5 +1,7 @@
 //! Tests that results do not depend on whether state was spilled.
 
+mod skipped_fields;
+
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -233,87 +235,6 @@ fn panic_on_a_spilled_record_names_its_operator() {
     assert!(failure.message.contains("bad record") && failure.operator.as_deref() == Some("Check"), "{failure}");
 }
 
-#[derive(Clone, serde::Serialize, serde::Deserialize)]
-struct Payment {
-    account: u64,
-    #[serde(skip)]
-    cents: u64,
-}
-
-#[test]
-fn records_with_skipped_fields_stay_in_memory() {
-    for options in modes() {
-        let env = environment(&[options, &["-Dstate.memory.fixed-per-slot=200kb"]].concat());
-        let payments = || events(&env).map(|(_, number)| Payment { account: number % 10_000, cents: 1 });
-        let add = |sum: &mut u64, payment: Payment| *sum += payment.cents;
-        let windows = payments().key_by(|it| it.account).window(Windows::tumbling(60 * SECOND)).fold(0, add).collect();
-        let first = payments().key_by(|it| it.account).distinct().map(|payment| payment.cents).collect();
-        let ended = env.execute("skipped fields").unwrap();
-        assert_eq!(ended.collected(&windows).unwrap().iter().map(|(_, sum)| sum).sum::<u64>(), EVENTS);
-        assert_eq!(ended.collected(&first).unwrap(), [1; 10_000]);
-    }
-}
-
-#[derive(Clone, serde::Serialize, serde::Deserialize)]
-struct Marked<M: Default> {
-    account: u64,
-    cents: u32,
-    #[serde(skip)]
-    mark: M,
-}
-
-/// Counts the records that reach a window with their mark, with much memory and with little.
-fn marked_records<M: Default + From<bool> + Into<u64> + Clone + Send + Sync + 'static>(options: &[&str]) -> [u64; 2] {
-    ["-Dstate.memory.fixed-per-slot=1gb", "-Dstate.memory.fixed-per-slot=200kb"].map(|memory| {
-        let env = environment(&[options, &[memory]].concat());
-        let marked = events(&env).map(|(_, number)| Marked { account: number % 10_000, cents: 1, mark: M::from(true) });
-        let windows = marked.key_by(|it| it.account).window(Windows::tumbling(60 * SECOND));
-        let sums = windows.fold(0, |sum: &mut u64, it: Marked<M>| *sum += it.mark.into()).collect();
-        env.execute("marks").unwrap().collected(&sums).unwrap().iter().map(|(_, sum)| sum).sum()
-    })
-}
-
-#[test]
-fn skipped_field_in_padding_is_the_same_when_spilled() {
-    for options in modes() {
-        assert_eq!(marked_records::<bool>(options), [EVENTS; 2]);
-        assert_eq!(marked_records::<u8>(options), [0; 2]);
-    }
-}
-
-#[test]
-fn key_from_a_reset_field_is_refused() {
-    let env = environment(&[STREAMING]);
-    let marked = events(&env).map(|(_, account)| Marked { account, cents: 1, mark: 1_u8 });
-    marked.key_by(|it| it.mark).distinct().discard();
-    let failure = failure(env.execute("marks"));
-    assert!(failure.message.contains("their key comes from a field that serde skips"), "{failure}");
-}
-
-#[test]
-fn state_that_may_hide_a_field_is_reported_on_disk() {
-    for (memory, is_reported) in [("1gb", false), ("200kb", true)] {
-        let env = environment(&[STREAMING, &format!("-Dstate.memory.fixed-per-slot={memory}")]);
-        let marked = events(&env).map(|(_, number)| Marked { account: number % 10_000, cents: 1, mark: 0_u8 });
-        marked
-            .key_by(|it| it.account)
-            .fold(Marked { account: 0, cents: 0, mark: 0_u8 }, |all: &mut Marked<u8>, _| all.mark = 1)
-            .discard();
-        let ended = env.execute("marks").unwrap();
-        assert_eq!(ended.counter("unproven-states-on-disk").is_some(), is_reported);
-    }
-}
-
-#[test]
-fn reduced_record_that_may_hide_a_field_is_reported() {
-    for mode in [STREAMING, BATCH] {
-        let env = environment(&[mode, "-Dstate.memory.fixed-per-slot=200kb"]);
-        let marked = events(&env).map(|(_, number)| Marked { account: number % 10_000, cents: 1, mark: 0_u8 });
-        marked.key_by(|it| it.account).window(Windows::tumbling(60 * SECOND)).reduce(|all, _| all.mark = 1).discard();
-        assert!(env.execute("marks").unwrap().counter("unproven-states-on-disk").is_some());
-    }
-}
-
 /// The length of the longest list of `Notes` that has come back from its encoding.
 static LONGEST_DECODED: AtomicUsize = AtomicUsize::new(0);
 
@@ -347,6 +268,11 @@ fn deferred_key_that_outgrows_the_memory_moves_to_rocksdb() {
         windows.fold(Notes::default(), add).map(mixed).boxed()
     });
     assert!(LONGEST_DECODED.swap(0, Ordering::SeqCst) > 900);
+    check(&[BATCH], |env| {
+        let sessions = events(env).key_by_ref(|event| &event.0).window(Windows::session(3 * SECOND));
+        sessions.fold_merging(Notes::default(), add, |into, from| into.0.extend(from.0)).map(mixed).boxed()
+    });
+    assert!(LONGEST_DECODED.swap(0, Ordering::SeqCst) > 900);
 
     // All deferred records fit into one chunk, and the move must not wait for its end.
     let env = Environment::with_arguments(["-p", "1", BATCH, "-Dstate.memory.fixed-per-slot=20mb"]).unwrap();
@@ -357,8 +283,23 @@ fn deferred_key_that_outgrows_the_memory_moves_to_rocksdb() {
             assert!(LONGEST_DECODED.load(Ordering::SeqCst) > 9_000, "the state has not moved");
         }
     };
-    env.generate_sequence(0..25_001, None).key_by(|_| 0_u8).fold(Notes::default(), add).discard();
-    env.execute("one chunk").unwrap();
+    let notes = env.generate_sequence(0..25_001, None).key_by(|_| 0_u8).fold(Notes::default(), add);
+    let lengths = notes.map(|(_, notes)| notes.0.len()).collect();
+    assert_eq!(env.execute("one chunk").unwrap().collected(&lengths).unwrap(), [25_000]);
+}
+
+#[test]
+fn timers_and_joins_survive_a_move_during_the_replay() {
+    // The frequent key gets 3 MB of records.
+    let long = |env: &Environment| {
+        let lengthen = |(key, number): Event| (if key == "customer-0" { key.repeat(100) } else { key }, number);
+        events(env).map(lengthen).key_by_ref(|event| &event.0)
+    };
+    check(&[BATCH], |env| long(env).sort_by_time().stream().map(|event| event.1).boxed());
+    check(&[BATCH], |env| {
+        let joined = long(env).interval_join(long(env), 0, 10);
+        joined.process(|left, right| (left.1, right.1)).boxed()
+    });
 }
 
 #[test]

@@ -17,8 +17,9 @@ use crate::erased::Error;
 use crate::record::Data;
 
 /// Crates whose types are known to skip nothing.
-const WHOLE_CRATES: &str = "alloc bytes chrono core rust_decimal serde_json std tidemill_dataflow tidemill_kafka \
-                            tidemill_postgres tidemill_sql tidemill_sql_planner tidemill_types uuid";
+const WHOLE_CRATES: &str = "alloc bytes chrono core rust_decimal serde_json smallvec smol_str std \
+                            tidemill_dataflow tidemill_kafka tidemill_postgres tidemill_sql tidemill_sql_planner \
+                            tidemill_types uuid";
 
 /// Types that use all their bit patterns.
 const NUMBERS: &str = "f32 f64 i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize";
@@ -29,6 +30,16 @@ pub(crate) enum SkippedFields {
     None,
     Unproven(&'static str),
     Found(&'static str),
+}
+
+impl SkippedFields {
+    /// Returns the type that has a skipped field, or may have one.
+    pub(crate) fn doubtful_type(self) -> Option<&'static str> {
+        match self {
+            Self::None => None,
+            Self::Unproven(name) | Self::Found(name) => Some(name),
+        }
+    }
 }
 
 /// [`skipped_fields`] for one type.

@@ -136,6 +136,13 @@ impl Flow {
         self
     }
 
+    /// Sets whether state may go to disk although that could reset a field with `#[serde(skip)]`.
+    #[must_use]
+    pub fn with_skipped_fields_reset(mut self, resets: bool) -> Self {
+        Arc::make_mut(&mut self.plan).resets_skipped_fields = resets;
+        self
+    }
+
     /// Sets whether other task managers should copy the checkpointed state.
     #[must_use]
     pub fn with_mirror(mut self, wants_mirror: bool) -> Self {

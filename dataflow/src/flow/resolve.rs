@@ -235,6 +235,7 @@ impl FlowBuilder {
             ignores_watermarks: false,
             future_limit: None,
             slot_state_bytes: None,
+            resets_skipped_fields: false,
             wants_mirror: false,
             skips_checkpoints: Arc::default(),
         };

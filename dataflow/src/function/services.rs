@@ -4,6 +4,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::Key;
 
 use super::{OutputTag, SideOutputs};
+use crate::codec::SkippedFieldSearch;
 use crate::engine::output_watermark::OutputWatermark;
 use crate::engine::snapshot::{ExpectedStateType, FIRED_UNTIL, StateId};
 use crate::engine::state_shape::{StateKind, StateShape};
@@ -143,10 +144,16 @@ impl<K: Key> KeyedOperatorServices<K> {
         self.states.declare_table(name, shape).map_err(|error| self.refusal(&error))
     }
 
-    /// Declares that the operator's layout stores keys and values of the type `V`.
-    pub(crate) fn declare_type<V: Data>(&mut self) -> Result<(), Failure> {
+    /// Declares that the operator's layout stores keys and values of the type `V`. `search` finds the fields that they
+    /// could lose on disk.
+    pub(crate) fn declare_type<V: Data>(&mut self, search: SkippedFieldSearch) -> Result<(), Failure> {
         let key = record::check::<K>().map_err(StateError::from);
-        key.and_then(|()| self.states.admit::<V>()).map_err(|error| self.refusal(&error))
+        key.and_then(|()| self.states.admit_with::<V>(search)).map_err(|error| self.refusal(&error))
+    }
+
+    /// Returns a type of the operator's state whose values must not go to disk.
+    pub(crate) fn heap_bound_type(&self) -> Option<&'static str> {
+        self.budget.heap_bound_type(self.states.types())
     }
 
     fn refusal(&self, error: &StateError) -> Failure {

@@ -1,9 +1,8 @@
 //! Runs a keyed operator in its chain, from the restore of its state to the end of input.
 
 use tidemill_model::execution::Failure;
-use tidemill_model::key::KeyHash;
 
-use super::deferral::{Deferral, batches, can_defer};
+use super::deferral::{Deferral, can_defer, deferred_hash};
 use super::firing::Backlog;
 use super::intake::RecordReset;
 use super::operator::{KeyedOperator, Services};
@@ -67,10 +66,6 @@ fn whole<'a, O: KeyedOperator>(operator: &'a mut O, services: &'a mut Services<O
     WholeState { services, layout: operator.layout() }
 }
 
-fn deferred_hash<O: KeyedOperator>(operator: &mut O, record: &O::In, services: &Services<O>) -> KeyHash {
-    operator.hash(record, &services.name).expect("an operator with records for all keys needs their order")
-}
-
 pub(crate) struct KeyedHost<O: KeyedOperator, N> {
     pub(super) operator: O,
     pub(super) services: Services<O>,
@@ -85,7 +80,7 @@ pub(crate) struct KeyedHost<O: KeyedOperator, N> {
     /// `None` unless records wait on disk for the end of input.
     deferral: Option<Box<Deferral<O::Key, O::In>>>,
     /// The watermarks that wait for the end of input.
-    withheld: Vec<Timestamp>,
+    pub(super) withheld: Vec<Timestamp>,
     /// `None` unless records may spill, and may lose a field there.
     reset: Option<RecordReset<O::In>>,
     reporter: StateReporter,
@@ -105,7 +100,7 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
         whole(&mut operator, &mut services).restore(setup, was_parked)?;
         let defers = can_defer(&services.task, &services.backend) && !operator.needs_arrival_order();
         let limit = if defers {
-            Some(services.budget.table_limit::<O::In>().with_types(services.states.types()))
+            Some(services.budget.table_limit::<O::In>())
         } else {
             whole(&mut operator, &mut services).heap_limit()
         };
@@ -150,63 +145,27 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
         }
         self.limit = None;
         // Deferred records would meet a time to live by the clock of their replay.
-        if !self.defers || follows || state.services.states.has_time_to_live() && state.heap_limit().is_some() {
+        let needs_store = !self.defers || state.services.states.has_time_to_live() && state.heap_limit().is_some();
+        if follows || needs_store && state.may_move() {
             return state.move_to_disk(&|_| Ok(()));
         }
-        self.deferral = Some(Box::new(Deferral::begin(&mut state, self.records)?));
-        Ok(())
-    }
-
-    /// Runs each part of the deferred keys from its state to the end of time.
-    #[cold]
-    fn replay_deferred(&mut self) -> Result<(), spill::Error> {
-        let Some(mut deferral) = self.deferral.take() else { return Ok(()) };
-        self.reset = None;
-        let start = self.services.watermark;
-        let mut limit = self.state().heap_limit().map(TableLimit::above_parts);
-        let mut has_moved = false;
-        for group in self.services.task.key_groups().0 {
-            let mut hash = |record: &O::In| deferred_hash(&mut self.operator, record, &self.services);
-            for (part, records) in deferral.divide(group, &mut hash)? {
-                if !has_moved {
-                    deferral.add(group, part, &mut self.state())?;
-                    self.state().resume();
-                }
-                for batch in batches(&records) {
-                    self.services.task.poll()?;
-                    let mut batch = batch?;
-                    let count = batch.records.len();
-                    self.push_batch(&mut batch)?;
-                    let mut state = self.state();
-                    if limit.take_if(|limit| limit.excess(count, &|| state.memory_bytes()) > 0).is_some() {
-                        state.move_to_disk(&|state| deferral.add_later(group, part, state))?;
-                        has_moved = true;
-                    }
-                }
-                if has_moved {
-                    continue;
-                }
-                for watermark in self.withheld.clone() {
-                    self.advance(watermark)?;
-                }
-                self.end_processing_time()?;
-
-                drop(self.state().take());
-                self.services.watermark = start;
-                self.services.ended = false;
-            }
+        if self.defers {
+            self.deferral = Some(Box::new(Deferral::begin(&mut state, self.records)?));
         }
         Ok(())
     }
 
-    fn end_processing_time(&mut self) -> Result<(), TaskStopped> {
+    pub(super) fn end_processing_time(&mut self) -> Result<(), TaskStopped> {
         self.services.ended = true;
         self.fire(TimeDomain::Processing, END_OF_TIME, PauseFor::Nothing)
     }
 
     fn end_input(&mut self) -> Result<(), TaskStopped> {
         self.resume_firing(false)?;
-        self.replay_deferred().map_err(|error| self.services.spill_failure(&error))?;
+        if let Some(mut deferral) = self.deferral.take() {
+            self.reset = None;
+            self.replay(&mut deferral).map_err(|error| self.services.spill_failure(&error))?;
+        }
         for watermark in std::mem::take(&mut self.withheld) {
             self.advance(watermark)?;
             self.services.forward(ControlElement::Watermark(watermark), &mut self.next)?;

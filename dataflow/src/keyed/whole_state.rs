@@ -5,10 +5,11 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
 use super::layout::{MovableLayout, StateLayout};
+use crate::codec::SkippedFields;
 use crate::function::KeyedOperatorServices;
 use crate::push::TaskStopped;
 use crate::record;
-use crate::state::spill::{self, TableLimit};
+use crate::state::spill::{self, TableLimit, heap_bound_advice};
 use crate::state::{EncodedKeyGroup, KeyedStateSnapshot};
 use crate::task::{KeyedRestore, KeyedSnapshot, TaskSetup};
 
@@ -21,13 +22,31 @@ pub(super) struct WholeState<'a, K> {
 impl<K: Key> WholeState<'_, K> {
     /// Restores the state, in RocksDB if it proves too large for the heap. `continues`: a standby has loaded a part.
     pub(super) fn restore(&mut self, setup: &TaskSetup, continues: bool) -> Result<(), Failure> {
-        let from = KeyedRestore::new(setup, continues, self.heap_limit().filter(|_| !continues));
+        let KeyedOperatorServices { backend, budget, states, .. } = &*self.services;
+        backend.bind_to_heap(states.types(), budget);
+        if backend.is_on_disk() {
+            self.warn_of_skipped_fields();
+        }
+        let is_bound = backend.heap_bound_type.get().is_some();
+        let from = KeyedRestore::new(setup, continues, self.heap_limit().filter(|_| !continues && !is_bound));
         let restored = self.restore_from(&from);
         if !from.has_overflowed() {
             return restored;
         }
         drop(self.reopen_on_disk()?);
         self.restore_from(&KeyedRestore::new(setup, false, None))
+    }
+
+    fn warn_of_skipped_fields(&self) {
+        let KeyedOperatorServices { budget, states, .. } = &*self.services;
+        for search in states.types().iter().filter(|_| !budget.resets_skipped_fields) {
+            if let SkippedFields::Found(r#type) = search() {
+                tracing::warn!(
+                    r#type,
+                    "RocksDB may reset the fields that serde skips at any time; serialize those that matter"
+                );
+            }
+        }
     }
 
     fn restore_from(&mut self, from: &KeyedRestore<'_>) -> Result<(), Failure> {
@@ -69,8 +88,16 @@ impl<K: Key> WholeState<'_, K> {
 
     /// Returns the memory beyond which the state moves to RocksDB. `None`: it is there, or the program has no RocksDB.
     pub(super) fn heap_limit(&self) -> Option<TableLimit> {
-        let KeyedOperatorServices { backend, budget, states, .. } = &*self.services;
-        (backend.overflow.is_some() && !backend.is_on_disk()).then(|| budget.heap_limit().with_types(states.types()))
+        let KeyedOperatorServices { backend, budget, .. } = &*self.services;
+        (backend.overflow.is_some() && !backend.is_on_disk()).then(|| budget.heap_limit())
+    }
+
+    /// Returns whether state that has reached that limit may move. Otherwise the log says why not.
+    pub(super) fn may_move(&self) -> bool {
+        let Some(bound) = self.services.backend.heap_bound_type.get() else { return true };
+        let operator: &str = &self.services.name;
+        tracing::warn!(operator, "keyed state has outgrown its memory, but stays there: {}", heap_bound_advice(bound));
+        false
     }
 
     /// Moves the state to RocksDB for the rest of the attempt. One key group at a time is in memory twice.

@@ -16,6 +16,7 @@ use tidemill_model::key_group::KeyGroup;
 
 use self::state::{Arrival, DistinctState};
 use crate::codec::heap_bytes;
+use crate::codec::skipped_after_arrival;
 use crate::function::{KeyedOperatorServices, TimeDomain, TimeUse};
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
@@ -234,7 +235,7 @@ impl<T: Data, S: KeySelector<T>> KeyedOperator for DistinctOperator<T, S> {
     const STORES_RECORDS: bool = true;
 
     fn declare(definition: &Self::Definition, services: &mut Services<Self>) -> Result<Self, Failure> {
-        services.declare_type::<T>()?;
+        services.declare_type::<T>(skipped_after_arrival::<T>)?;
         let state = DistinctState::new(definition.time_to_live, services);
         Ok(Self { state, selector: definition.selector.clone(), hashes: Vec::new(), earliest_pass: Timestamp::MIN })
     }

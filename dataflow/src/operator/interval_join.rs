@@ -6,6 +6,7 @@ use tidemill_model::execution::Failure;
 use tidemill_model::key::KeyHash;
 
 use self::state::JoinState;
+use crate::codec::skipped_after_arrival;
 use crate::engine::interval_join::{Buffers, JoinBounds, JoinTimeRange};
 use crate::function::{Either, KeyedOperatorServices, OutputTag, TimeDomain, TimeUse};
 use crate::id::OperatorIndex;
@@ -204,8 +205,8 @@ where
     const STORES_RECORDS: bool = true;
 
     fn declare(definition: &Self::Definition, services: &mut Services<Self>) -> Result<Self, Failure> {
-        services.declare_type::<L>()?;
-        services.declare_type::<R>()?;
+        services.declare_type::<L>(skipped_after_arrival::<L>)?;
+        services.declare_type::<R>(skipped_after_arrival::<R>)?;
         Ok(Self { join: definition.clone(), state: JoinState::new(definition.bounds, services), hashes: Vec::new() })
     }
 

@@ -4,6 +4,7 @@ use tidemill_model::execution::Failure;
 
 use super::KeyedProcess;
 use super::keyed_process::KeyedProcessOperator;
+use crate::codec::skipped_fields;
 use crate::function::{EventTimeSorter, KeyedProcessFunction};
 use crate::key_selector::KeySelector;
 use crate::keyed::{FireFirst, KeyedHost, KeyedOperator};
@@ -33,19 +34,26 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for So
     type Placed = Self;
 
     fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        bind_sorter::<T>(setup);
         let process =
             KeyedHost::<KeyedProcessOperator<T, S, F>, N>::open(&self.process, self.process.operator, next, setup)?;
         self.sort.fuse(TimeOrderAdapter(process), setup)
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        self.sort.check_state(setup).and_then(|()| self.process.check_state(setup))
+        bind_sorter::<T>(setup);
+        self.process.check_state(setup).and_then(|()| self.sort.check_state(setup))
     }
 
     fn place(self, placement: &mut OperatorPlacement<'_>) -> Self {
         placement.whole_vertex();
         self
     }
+}
+
+/// The function is restored first, and must not take the sorter's records to RocksDB if they could change there.
+fn bind_sorter<T: Data>(setup: &TaskSetup) {
+    setup.backend().bind_to_heap(&[skipped_fields::<T>], &setup.spill_budget());
 }
 
 /// Fires the timers before each record's time.

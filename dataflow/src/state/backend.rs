@@ -1,8 +1,10 @@
 //! Creates the tables of one subtask's keyed state, on the heap or in RocksDB.
 
-use std::path::PathBuf;
+use std::cell::OnceCell;
 #[cfg(feature = "rocksdb")]
-use std::{cell::OnceCell, collections::BTreeMap, rc::Rc};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
 
 use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroupRange;
@@ -12,6 +14,7 @@ use super::spill::SpillBudget;
 use super::{KeyedTable, Timers};
 #[cfg(feature = "rocksdb")]
 use super::{RocksStore, StoreFolder};
+use crate::codec::SkippedFieldSearch;
 use crate::engine::snapshot::StateId;
 use crate::figures::StateMeter;
 use crate::record::Data;
@@ -32,6 +35,8 @@ pub(crate) struct StateBackend {
     scope: SharedScope,
     /// Where state goes that outgrows the heap. `None`: it cannot go anywhere.
     pub(crate) overflow: Option<StorePlace>,
+    /// The type that keeps the state of all operators of the chain from going there.
+    pub(crate) heap_bound_type: Rc<OnceCell<&'static str>>,
     /// Empty while all state is on the heap.
     #[cfg(feature = "rocksdb")]
     store: Rc<OnceCell<Rc<RocksStore>>>,
@@ -44,6 +49,7 @@ impl StateBackend {
             max_parallelism,
             scope: SharedScope::default(),
             overflow: None,
+            heap_bound_type: Rc::default(),
             #[cfg(feature = "rocksdb")]
             store: Rc::default(),
         }
@@ -60,6 +66,16 @@ impl StateBackend {
         let groups = (self.key_groups.clone(), self.max_parallelism);
         let store = RocksStore::open(folder, memory_bytes, groups, states, SharedScope::clone(&self.scope))?;
         Ok(self.store.get_or_init(|| store))
+    }
+
+    /// Keeps the chain's state from moving to RocksDB, if that could alter values of these types.
+    pub(crate) fn bind_to_heap(&self, types: &[SkippedFieldSearch], budget: &SpillBudget) {
+        if self.overflow.is_some()
+            && let Some(bound) = budget.heap_bound_type(types)
+        {
+            assert!(!self.is_on_disk(), "a chain binds its types before any of its state moves");
+            self.heap_bound_type.get_or_init(|| bound);
+        }
     }
 
     /// Opens an empty store for state that has outgrown the heap, unless another operator of the chain has.

@@ -49,6 +49,7 @@ pub use snapshot::kept::EncodedKeyGroup;
 #[cfg(test)]
 pub(crate) use snapshot::kept::tests::{FORMS, sections};
 pub(crate) use snapshot::kept::{ClonedValueSnapshot, EncodedOperatorState, KeyGroupPart, ValueSnapshot, part_of};
+pub use snapshot::originals::OriginalEntries;
 pub use snapshot::outline::{decode_described, encode_described};
 pub(crate) use snapshot::stored::JOURNAL_FILE;
 pub use snapshot::stored::{DeferredStoreSnapshot, LaterFiles, RocksStateFiles, StoreFiles};

@@ -14,9 +14,6 @@ use super::instruments::{Gauge, Histogram, Instruments};
 /// Name of the counter of records dropped for being too late for all their windows.
 pub const LATE_RECORDS_DROPPED: &str = "late-records-dropped";
 
-/// Name of the counter of states that have left the memory although their type may hide a `#[serde(skip)]` field.
-pub const UNPROVEN_STATES: &str = "unproven-states-on-disk";
-
 thread_local! {
     /// The attempt whose code this thread runs.
     static HERE: ThreadCell<Option<ExecutionAttemptId>> = const { ThreadCell::new(None) };

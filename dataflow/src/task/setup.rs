@@ -236,6 +236,7 @@ impl TaskSetup {
             counters: self.context.plan().counters.clone(),
             meter: self.context.meter().state(),
             counts_misses: true,
+            resets_skipped_fields: self.context.plan().resets_skipped_fields,
         }
     }
 

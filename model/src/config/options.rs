@@ -246,6 +246,8 @@ options! {
     STATE_MIRROR: bool = "state.mirror", JOB, flag("false");
     /// Memory per slot for keyed state on the heap. State that would outgrow it spills or moves to the local disk.
     STATE_MEMORY_FIXED_PER_SLOT: Option<u64> = "state.memory.fixed-per-slot", JOB, optional_memory_size(1, "60 % of the memory limit beyond 32 MiB; with `rocksdb`, that backend's memory");
+    /// Whether state may go to disk although its type might have a field with `#[serde(skip)]`, which is reset there. Set it for a Rust job with large state and no such field.
+    STATE_RESET_SKIPPED_FIELDS: bool = "state.reset-skipped-fields", JOB, flag("false");
     /// Policy for restarting a job or failover region after a recoverable failure.
     RESTART_STRATEGY_TYPE: RestartStrategyKind = "restart-strategy.type", JOB, restart_strategy("exponential-delay");
     /// Initial delay before a restart. With the default, a job that has lost a task manager restarts at once.

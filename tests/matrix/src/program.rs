@@ -68,6 +68,9 @@ impl LaunchOptions<'_> {
         });
         if self.setting.spills {
             settings.extend(LEAST_MEMORY.map(str::to_owned));
+            // Lists of events move from the heap to RocksDB only with this. The other runs keep their originals.
+            let moves = self.setting.is_streaming() && self.setting.backend == Backend::Heap;
+            settings.push(format!("state.reset-skipped-fields={moves}"));
         }
         if self.middle == MidInputAction::Nothing && self.savepoint.is_none() {
             settings.push("restart-strategy.type=none".to_owned());

@@ -131,6 +131,7 @@ impl RestoredSnapshots {
                 max_parallelism,
                 bytes: Bytes::new(),
                 changes: Vec::new(),
+                originals: None,
                 part: None,
             };
             for &(layer, is_base, location) in &groups[index.saturating_sub(foreign)].1 {

@@ -114,7 +114,12 @@ impl<K: Key> StateStore<K> {
 
     /// Checks and notes a type of which the operator stores values.
     pub(crate) fn admit<V: Data>(&mut self) -> Result<(), Error> {
-        self.types.push(skipped_fields::<V>);
+        self.admit_with::<V>(skipped_fields::<V>)
+    }
+
+    /// Works like [`admit`](Self::admit). `search` finds the fields that the values could lose on disk.
+    pub(crate) fn admit_with<V: Data>(&mut self, search: SkippedFieldSearch) -> Result<(), Error> {
+        self.types.push(search);
         Ok(record::check::<V>()?)
     }
 
@@ -316,8 +321,17 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         &mut self,
         descriptor: impl Into<StateDescriptor>,
     ) -> Result<MapState<U, V>, Error> {
+        self.map_with(descriptor, skipped_fields::<V>)
+    }
+
+    /// Works like [`map`](Self::map). `search` finds the fields that the values could lose on disk.
+    pub(crate) fn map_with<U: Ord + Data, V: Data>(
+        &mut self,
+        descriptor: impl Into<StateDescriptor>,
+        search: SkippedFieldSearch,
+    ) -> Result<MapState<U, V>, Error> {
         self.store.admit::<U>()?;
-        self.store.admit::<V>()?;
+        self.store.admit_with::<V>(search)?;
         let digest = StructureDigest::of_parts([digest::<U>(), digest::<V>()]);
         let shape = (StateKind::Map, vec![type_name::<U>(), type_name::<V>()], digest);
         self.store.register(descriptor.into(), shape, MapStateEntries::<K, U, V>::new).map(MapState::new)

@@ -8,7 +8,7 @@ use tidemill_model::key::{Key, KeyHash};
 
 use super::call::WindowCall;
 use super::host::WindowOperatorContext;
-use super::spilling::PaneSpilling;
+use super::spilling::{Added, PaneSpilling};
 use super::{SessionGap, WindowFunction};
 use crate::engine::window::{FiredWindowContents, KeyWindows, PaneLayout};
 use crate::key_selector::KeySelector;
@@ -77,17 +77,15 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
                 }
                 unwatched += 1;
             }
-            if unwatched < ENTRIES_PER_LOOK { Ok(()) } else { self.take_stock(std::mem::take(&mut unwatched)) }
+            if unwatched < ENTRIES_PER_LOOK {
+                Ok(())
+            } else {
+                self.take_stock(Added::RestoredEntries(std::mem::take(&mut unwatched)))
+            }
         })?;
-        self.take_stock(unwatched)?;
+        self.take_stock(Added::RestoredEntries(unwatched))?;
         self.tables.pass(self.passed);
         Ok(true)
-    }
-
-    /// Splits and spills panes after entries were added.
-    pub(super) fn take_stock(&mut self, added: usize) -> Result<(), spill::Error> {
-        self.tables.split_large();
-        self.watch_memory(added)
     }
 
     fn count_panes_max(&self) -> usize {
@@ -127,8 +125,8 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
     pub(super) fn skip_to(&mut self, watermark: Timestamp) {
         self.passed = watermark;
         self.tables.pass(watermark);
-        if let Some(PaneSpilling { spilled, .. }) = &mut self.spilling {
-            spilled.panes.retain(|start, _| self.layout.forgotten(self.layout.start(*start)) > watermark);
+        if let Some(spilling) = &mut self.spilling {
+            spilling.retain(|start| self.layout.forgotten(self.layout.start(start)) > watermark);
         }
     }
 
@@ -254,7 +252,7 @@ where
             Some(place) => self.fill_pane(&mut panes.tables, place, batch, hashes),
             None => self.fill_panes(panes, batch, hashes)?,
         }
-        panes.take_stock(count).map_err(|error| self.spill_failure(&error))
+        panes.take_stock(Added::Records(count)).map_err(|error| self.spill_failure(&error))
     }
 
     /// Adds a batch whose records may be in any pane.

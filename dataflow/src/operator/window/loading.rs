@@ -61,6 +61,8 @@ pub(super) struct WindowLoading<'a, K, A, T> {
     pub(super) windowing: &'a WindowDefinition<T>,
     /// Whether the function and the snapshot allow panes.
     pub(super) by_pane: bool,
+    /// The type in the contents that could lose a skipped field on disk.
+    pub(super) heap_bound_type: Option<&'static str>,
     pub(super) folder: &'a dyn RecordFolder<K, A, T>,
     pub(super) from: &'a KeyedRestore<'a>,
     pub(super) state: &'a StateId,
@@ -225,11 +227,10 @@ impl<K: Key, A: Data, T: Data> WindowLoading<'_, K, A, T> {
     }
 
     fn spilling(&self) -> PaneSpilling<K, A, T> {
-        let holds_records = self.of.shape.is_some_and(|shape| !shape.kind.is_one_value() || shape.built_in.is_some());
         PaneSpilling::new(
             self.from.setup.spill_budget(),
             self.folder.duplicate(),
-            holds_records,
+            self.heap_bound_type,
             self.from.setup.context(),
         )
     }

@@ -9,6 +9,7 @@ use super::pane_firing::joins_due_pane;
 use super::representation::WindowRepresentation;
 use super::state::WindowState;
 use super::{SessionGap, Window, WindowFunction};
+use crate::codec::{skipped_after_arrival, skipped_fields};
 use crate::function::{Collector, OutputTag, TimeDomain, TimeUse, Timer};
 use crate::key_selector::KeySelector;
 use crate::keyed::{FireFirst, KeyedOperator, Services, StateLayout, fire_timers, hash_of};
@@ -16,6 +17,7 @@ use crate::operator_name::OperatorName;
 use crate::push::{Push, TaskStopped, blame};
 use crate::record::{Batch, Data, END_OF_TIME, Timestamp};
 use crate::sink::Subtask;
+use crate::state::StateKind;
 use crate::task::TaskSetup;
 
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>> {
@@ -110,7 +112,16 @@ where
     const STORES_RECORDS: bool = true;
 
     fn declare(definition: &Self::Definition, services: &mut Services<Self>) -> Result<Self, Failure> {
-        services.declare_type::<F::Contents>()?;
+        let holds_records = !F::KIND.is_one_value() || definition.function.built_in().is_some();
+        let search = if F::KIND == StateKind::TimedList {
+            // An evictor may change the records.
+            skipped_fields::<T>
+        } else if holds_records {
+            skipped_after_arrival::<T>
+        } else {
+            skipped_fields::<F::Contents>
+        };
+        services.declare_type::<F::Contents>(search)?;
         Ok(Self {
             state: WindowState::new(definition, services),
             selector: definition.selector.clone(),

@@ -24,7 +24,7 @@ impl<K: Key, A: Data, T: Data> WindowRepresentation<K, A, T> {
     pub(super) fn memory_bytes(&self, general: &KeyedTable<K, KeyWindows<A>>) -> usize {
         match self {
             Self::General => general.estimate_bytes(),
-            Self::Panes(panes) => panes.tables.memory_bytes(),
+            Self::Panes(panes) => panes.memory_bytes(),
             Self::Sessions(sessions) => sessions.memory_bytes(),
         }
     }

@@ -1,19 +1,24 @@
 //! Panes beyond their memory. Whole key groups of the largest panes go to disk, and are read when a window fires.
+//!
+//! Contents that could lose a skipped field must not return from disk. At the limit, all their tables are written for
+//! checkpoints, but stay in memory as the *originals* from which a firing starts. They cannot grow, because every
+//! record goes to disk until half of them have fired. Such records are never aggregated early, so each of their windows
+//! adds them anew.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
 use super::WindowFunction;
 use super::by_pane::PaneWindowState;
-use crate::codec::skipped_fields;
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
 use crate::push::{TaskStopped, blame};
 use crate::record::{Batch, Data, Timestamp};
-use crate::state::spill::{Error, Poll, RecordFolder, SpillBudget, TableLimit};
+use crate::state::spill::{Error, Poll, RecordFolder, SpillBudget, TableLimit, heap_bound_advice};
 use crate::state::{PaneCallbacks, SpilledPanes, Table, merge_entry, part_of};
 use crate::task::TaskContext;
 
@@ -55,63 +60,144 @@ impl<T: Data, S: KeySelector<T>, F: WindowFunction<S::Key, T>> RecordFolder<S::K
     }
 }
 
+/// What has made the panes grow.
+#[derive(Clone, Copy)]
+pub(super) enum Added {
+    Records(usize),
+    /// They have just been decoded, so they have no skipped field to lose.
+    RestoredEntries(usize),
+}
+
 /// The means to spill one subtask's panes.
 pub(super) struct PaneSpilling<K, A, T> {
     limit: TableLimit,
     pub(super) spilled: SpilledPanes<K, A, T>,
     /// Whether this attempt has had spilled panes.
     pub(super) has_spilled: bool,
+    /// The type in the contents that could lose a skipped field.
+    heap_bound_type: Option<&'static str>,
+    /// The memory of each pane's originals, by its start.
+    original_bytes: BTreeMap<i64, usize>,
+    /// All records go to disk until the originals have shrunk to this memory. `None`: they have.
+    full_above: Option<usize>,
+    has_warned: bool,
+}
+
+fn total(bytes: &BTreeMap<i64, usize>) -> usize {
+    bytes.values().sum()
 }
 
 impl<K: Key, A: Data, T: Data> PaneSpilling<K, A, T> {
-    /// `holds_records`: the contents are the records, which no function has changed.
     pub(super) fn new(
         budget: SpillBudget,
         folder: Box<dyn RecordFolder<K, A, T>>,
-        holds_records: bool,
+        heap_bound_type: Option<&'static str>,
         context: &TaskContext,
     ) -> Self {
         let limit = budget.table_limit::<T>();
-        let limit = if holds_records { limit } else { limit.with_types(&[skipped_fields::<A>]) };
         let (range, max_parallelism) = (context.key_groups(), context.max_parallelism());
-        let spilled = SpilledPanes { budget, range, max_parallelism, folder, panes: BTreeMap::new() };
-        Self { limit, spilled, has_spilled: false }
+        let spilled =
+            SpilledPanes { budget, range, max_parallelism, folder, panes: BTreeMap::new(), originals: BTreeMap::new() };
+        Self {
+            limit,
+            spilled,
+            has_spilled: false,
+            heap_bound_type,
+            original_bytes: BTreeMap::new(),
+            full_above: None,
+            has_warned: false,
+        }
+    }
+
+    /// Discards the panes whose start `is_wanted` rejects.
+    pub(super) fn retain(&mut self, is_wanted: impl Fn(i64) -> bool) {
+        self.spilled.panes.retain(|start, _| is_wanted(*start));
+        self.spilled.originals.retain(|(start, _), _| is_wanted(*start));
+        self.original_bytes.retain(|start, _| is_wanted(*start));
+        self.full_above.take_if(|bytes| total(&self.original_bytes) <= *bytes);
+    }
+
+    fn append(&mut self, start: i64, group: u32, table: &Table<K, A>) -> Result<(), Error> {
+        self.has_spilled = true;
+        self.spilled.pane(start).append_entries(group, table.iter().map(|(_, key, held)| (key, held)))
     }
 }
 
 impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
-    /// Returns whether some key groups of the panes at these places have spilled.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.tables.memory_bytes() + self.spilling.as_ref().map_or(0, |it| total(&it.original_bytes))
+    }
+
+    /// Returns whether records of the panes at these places may go to disk.
     #[inline]
     pub(super) fn has_spilled(&self, places: std::ops::Range<usize>) -> bool {
-        self.spilling.as_ref().is_some_and(|PaneSpilling { spilled, .. }| {
+        self.spilling.as_ref().is_some_and(|PaneSpilling { spilled, full_above, .. }| {
             !spilled.panes.is_empty()
-                && self.tables.panes()[places].iter().any(|it| spilled.panes.contains_key(&it.start))
+                && (full_above.is_some()
+                    || self.tables.panes()[places].iter().any(|it| spilled.panes.contains_key(&it.start)))
         })
     }
 
     /// Buffers a record whose key group has spilled in its pane. Returns any other record.
     #[inline]
     pub(super) fn spill_record(&mut self, place: usize, hash: KeyHash, record: T, time: Timestamp) -> Option<T> {
-        let (Some(PaneSpilling { spilled, .. }), Some(pane)) = (&mut self.spilling, self.tables.panes().get(place))
+        let (Some(PaneSpilling { spilled, full_above, .. }), Some(pane)) =
+            (&mut self.spilling, self.tables.panes().get(place))
         else {
             return Some(record);
         };
         let group = KeyGroup::of(hash, spilled.max_parallelism).0;
-        let Some(spill) = spilled.panes.get_mut(&pane.start).filter(|spill| spill.has(group)) else {
-            return Some(record);
+        let spill = if full_above.is_none() {
+            spilled.panes.get_mut(&pane.start).filter(|spill| spill.is_buffering(group) || spill.has(group))
+        } else {
+            Some(spilled.pane(pane.start))
         };
+        let Some(spill) = spill else { return Some(record) };
         spill.push(group, record, time);
         None
     }
 
-    /// Counts added records or entries, and spills key groups if the tables no longer fit.
+    /// Splits panes after they have grown, and spills key groups if the tables no longer fit.
     #[inline]
-    pub(super) fn watch_memory(&mut self, added: usize) -> Result<(), Error> {
+    pub(super) fn take_stock(&mut self, added: Added) -> Result<(), Error> {
+        self.tables.split_large();
         let Some(spilling) = &mut self.spilling else { return Ok(()) };
-        match spilling.limit.excess(added, &|| self.tables.memory_bytes()) {
-            0 => Ok(()),
-            excess => self.free(excess),
+        let (Added::Records(count) | Added::RestoredEntries(count)) = added;
+        let excess = spilling.limit.excess(count, &|| self.tables.memory_bytes() + total(&spilling.original_bytes));
+        match (added, spilling.heap_bound_type) {
+            _ if excess == 0 => Ok(()),
+            (Added::Records(_), Some(bound)) => self.set_originals_aside(bound),
+            (Added::Records(_), None) | (Added::RestoredEntries(_), _) => self.free(excess),
         }
+    }
+
+    #[cold]
+    fn set_originals_aside(&mut self, bound: &str) -> Result<(), Error> {
+        let Self { tables, spilling: Some(spilling), .. } = self else { return Ok(()) };
+        if spilling.full_above.is_some() {
+            return Ok(());
+        }
+        if !std::mem::replace(&mut spilling.has_warned, true) {
+            tracing::warn!(
+                "spilled windows keep all their records, which takes disk and time: {}",
+                heap_bound_advice(bound)
+            );
+        }
+        for (bytes, place) in tables.by_size() {
+            let start = tables.panes()[place].start;
+            if tables.keys_in(place) > 0 {
+                *spilling.original_bytes.entry(start).or_default() += bytes;
+            }
+            for (index, group) in spilling.spilled.range.0.clone().enumerate() {
+                let table = tables.take_group(place, index);
+                if table.len() > 0 {
+                    spilling.append(start, group, &table)?;
+                    spilling.spilled.originals.insert((start, group), Arc::new(table));
+                }
+            }
+        }
+        spilling.full_above = Some(total(&spilling.original_bytes) / 2).filter(|bytes| *bytes > 0);
+        Ok(())
     }
 
     #[cold]
@@ -143,8 +229,7 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
         let table = self.tables.group(place, index);
         let keys = table.len();
         if let Some(group) = group.filter(|_| keys > 0) {
-            spilling.has_spilled = true;
-            spilling.spilled.pane(start).append_entries(group, table.iter().map(|(_, key, held)| (key, held)))?;
+            spilling.append(start, group, table)?;
         }
         if table.slot_count() > 0 {
             self.tables.discard(place, index);
@@ -155,6 +240,7 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
     /// Gives each spilled pane its place, and moves restored entries to those of their key group that have spilled.
     pub(super) fn join_spilled(&mut self) -> Result<(), Error> {
         let Some(PaneSpilling { spilled, has_spilled, .. }) = &mut self.spilling else { return Ok(()) };
+        spilled.flush()?;
         spilled.panes.retain(|_, spill| !spill.logs().is_empty());
         *has_spilled |= !spilled.panes.is_empty();
         let mut groups = Vec::new();
@@ -167,10 +253,16 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
 
     /// Writes the buffered records if they fill their memory, or if `is_due`. Aggregates panes with too many records.
     pub(super) fn flush_spilled(&mut self, is_due: bool, poll: Poll<'_>) -> Result<(), Error> {
-        let Some(PaneSpilling { spilled, .. }) = &mut self.spilling else { return Ok(()) };
+        let Some(PaneSpilling { spilled, heap_bound_type, .. }) = &mut self.spilling else { return Ok(()) };
         if is_due {
             spilled.flush()?;
         } else if !spilled.flush_if_full()? {
+            return Ok(());
+        }
+        if heap_bound_type.is_some() {
+            for pane in spilled.panes.values_mut() {
+                pane.merge_if_scattered(poll)?;
+            }
             return Ok(());
         }
         let crowded = spilled.panes.iter().filter(|(_, pane)| pane.has_too_many_records()).map(|(start, _)| *start);
@@ -185,13 +277,15 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
         host: &mut H,
         poll: Poll<'_>,
     ) -> Result<(), Error> {
-        let Self { layout, tables, spilling: Some(PaneSpilling { spilled, .. }), .. } = self else { return Ok(()) };
+        let Self { layout, tables, spilling: Some(PaneSpilling { spilled, heap_bound_type, .. }), .. } = self else {
+            return Ok(());
+        };
         let places = tables.of_window(window);
         let starts: Vec<i64> = tables.panes()[places.clone()].iter().map(|pane| pane.start).collect();
         spilled.flush()?;
         for start in starts.iter().filter(|start| layout.last_window(layout.start(**start)) > window) {
             // Later windows then read only the entries.
-            if spilled.panes.get(start).is_some_and(|pane| pane.has_records()) {
+            if heap_bound_type.is_none() && spilled.panes.get(start).is_some_and(|pane| pane.has_records()) {
                 spilled.aggregate(*start, poll)?;
             }
         }
@@ -206,7 +300,7 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
                 poll()?;
                 for (place, pane) in places.clone().zip(&panes) {
                     let table = if merged.len() == 0 { &mut merged } else { &mut loaded };
-                    spilled.load(&pane[part as usize], group, table)?;
+                    spilled.load(&pane[part as usize], tables.panes()[place].start, group, table)?;
                     loaded.drain().for_each(|entry| merge_entry(&mut merged, entry, host));
                     for (hash, key, held) in tables.group(place, index).iter().filter(|it| part_of(it.0, parts) == part)
                     {

@@ -190,7 +190,9 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> StateLayout<K> for WindowState<K,
         let mut merge = |into: &mut F::Contents, from| function.merge(into, from);
         let mut merge = is_open.then_some::<Merge<'_, F::Contents>>(&mut merge);
         typed::<K, F::Contents, _>(&shape, |of| {
-            let loading = WindowLoading { windowing, by_pane, folder: &**folder, from, state: &id, of };
+            let heap_bound_type = services.heap_bound_type();
+            let loading =
+                WindowLoading { windowing, by_pane, heap_bound_type, folder: &**folder, from, state: &id, of };
             if from.continues {
                 loading.apply_layers(table, path, fired.is_some(), services, &logs)
             } else {

@@ -14,6 +14,7 @@ use tidemill_model::mutant::{self, Mutant};
 
 use super::changes::{ChangedHashes, EncodedChanges, distinct, stored_hash};
 use super::kept::EncodedKeyGroup;
+use super::originals::OriginalEntries;
 use super::stored::RocksStateFiles;
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data};
@@ -37,6 +38,12 @@ pub trait KeyedStateSnapshot: Send {
     /// Appends the entries of the group at `index` in [`groups`](Self::groups), encoded in `form`. Returns the number
     /// of entries.
     fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error>;
+
+    /// Returns clones of the entries that [`encode`](Self::encode) would write for a whole group. `None`: the state
+    /// has no values on the heap.
+    fn originals(&self, _index: usize) -> Option<OriginalEntries> {
+        None
+    }
 
     /// Gives a written group back to the task, which then merges its overlay bit by bit instead of at the next barrier.
     /// The group cannot be encoded again.
@@ -169,6 +176,14 @@ impl<K: Key, V: Data> KeyedStateSnapshot for TableSnapshot<K, V> {
         encode_entries(self.group(index).1.iter().map(|(_, key, value)| (key, value)), form, section)
     }
 
+    fn originals(&self, index: usize) -> Option<OriginalEntries> {
+        let mut entries = Vec::new();
+        for (_, key, value) in self.group(index).1.iter() {
+            entries.push((key.clone(), value.clone()));
+        }
+        Some(OriginalEntries::new(entries))
+    }
+
     fn release(&mut self, index: usize) {
         self.release_table(index);
     }
@@ -251,6 +266,9 @@ pub(crate) fn decode_entries<K: Key, V: Data>(
     section: &EncodedKeyGroup,
     mut entry: impl FnMut(K, V),
 ) -> Result<(), record::Error> {
+    if let Some(originals) = &section.originals {
+        originals.take(&|key| section.restores(key), &mut entry);
+    }
     let mut superseded = Table::<(), ()>::new();
     let layers = section.changes.iter().rev().map(|changes| (&changes.entries, Some(changes)));
     let mut layers = layers.chain((!section.bytes.is_empty()).then_some((&section.bytes, None))).peekable();

@@ -27,6 +27,7 @@ use tidemill_model::key_group::KeyGroup;
 use super::census;
 use super::changes::{EncodedChanges, PaneProgress};
 use super::frozen::LENGTH_BYTES;
+use super::originals::OriginalEntries;
 use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier, stored_carrier};
 use crate::engine::snapshot::ValueEncoding;
 use crate::erased::{
@@ -209,6 +210,8 @@ pub struct EncodedKeyGroup {
     pub(crate) bytes: Bytes,
     /// The later layers of a layered snapshot, oldest first.
     pub(crate) changes: Vec<EncodedChanges>,
+    /// Entries that have stayed in memory, in the place of `bytes`.
+    pub(crate) originals: Option<OriginalEntries>,
     /// The keys to restore. `None`: all.
     pub(crate) part: Option<KeyGroupPart>,
 }
@@ -230,7 +233,15 @@ pub(crate) fn part_of(hash: KeyHash, parts: u32) -> u32 {
 impl EncodedKeyGroup {
     /// Wraps entries that this process has encoded.
     pub(crate) fn wire(group: KeyGroup, max_parallelism: u32, bytes: Bytes) -> Self {
-        Self { form: ValueEncoding::Wire, group, max_parallelism, bytes, changes: Vec::new(), part: None }
+        Self {
+            form: ValueEncoding::Wire,
+            group,
+            max_parallelism,
+            bytes,
+            changes: Vec::new(),
+            originals: None,
+            part: None,
+        }
     }
 
     pub(in crate::state) fn restores<K: Key>(&self, key: &K) -> bool {

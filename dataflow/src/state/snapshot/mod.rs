@@ -4,6 +4,7 @@ mod census;
 pub(super) mod changes;
 pub(super) mod frozen;
 pub(super) mod kept;
+pub(super) mod originals;
 pub(super) mod outline;
 pub(super) mod scope;
 pub(super) mod stored;

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::codec::{SkippedFieldSearch, SkippedFields, skipped_after_arrival};
+use crate::codec::{SkippedFieldSearch, skipped_after_arrival};
 use crate::engine::memory_gauge::MemoryGauge;
 use crate::figures::{StateMeter, resident_bytes};
 use crate::record::Data;
 use crate::support::clock::Stopwatch;
-use crate::support::counter::{Counters, UNPROVEN_STATES};
+use crate::support::counter::Counters;
 use crate::support::memory_limit::used_percent;
 
 /// Name of the counter of the bytes that a job has spilled to local disks.
@@ -39,11 +39,18 @@ pub(crate) struct SpillBudget {
     pub(crate) meter: Arc<StateMeter>,
     /// Whether records go to disk because their state is there.
     pub(crate) counts_misses: bool,
+    /// Whether the job allows state to lose its `#[serde(skip)]` fields on disk.
+    pub(crate) resets_skipped_fields: bool,
 }
 
 impl SpillBudget {
     pub(crate) fn without_misses(&self) -> Self {
         Self { counts_misses: false, ..self.clone() }
+    }
+
+    /// Returns the first of a state's types whose values must not go to disk, because they could return altered.
+    pub(crate) fn heap_bound_type(&self, types: &[SkippedFieldSearch]) -> Option<&'static str> {
+        types.iter().filter(|_| !self.resets_skipped_fields).find_map(|search| search().doubtful_type())
     }
 
     /// Returns the limit of tables, beyond which records of the type `T` go to disk.
@@ -52,8 +59,7 @@ impl SpillBudget {
             gauge: MemoryGauge::new(self.memory_bytes / 3),
             measured: Stopwatch::start(),
             used_percent: None,
-            find_skipped: vec![skipped_after_arrival::<T>],
-            counters: self.counters.clone(),
+            find_skipped: Some(skipped_after_arrival::<T>),
         }
     }
 
@@ -63,8 +69,7 @@ impl SpillBudget {
             gauge: MemoryGauge::new(self.memory_bytes / 2),
             measured: Stopwatch::start(),
             used_percent: Some(used_percent),
-            find_skipped: Vec::new(),
-            counters: self.counters.clone(),
+            find_skipped: None,
         }
     }
 
@@ -87,21 +92,14 @@ pub(crate) struct TableLimit {
     measured: Stopwatch,
     /// Reads how much of its memory the process uses. `None`: only the estimate counts.
     used_percent: Option<fn() -> u64>,
-    /// One for each type that would go to disk. Empty once the tables have reached the limit.
-    find_skipped: Vec<SkippedFieldSearch>,
-    counters: Counters,
+    /// Searches the records that would go to disk. `None`: there are none, or they have been searched.
+    find_skipped: Option<SkippedFieldSearch>,
 }
 
 impl TableLimit {
     /// Raises the limit beyond the smallest [parts](SpillBudget::parts), which exceed a tiny budget.
     pub(crate) fn above_parts(self) -> Self {
         Self { gauge: MemoryGauge::new(self.gauge.limit_bytes().max(16 * PART_BYTES_MIN)), ..self }
-    }
-
-    /// Adds further types that would go to disk.
-    pub(crate) fn with_types(mut self, types: &[SkippedFieldSearch]) -> Self {
-        self.find_skipped.extend(types);
-        self
     }
 
     /// Counts added records, and measures at times. Returns by how many bytes the tables exceed their limit, or 0.
@@ -111,28 +109,12 @@ impl TableLimit {
     }
 
     fn may_leave_memory(&mut self) -> bool {
-        let mut unproven = Vec::new();
-        for find in self.find_skipped.drain(..) {
-            match find() {
-                SkippedFields::Found(r#type) => {
-                    tracing::warn!(
-                        r#type,
-                        "state stays in memory: spilling would reset the fields that serde skips; serialize or remove them"
-                    );
-                    return false;
-                }
-                SkippedFields::Unproven(r#type) => unproven.push(r#type),
-                SkippedFields::None => {}
-            }
-        }
-        for r#type in unproven {
-            self.counters.counter(UNPROVEN_STATES).add(1);
-            tracing::warn!(
-                r#type,
-                "state goes to disk, where any field of this type with #[serde(skip)] is reset, as at a restore"
-            );
-        }
-        true
+        let Some(r#type) = self.find_skipped.take().and_then(|search| search().doubtful_type()) else { return true };
+        tracing::warn!(
+            r#type,
+            "state stays in memory: spilling would reset the fields that serde skips; serialize or remove them"
+        );
+        false
     }
 
     #[cold]
@@ -163,13 +145,7 @@ mod tests {
 
     fn limit(used_percent: fn() -> u64) -> TableLimit {
         let gauge = MemoryGauge::new(LIMIT);
-        TableLimit {
-            gauge,
-            measured: Stopwatch::start(),
-            used_percent: Some(used_percent),
-            find_skipped: Vec::new(),
-            counters: Counters::default(),
-        }
+        TableLimit { gauge, measured: Stopwatch::start(), used_percent: Some(used_percent), find_skipped: None }
     }
 
     #[test]

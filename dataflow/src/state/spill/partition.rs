@@ -57,17 +57,25 @@ impl SpilledPartition {
     }
 
     /// Reads the entries into an empty table, and adds the records to them. Reusing the table saves its growth.
+    /// A value in `originals` takes the place of the one that was written from it.
     pub(crate) fn load<K: Key, V: Data, T: Data>(
         &self,
         table: &mut Table<K, V>,
+        originals: Option<&Table<K, V>>,
         folder: &mut dyn RecordFolder<K, V, T>,
     ) -> Result<(), Error> {
         for chunk in self.chunks() {
             match chunk? {
-                SpilledChunk::Entries(section) => decode_chunks(ValueEncoding::Wire, &section, |entries| {
-                    entries.into_iter().for_each(|(key, value): (K, V)| table.put(key.key_hash(), key, value));
-                    Ok(())
-                })?,
+                SpilledChunk::Entries(section) => {
+                    decode_chunks(ValueEncoding::Wire, &section, |entries: Vec<(K, V)>| {
+                        for (key, value) in entries {
+                            let hash = key.key_hash();
+                            let original = originals.and_then(|originals| originals.get(hash, |other| *other == key));
+                            table.put(hash, key, original.cloned().unwrap_or(value));
+                        }
+                        Ok(())
+                    })?
+                }
                 SpilledChunk::Records(batch) => folder.fold(table, batch),
             }
         }

@@ -38,7 +38,14 @@ impl RecordFolder<u64, Vec<u64>, (u64, u64)> for ListFolder {
 
 fn budget(folder: &Path) -> SpillBudget {
     let (counters, meter) = (Counters::default(), std::sync::Arc::default());
-    SpillBudget { folder: folder.into(), memory_bytes: 1 << 18, counters, meter, counts_misses: true }
+    SpillBudget {
+        folder: folder.into(),
+        memory_bytes: 1 << 18,
+        counters,
+        meter,
+        counts_misses: true,
+        resets_skipped_fields: false,
+    }
 }
 
 /// Spills entries for half of 1,000 keys, and then records for all. Returns the lists that they lead to.
@@ -61,7 +68,7 @@ fn filled(folder: &Path, records: u64) -> (Lists, BTreeMap<u64, Vec<u64>>) {
 fn loaded(parts: impl IntoIterator<Item = SpilledPartition>) -> Result<BTreeMap<u64, Vec<u64>>, Error> {
     let (mut table, mut lists) = (Table::new(), BTreeMap::new());
     for part in parts {
-        part.load(&mut table, &mut ListFolder)?;
+        part.load(&mut table, None, &mut ListFolder)?;
         lists.extend(table.drain().map(|(_, key, list)| (key, list)));
     }
     Ok(lists)
@@ -176,4 +183,19 @@ fn encoding_of_segments_is_stable() {
     spill.flush().unwrap();
     let bytes = spill.logs()[0].pieces().next().unwrap().read().unwrap();
     expect!["e0dc3d750a00000000000000050000000084000000000000000600000001060101060253d55eaa0800000000000000050000000178000000000000000106010603010604"].assert_eq(&hex::encode(&bytes));
+}
+
+#[test]
+fn short_segments_are_merged_in_their_order() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut spill, mut lists) = filled(folder.path(), 100);
+    for number in 0..2_000 {
+        let key = number % 7;
+        lists.entry(key).or_default().push(number);
+        spill.push(u32::from(key % 2 == 1), (key, number), 0);
+        spill.flush().unwrap();
+        spill.merge_if_scattered(&|| Ok(())).unwrap();
+    }
+    assert!(spill.logs()[0].all_segments().count() < 50);
+    assert_eq!(loaded([spill.partition(0), spill.partition(1)]).unwrap(), lists);
 }

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use tidemill_model::key::Key;
 
-use super::segment::SegmentKind;
-use super::{Error, SpillBudget, SpillLog, SpilledPartition};
+use super::segment::{Segment, SegmentKind};
+use super::{Error, Poll, SpillBudget, SpillLog, SpilledChunk, SpilledPartition};
 use crate::codec::{EncodingPurpose, encode_list, heap_bytes, stored_carrier};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{Data, Timestamp, not_encoded};
@@ -49,6 +49,8 @@ pub(crate) struct Spill<K, V, T> {
     buffers: Vec<RecordBuffer<T>>,
     buffered_bytes: usize,
     state_bytes: usize,
+    /// The number of segments that the last merge has left.
+    merged_segments: usize,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -58,7 +60,16 @@ impl<K: Key, V: Data, T: Data> Spill<K, V, T> {
 
     pub(crate) fn new(budget: SpillBudget, partitions: Range<u32>) -> Self {
         let buffers = partitions.clone().map(|_| RecordBuffer::default()).collect();
-        Self { budget, partitions, logs: Vec::new(), buffers, buffered_bytes: 0, state_bytes: 0, types: PhantomData }
+        Self {
+            budget,
+            partitions,
+            logs: Vec::new(),
+            buffers,
+            buffered_bytes: 0,
+            state_bytes: 0,
+            merged_segments: 0,
+            types: PhantomData,
+        }
     }
 
     /// Expects each record to add at least this much memory.
@@ -70,6 +81,12 @@ impl<K: Key, V: Data, T: Data> Spill<K, V, T> {
     #[inline]
     pub(crate) fn has(&self, partition: u32) -> bool {
         self.logs.iter().any(|log| !log.segments(partition).is_empty())
+    }
+
+    /// Returns whether the partition has records that are not written yet.
+    #[inline]
+    pub(crate) fn is_buffering(&self, partition: u32) -> bool {
+        !self.buffers[(partition - self.partitions.start) as usize].records.is_empty()
     }
 
     #[inline]
@@ -170,7 +187,7 @@ impl<K: Key, V: Data, T: Data> Spill<K, V, T> {
 
     /// Estimates the size of all partitions' tables, if each record has a new key.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.logs.iter().flat_map(SpillLog::all_segments).map(|segment| segment.memory_bytes).sum()
+        self.segments().map(|segment| segment.memory_bytes).sum()
     }
 
     /// Copies all segments into one log, if restores have left many.
@@ -188,14 +205,53 @@ impl<K: Key, V: Data, T: Data> Spill<K, V, T> {
         Ok(())
     }
 
+    /// Rewrites flushed records in long segments, if the short ones have become many. Each checkpoint adds some, and
+    /// each takes memory.
+    pub(crate) fn merge_if_scattered(&mut self, poll: Poll<'_>) -> Result<(), Error> {
+        let bytes: usize = self.segments().map(|segment| segment.length).sum();
+        let allowed = 2 * self.merged_segments + bytes.max(self.budget.memory_bytes) / SEGMENT_BYTES_MIN;
+        if self.segments().count() <= allowed + self.partitions.len() {
+            return self.join_if_many();
+        }
+        let mut merged = Self::new(self.budget.without_misses(), self.partitions.clone());
+        for partition in self.partitions.clone() {
+            let segments = self.logs.iter().flat_map(|log| log.segments(partition));
+            for (segment, chunk) in segments.zip(self.partition(partition).chunks()) {
+                poll()?;
+                match chunk? {
+                    SpilledChunk::Entries(section) => {
+                        merged.flush()?;
+                        merged.append(partition, (segment.kind, segment.memory_bytes), &section)?;
+                    }
+                    SpilledChunk::Records(batch) => {
+                        for (record, time) in batch.records.into_iter().zip(batch.times) {
+                            merged.push(partition, record, time);
+                        }
+                    }
+                }
+                if merged.buffered_bytes >= SEGMENT_MEMORY_BYTES {
+                    merged.flush()?;
+                }
+            }
+            merged.flush()?;
+        }
+        self.merged_segments = merged.segments().count();
+        self.logs = merged.logs;
+        Ok(())
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &Segment> {
+        self.logs.iter().flat_map(SpillLog::all_segments)
+    }
+
     pub(crate) fn has_records(&self) -> bool {
-        self.logs.iter().flat_map(SpillLog::all_segments).any(|segment| segment.kind == SegmentKind::Records)
+        self.segments().any(|segment| segment.kind == SegmentKind::Records)
     }
 
     /// Returns whether to aggregate the records now, so that the use of the disk follows the keys and not the records.
     pub(crate) fn has_too_many_records(&self) -> bool {
         let (mut entries, mut records) = (0, 0);
-        for segment in self.logs.iter().flat_map(SpillLog::all_segments) {
+        for segment in self.segments() {
             match segment.kind {
                 SegmentKind::Entries => entries += segment.length,
                 SegmentKind::Records => records += segment.length.max(SEGMENT_BYTES_MIN),

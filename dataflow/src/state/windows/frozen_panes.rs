@@ -12,7 +12,7 @@ use crate::record::{self, Data};
 use crate::state::heap::table::Table;
 use crate::state::snapshot::changes::{EncodedChanges, PaneProgress, distinct};
 use crate::state::snapshot::frozen::{TableSnapshot, encode_converted, entries_of};
-use crate::state::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
+use crate::state::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable, OriginalEntries};
 
 /// The panes of one subtask's windows at one moment.
 pub(super) struct PanesSnapshot<K, A> {
@@ -104,6 +104,35 @@ impl<K: Key, A: Data> PanesSnapshot<K, A> {
         keys.into_iter().map(|(key, panes)| (key, KeyWindows::of_panes(&self.layout, panes, self.passed)))
     }
 
+    /// Returns the keys of a group, each with its contents in all panes.
+    fn by_key(&self, index: usize) -> impl Iterator<Item = (&K, KeyWindows<A>)> {
+        let group = self.first + u32::try_from(index).unwrap_or(u32::MAX);
+        let slots = self.panes.iter().filter(|(_, table)| !self.has_few(table));
+        let slots = slots.map(|(_, table)| table.group(index).1.slot_count()).max().unwrap_or(1);
+        let mut by_key: Table<&K, SmallDeque<(i64, &A)>> = Table::with_room(slots);
+        let mut add = |hash: KeyHash, key, start: i64, held| match by_key.get_mut(hash, |other| *other == key) {
+            Some(panes) => panes.insert(panes.len(), (start, held)),
+            None => {
+                by_key.add(hash, key, SmallDeque::One((start, held)));
+            }
+        };
+        let few = self.few_of(group);
+        for (place, (start, table)) in self.panes.iter().enumerate() {
+            if self.has_few(table) {
+                for (_, _, hash) in few.iter().filter(|(_, of, _)| *of == place) {
+                    table.group(0).1.of_hash(*hash).for_each(|(key, held)| add(*hash, key, *start, held));
+                }
+            } else {
+                table.group(index).1.iter().for_each(|(hash, key, held)| add(hash, key, *start, held));
+            }
+        }
+        by_key.into_entries().map(|(_, key, panes)| {
+            let mut copies = Vec::with_capacity(panes.len());
+            copies.extend(panes.iter_from(0).map(|&(start, held)| (start, held.clone())));
+            (key, KeyWindows::of_panes(&self.layout, copies, self.passed))
+        })
+    }
+
     fn encode_changes(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         let hashes = &self.changed()[index];
         EncodedChanges::begin_hashes(hashes, Some(PaneProgress { layout: self.layout, passed: self.passed }), section)?;
@@ -155,31 +184,14 @@ impl<K: Key, A: Data> KeyedStateSnapshot for PanesSnapshot<K, A> {
             let entries = pane.group(index).1.iter().map(|(_, key, held)| (key, windows(held)));
             return encode_converted(entries, form, section);
         }
-        let group = self.first + u32::try_from(index).unwrap_or(u32::MAX);
-        let slots = self.panes.iter().filter(|(_, table)| !self.has_few(table));
-        let slots = slots.map(|(_, table)| table.group(index).1.slot_count()).max().unwrap_or(1);
-        let mut by_key: Table<&K, SmallDeque<(i64, &A)>> = Table::with_room(slots);
-        let mut add = |hash: KeyHash, key, start: i64, held| match by_key.get_mut(hash, |other| *other == key) {
-            Some(panes) => panes.insert(panes.len(), (start, held)),
-            None => {
-                by_key.add(hash, key, SmallDeque::One((start, held)));
-            }
-        };
-        let few = self.few_of(group);
-        for (place, (start, table)) in self.panes.iter().enumerate() {
-            if self.has_few(table) {
-                for (_, _, hash) in few.iter().filter(|(_, of, _)| *of == place) {
-                    table.group(0).1.of_hash(*hash).for_each(|(key, held)| add(*hash, key, *start, held));
-                }
-            } else {
-                table.group(index).1.iter().for_each(|(hash, key, held)| add(hash, key, *start, held));
-            }
+        encode_converted(self.by_key(index), form, section)
+    }
+
+    fn originals(&self, index: usize) -> Option<OriginalEntries> {
+        let mut entries = Vec::new();
+        for (key, windows) in self.by_key(index) {
+            entries.push((key.clone(), windows));
         }
-        let entries = by_key.into_entries().map(|(_, key, panes)| {
-            let mut copies = Vec::with_capacity(panes.len());
-            copies.extend(panes.iter_from(0).map(|&(start, held)| (start, held.clone())));
-            (key, KeyWindows::of_panes(&self.layout, copies, self.passed))
-        });
-        encode_converted(entries, form, section)
+        Some(OriginalEntries::new(entries))
     }
 }

@@ -16,6 +16,7 @@ use crate::state::heap::table::Table;
 use crate::state::keyed_table::KeyedTable;
 use crate::state::snapshot::frozen::{KeyedStateSnapshot, TableSnapshot, decode_entries, encode_converted};
 use crate::state::snapshot::kept::EncodedKeyGroup;
+use crate::state::snapshot::originals::OriginalEntries;
 use crate::state::snapshot::scope::SnapshotScope;
 
 pub(crate) struct SessionTables<K, A> {
@@ -123,6 +124,14 @@ impl<K: Key, A: Data> KeyedStateSnapshot for SessionsSnapshot<K, A> {
         }
         let (_, table) = self.tables.group(index);
         encode_converted(table.iter().map(|(_, key, sessions)| general((key, sessions))), form, section)
+    }
+
+    fn originals(&self, index: usize) -> Option<OriginalEntries> {
+        let mut entries = Vec::new();
+        for (_, key, sessions) in self.tables.group(index).1.iter() {
+            entries.push((key.clone(), KeyWindows::of_sessions(sessions, self.watermark)));
+        }
+        Some(OriginalEntries::new(entries))
     }
 
     fn release(&mut self, index: usize) {

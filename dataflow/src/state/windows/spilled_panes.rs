@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tidemill_model::key::Key;
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
@@ -14,6 +15,9 @@ use crate::state::snapshot::changes::PaneProgress;
 use crate::state::spill::{Error, Poll, RecordFolder, Spill, SpillBudget, SpillLog, SpilledPartition};
 use crate::state::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 
+/// Tables as they were when their entries were written, by their pane's start and their key group.
+type OriginalTables<K, A> = BTreeMap<(i64, u32), Arc<Table<K, A>>>;
+
 /// The logs of spilled panes, each with its pane's start.
 #[derive(Clone)]
 pub(crate) struct SpilledPaneLogs {
@@ -25,13 +29,15 @@ impl SpilledPaneLogs {
     fn add_to_table<K: Key, A: Data, T: Data>(
         &self,
         (group, max_parallelism): (u32, u32),
+        originals: &OriginalTables<K, A>,
         folder: &mut dyn RecordFolder<K, A, T>,
         windows: &mut KeyedTable<K, KeyWindows<A>>,
     ) -> Result<(), Error> {
         let PaneProgress { layout, passed } = self.progress;
         let mut table = Table::new();
         for (start, logs) in &self.panes {
-            load(&SpilledPartition::of(logs, group), (group, max_parallelism), &mut table, folder)?;
+            let originals = originals.get(&(*start, group)).map(Arc::as_ref);
+            load(&SpilledPartition::of(logs, group), (group, max_parallelism), &mut table, originals, folder)?;
             for (hash, key, held) in table.drain() {
                 let windows = windows.get_or_insert_with(hash, &key, KeyWindows::default);
                 let mut panes: Vec<_> = std::mem::take(windows).into_panes().collect();
@@ -48,9 +54,10 @@ fn load<K: Key, A: Data, T: Data>(
     partition: &SpilledPartition,
     (group, max_parallelism): (u32, u32),
     table: &mut Table<K, A>,
+    originals: Option<&Table<K, A>>,
     folder: &mut dyn RecordFolder<K, A, T>,
 ) -> Result<(), Error> {
-    partition.load(table, folder)?;
+    partition.load(table, originals, folder)?;
     let is_own = table.iter().all(|(hash, ..)| KeyGroup::of(hash, max_parallelism).0 == group);
     if is_own { Ok(()) } else { Err(Error::OtherKeys) }
 }
@@ -63,6 +70,8 @@ pub(crate) struct SpilledPanes<K, A, T> {
     pub(crate) folder: Box<dyn RecordFolder<K, A, T>>,
     /// By start.
     pub(crate) panes: BTreeMap<i64, Spill<K, A, T>>,
+    /// Empty unless the written entries may lack a skipped field.
+    pub(crate) originals: OriginalTables<K, A>,
 }
 
 impl<K: Key, A: Data, T: Data> SpilledPanes<K, A, T> {
@@ -89,8 +98,15 @@ impl<K: Key, A: Data, T: Data> SpilledPanes<K, A, T> {
         panes.into_iter().map(|pane| pane.divide::<K, A, T>(parts, &self.budget, &mut hash)).collect()
     }
 
-    pub(crate) fn load(&mut self, part: &SpilledPartition, group: u32, table: &mut Table<K, A>) -> Result<(), Error> {
-        load(part, (group, self.max_parallelism), table, &mut *self.folder)
+    pub(crate) fn load(
+        &mut self,
+        part: &SpilledPartition,
+        start: i64,
+        group: u32,
+        table: &mut Table<K, A>,
+    ) -> Result<(), Error> {
+        let originals = self.originals.get(&(start, group)).map(Arc::as_ref);
+        load(part, (group, self.max_parallelism), table, originals, &mut *self.folder)
     }
 
     /// Replaces a flushed pane's records by the entries that they lead to.
@@ -100,7 +116,7 @@ impl<K: Key, A: Data, T: Data> SpilledPanes<K, A, T> {
         for group in self.range.0.clone() {
             for part in self.parts(&[start], group)?.into_iter().flatten() {
                 poll()?;
-                self.load(&part, group, &mut table)?;
+                self.load(&part, start, group, &mut table)?;
                 aggregated.append_entries(group, table.iter().map(|(_, key, held)| (key, held)))?;
                 drop(table.drain());
             }
@@ -116,7 +132,7 @@ impl<K: Key, A: Data, T: Data> SpilledPanes<K, A, T> {
         group: u32,
         table: &mut KeyedTable<K, KeyWindows<A>>,
     ) -> Result<(), Error> {
-        logs.add_to_table((group, self.max_parallelism), &mut *self.folder, table)
+        logs.add_to_table((group, self.max_parallelism), &self.originals, &mut *self.folder, table)
     }
 
     /// Flushes the panes, and returns a view of their logs.
@@ -134,13 +150,22 @@ impl<K: Key, A: Data, T: Data> SpilledPanes<K, A, T> {
         logs: SpilledPaneLogs,
     ) -> Box<dyn KeyedStateSnapshot> {
         let (first, max_parallelism, folder) = (self.range.0.start, self.max_parallelism, self.folder.duplicate());
-        Box::new(SpilledPanesSnapshot { resident, logs, first, max_parallelism, folder: RefCell::new(folder) })
+        let originals = self.originals.clone();
+        Box::new(SpilledPanesSnapshot {
+            resident,
+            logs,
+            originals,
+            first,
+            max_parallelism,
+            folder: RefCell::new(folder),
+        })
     }
 }
 
 struct SpilledPanesSnapshot<K, A, T> {
     resident: Box<dyn KeyedStateSnapshot>,
     logs: SpilledPaneLogs,
+    originals: OriginalTables<K, A>,
     first: u32,
     max_parallelism: u32,
     folder: RefCell<Box<dyn RecordFolder<K, A, T>>>,
@@ -160,7 +185,8 @@ impl<K: Key, A: Data, T: Data> KeyedStateSnapshot for SpilledPanesSnapshot<K, A,
         let mut bytes = Vec::new();
         self.resident.encode(index, ValueEncoding::Wire, &mut bytes)?;
         table.restore_section(&EncodedKeyGroup::wire(KeyGroup(group), max_parallelism, bytes.into()))?;
-        let added = self.logs.add_to_table((group, max_parallelism), &mut **self.folder.borrow_mut(), &mut table);
+        let mut folder = self.folder.borrow_mut();
+        let added = self.logs.add_to_table((group, max_parallelism), &self.originals, &mut **folder, &mut table);
         added.map_err(|error| record::Error::Decode {
             record_type: std::any::type_name::<T>(),
             reason: error.to_string(),

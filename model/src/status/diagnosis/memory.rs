@@ -10,7 +10,8 @@ const USED_PERCENT: u64 = 60;
 const STATE_PERCENT: u64 = 35;
 
 const REMEDY: &str = "build the job with the feature `rocksdb` of `tidemill` and run `tidemill upgrade`, which moves the \
-                      state to disk; or give the job more slots or memory";
+                      state to disk; add `-D state.reset-skipped-fields=true` unless the state needs a field with \
+                      #[serde(skip)]; or give the job more slots or memory";
 
 pub(super) fn short_memory(patient: &JobWithMetrics<'_>) -> Option<Cause> {
     patient.job.executors.iter().find_map(|executor| of_executor(patient, executor))

@@ -42,6 +42,7 @@ pub(super) struct Leader {
     pub(super) backend: StateBackend,
     /// The memory of a slot beyond which state spills; `None` for the default.
     pub(super) state_bytes: Option<u64>,
+    pub(super) resets_skipped_fields: bool,
     pub(super) surroundings: Surroundings,
     /// The latest triggered checkpoint.
     pub(super) checkpoint: u64,
@@ -66,6 +67,7 @@ impl Leader {
             program,
             backend,
             state_bytes: None,
+            resets_skipped_fields: true,
             surroundings,
             checkpoint: 0,
             states: BTreeMap::new(),
@@ -78,6 +80,7 @@ impl Leader {
 
     pub(super) fn standby(&mut self, parallelism: u32) -> Generation {
         let flow = self.surroundings.flow(self.program, parallelism).with_state_memory(self.state_bytes);
+        let flow = flow.with_skipped_fields_reset(self.resets_skipped_fields);
         let deployment = deployment(&flow, AttemptNumber(self.attempts));
         self.attempts += 1;
         let (executor, events) = executor(flow);

@@ -47,6 +47,8 @@ pub(super) struct Surroundings {
     pub(super) records: u64,
     /// Whether no record is late.
     pub(super) is_punctual: bool,
+    /// Whether the sums of windows depend on a skipped field, and thus on restores.
+    pub(super) uses_skipped_field: bool,
     /// The milliseconds that each result takes.
     pub(super) result_ms: Arc<AtomicU64>,
     pub(super) released: Arc<AtomicU64>,
@@ -203,34 +205,45 @@ impl KeyedProcessFunction<u64, Event> for ManyTimers {
     }
 }
 
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Sum {
+    total: u64,
+    /// Leaves padding, in which the next field hides.
+    odd: u8,
+    #[serde(skip)]
+    bonus: u8,
+}
+
 #[derive(Clone)]
-struct WindowSum;
+struct WindowSum {
+    bonus: u8,
+}
 
 impl WindowFunction<u64, Event> for WindowSum {
-    type Contents = u64;
+    type Contents = Sum;
     type Out = String;
     const KIND: StateKind = StateKind::Reducing;
     const SHARING: PaneSharingMode = PaneSharingMode::Panes;
 
-    fn first(&mut self, event: Event, _: Timestamp) -> u64 {
-        fields(&event).1
+    fn first(&mut self, event: Event, _: Timestamp) -> Sum {
+        Sum { total: fields(&event).1, odd: 0, bonus: self.bonus }
     }
 
-    fn add(&mut self, sum: &mut u64, event: Event, _: Timestamp) {
-        *sum += fields(&event).1;
+    fn add(&mut self, sum: &mut Sum, event: Event, _: Timestamp) {
+        sum.total += fields(&event).1 + u64::from(sum.bonus);
     }
 
-    fn merge(&mut self, into: &mut u64, from: u64) {
-        *into += from;
+    fn merge(&mut self, into: &mut Sum, from: Sum) {
+        into.total += from.total;
     }
 
     fn fire(
         &mut self,
-        sum: FiredWindowContents<'_, u64>,
+        sum: FiredWindowContents<'_, Sum>,
         context: &mut WindowContext<'_, u64>,
         out: &mut Collector<String>,
     ) -> Result<(), UserError> {
-        out.emit(format!("{} {:?} {}", context.key, context.window, sum.get()));
+        out.emit(format!("{} {:?} {}", context.key, context.window, sum.get().total));
         Ok(())
     }
 }
@@ -270,7 +283,8 @@ impl Surroundings {
         let windows = |assigner: Result<Assigner, _>, trigger, lateness| {
             let windowing =
                 WindowDefinition::new(assigner.unwrap(), trigger, lateness, PaneSharingMode::Panes).unwrap();
-            self.around(parallelism, |[at, _]| Window::new(key(), (windowing, NoSessionGap), WindowSum, None, at))
+            let sum = WindowSum { bonus: self.uses_skipped_field.into() };
+            self.around(parallelism, |[at, _]| Window::new(key(), (windowing, NoSessionGap), sum, None, at))
         };
         let process = |time_to_live, at| KeyedProcess::new(key(), RandomChanges { time_to_live, states: None }, at);
         match program {

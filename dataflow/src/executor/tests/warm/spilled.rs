@@ -19,11 +19,46 @@ fn spilled_files(leader: &Leader) -> Vec<std::path::PathBuf> {
 
 #[test]
 fn spilled_panes_survive_rounds_restores_and_other_budgets() {
+    check_random_changes(true);
+}
+
+#[test]
+fn panes_with_originals_survive_the_same_changes() {
+    check_random_changes(false);
+}
+
+#[test]
+fn savepoint_adds_spilled_records_to_the_originals() {
+    for program in WINDOWS {
+        let output = |bytes: u64, resets_skipped_fields: bool| {
+            let mut leader = spilling(program, StateBackend::Heap, 5, (400, bytes));
+            leader.resets_skipped_fields = resets_skipped_fields;
+            leader.surroundings.uses_skipped_field = true;
+            let mut running = leader.start(2);
+            for _ in 0..5 {
+                leader.step(&mut running, TRIGGER);
+            }
+            leader.step(&mut running, CheckpointAction::Trigger(CheckpointKind::Savepoint));
+            let restored = leader.standby(3);
+            leader.switch(&mut running, restored);
+            for _ in 0..20 {
+                leader.step(&mut running, TRIGGER);
+            }
+            leader.finish(running)
+        };
+        let resident = output(1 << 30, false);
+        assert!(output(8_000, false) == resident, "{program:?}");
+        assert!(output(8_000, true) != resident, "{program:?}");
+    }
+}
+
+fn check_random_changes(resets_skipped_fields: bool) {
     let seeds = std::env::var("TIDEMILL_WARM_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     let cases = (0..seeds).flat_map(|_| WINDOWS).flat_map(|program| BACKENDS.iter().map(move |it| (program, *it)));
     for (seed, (program, backend)) in (0..).zip(cases) {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut leader = spilling(program, backend, seed, (400, 8_000));
+        leader.resets_skipped_fields = resets_skipped_fields;
         let mut running = leader.start(random.u32(1..4));
         for is_warm in [true, true, false, true] {
             // Some key groups, all of them, or none spill.

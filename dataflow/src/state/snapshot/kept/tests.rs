@@ -22,7 +22,15 @@ pub(crate) fn sections(
         let mut bytes = Vec::new();
         let entries = frozen.encode(index, form, &mut bytes).unwrap();
         (
-            EncodedKeyGroup { form, group, max_parallelism, bytes: bytes.into(), changes: Vec::new(), part: None },
+            EncodedKeyGroup {
+                form,
+                group,
+                max_parallelism,
+                bytes: bytes.into(),
+                changes: Vec::new(),
+                originals: None,
+                part: None,
+            },
             entries,
         )
     };

@@ -45,6 +45,13 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         drop(self.panes[place].groups.take(index));
     }
 
+    /// Works like [`discard`](Self::discard), and returns the table.
+    pub(crate) fn take_group(&mut self, place: usize, index: usize) -> Table<K, A> {
+        self.split(place);
+        self.panes[place].hints = Vec::new();
+        self.panes[place].groups.take(index).into_table()
+    }
+
     /// Returns the places of a window's panes.
     pub(crate) fn of_window(&self, window: i128) -> std::ops::Range<usize> {
         let before = |time| self.panes.partition_point(|pane| self.layout.start(pane.start) < time);

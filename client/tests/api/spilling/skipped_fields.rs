@@ -1,0 +1,173 @@
+//! Tests of records and state with a `#[serde(skip)]` field.
+
+use tidemill::{StateDescriptor, TimeToLive, ValueState};
+
+use super::*;
+
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Payment {
+    account: u64,
+    #[serde(skip)]
+    cents: u64,
+}
+
+#[test]
+fn records_with_skipped_fields_stay_in_memory() {
+    for options in modes() {
+        let env = environment(&[options, &["-Dstate.memory.fixed-per-slot=200kb"]].concat());
+        let payments = || events(&env).map(|(_, number)| Payment { account: number % 10_000, cents: 1 });
+        let add = |sum: &mut u64, payment: Payment| *sum += payment.cents;
+        let windows = payments().key_by(|it| it.account).window(Windows::tumbling(60 * SECOND)).fold(0, add).collect();
+        let first = payments().key_by(|it| it.account).distinct().map(|payment| payment.cents).collect();
+        let ended = env.execute("skipped fields").unwrap();
+        assert_eq!(ended.collected(&windows).unwrap().iter().map(|(_, sum)| sum).sum::<u64>(), EVENTS);
+        assert_eq!(ended.collected(&first).unwrap(), [1; 10_000]);
+    }
+}
+
+#[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
+struct Marked<M: Default> {
+    account: u64,
+    cents: u32,
+    #[serde(skip)]
+    mark: M,
+}
+
+/// Counts the records that reach a window with their mark, with much memory and with little.
+fn marked_records<M: Default + From<bool> + Into<u64> + Clone + Send + Sync + 'static>(options: &[&str]) -> [u64; 2] {
+    ["-Dstate.memory.fixed-per-slot=1gb", "-Dstate.memory.fixed-per-slot=200kb"].map(|memory| {
+        let env = environment(&[options, &[memory]].concat());
+        let marked = events(&env).map(|(_, number)| Marked { account: number % 10_000, cents: 1, mark: M::from(true) });
+        let windows = marked.key_by(|it| it.account).window(Windows::tumbling(60 * SECOND));
+        let sums = windows.fold(0, |sum: &mut u64, it: Marked<M>| *sum += it.mark.into()).collect();
+        env.execute("marks").unwrap().collected(&sums).unwrap().iter().map(|(_, sum)| sum).sum()
+    })
+}
+
+#[test]
+fn skipped_field_in_padding_is_the_same_when_spilled() {
+    for options in modes() {
+        assert_eq!(marked_records::<bool>(options), [EVENTS; 2]);
+        assert_eq!(marked_records::<u8>(options), [0; 2]);
+    }
+}
+
+#[test]
+fn key_from_a_reset_field_is_refused() {
+    let env = environment(&[STREAMING]);
+    let marked = events(&env).map(|(_, account)| Marked { account, cents: 1, mark: 1_u8 });
+    marked.key_by(|it| it.mark).distinct().discard();
+    let failure = failure(env.execute("marks"));
+    assert!(failure.message.contains("their key comes from a field that serde skips"), "{failure}");
+}
+
+/// Counts the records in its skipped field, and sums up those counts.
+type Tally = Marked<u8>;
+
+const NO_TALLY: Tally = Marked { account: 0, cents: 0, mark: 0 };
+
+fn tally(tally: &mut Tally, _: Event) {
+    tally.mark = tally.mark.wrapping_add(1);
+    tally.account += u64::from(tally.mark);
+}
+
+fn shown((key, tally): (String, Tally)) -> (String, u64, u8) {
+    (key, tally.account, tally.mark)
+}
+
+fn merge(into: &mut Tally, from: Tally) {
+    into.account += from.account + u64::from(from.mark);
+}
+
+fn window_tallies(events: BoxedStream<Event>, size: Duration, slide: Duration) -> BoxedStream<(String, u64, u8)> {
+    let windows = events.key_by_ref(|event| &event.0).window(Windows::sliding(size, slide));
+    windows.fold_merging(NO_TALLY, tally, merge).map(shown).boxed()
+}
+
+fn tallies(env: &Environment) -> BoxedStream<(String, u64, u8)> {
+    events(env).key_by_ref(|event| &event.0).fold(NO_TALLY, tally).map(shown).boxed()
+}
+
+#[test]
+fn spilled_windows_keep_their_skipped_fields() {
+    for options in modes() {
+        check(options, |env| window_tallies(events(env), 12 * SECOND, 12 * SECOND));
+        check(options, |env| window_tallies(events(env), 15 * SECOND, 5 * SECOND));
+    }
+}
+
+#[test]
+fn too_many_panes_keep_their_skipped_fields() {
+    check(&[STREAMING], |env| {
+        let held_back = WatermarkStrategy::bounded_out_of_orderness(60 * SECOND, |event: &Event| event.1.cast_signed());
+        let few_keys = events(env).map(|(_, number)| (String::new(), number));
+        let few_keys = few_keys.assign_timestamps_and_watermarks(held_back).boxed();
+        window_tallies(few_keys, Duration::from_millis(7), Duration::from_millis(7))
+    });
+}
+
+/// Keeps a tally in each kind of state.
+#[derive(Clone, Default)]
+struct TallyEverywhere {
+    expiring: ValueState<Tally>,
+    list: ListState<Tally>,
+    map: MapState<u8, Tally>,
+    expiring_map: MapState<u8, Tally>,
+}
+
+impl KeyedProcessFunction<String, Event> for TallyEverywhere {
+    type Out = (u64, [Option<u8>; 4]);
+
+    fn open(&mut self, states: &mut StateRegistry<'_, String>) -> Result<(), UserError> {
+        let expiring = |name: &str| StateDescriptor::new(name).with_time_to_live(TimeToLive::new(3600 * SECOND));
+        self.expiring = states.value(expiring("value"))?;
+        self.list = states.list("list")?;
+        self.map = states.map("map")?;
+        self.expiring_map = states.map(expiring("expiring map"))?;
+        Ok(())
+    }
+
+    fn process(
+        &mut self,
+        (_, number): Event,
+        context: &mut KeyedContext<'_, String>,
+        out: &mut Collector<Self::Out>,
+    ) -> Result<(), UserError> {
+        let marks = [
+            self.expiring.get(context).map(|it| it.mark),
+            self.list.get(context).last().map(|it| it.mark),
+            self.map.get(context, &0).map(|it| it.mark),
+            self.expiring_map.get(context, &0).map(|it| it.mark),
+        ];
+        out.emit((number, marks));
+        let marked = Tally { mark: 1, ..NO_TALLY };
+        self.expiring.set(context, marked);
+        self.list.add(context, marked);
+        self.map.put(context, 0, marked);
+        self.expiring_map.put(context, 0, marked);
+        Ok(())
+    }
+}
+
+#[test]
+fn deferred_state_keeps_its_skipped_fields() {
+    check(&[BATCH], tallies);
+    check(&[BATCH], |env| {
+        let sessions = events(env).key_by_ref(|event| &event.0).window(Windows::session(3 * SECOND));
+        sessions.fold_merging(NO_TALLY, tally, merge).map(shown).boxed()
+    });
+    check(&[BATCH], |env| events(env).key_by_ref(|event| &event.0).process(TallyEverywhere::default()).boxed());
+}
+
+#[test]
+fn state_that_may_hide_a_field_moves_only_if_allowed() {
+    let run = |options: &[&str]| {
+        let env = environment(&[&[STREAMING], options].concat());
+        let results = tallies(&env).collect();
+        sorted(env.execute("tallies").unwrap().collected(&results).unwrap())
+    };
+    let little = "-Dstate.memory.fixed-per-slot=200kb";
+    let expected = run(&[]);
+    assert!(run(&[little]) == expected);
+    assert!(run(&[little, "-Dstate.reset-skipped-fields=true"]) != expected);
+}
