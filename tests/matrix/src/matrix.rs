@@ -19,7 +19,7 @@ use crate::program::{LaunchOptions, Program};
 use crate::report::{Report, compare};
 use crate::row::Row;
 use crate::rows;
-use crate::setting::{Backend, Deployment, ExecutionScenario, PARALLELISM_BETWEEN, RunConfiguration};
+use crate::setting::{Deployment, ExecutionScenario, PARALLELISM_BETWEEN, RunConfiguration};
 
 /// Number of concurrent jobs. Jobs spend most of their time waiting.
 pub(crate) const AT_A_TIME: usize = 4;
@@ -128,9 +128,6 @@ impl MatrixCase<'_> {
     /// Rescales the job at its first pause, and upgrades it to the same program at its second.
     async fn hand_over_twice(&self, program: &Program, folder: &Path) -> Result<()> {
         let (job, splits) = first_pause(program, folder).await?;
-        if self.setting.spills && self.setting.backend == Backend::Heap {
-            self.await_move(job).await?;
-        }
         let before = self.client.get_job(job).await?.graph.vertices;
         let executable = std::env::current_exe()?;
         let upgrade = |parallelism: u32| {
@@ -163,15 +160,6 @@ impl MatrixCase<'_> {
             "the unchanged program seemed to have other state"
         );
         Ok(fs::write(folder.join(HANDED_OVER[1]), "")?)
-    }
-
-    /// Waits until the records so far have moved their state to RocksDB. A move during a hand-over makes that cold.
-    async fn await_move(&self, job: JobId) -> Result<()> {
-        // The next checkpoint may have begun before those records.
-        let wanted = self.client.get_job(job).await?.checkpoints_completed + 2;
-        let is_reached =
-            || async { (self.client.get_job(job).await.ok()?.checkpoints_completed >= wanted).then_some(()) };
-        poll("a checkpoint follows the first records", is_reached).await
     }
 
     /// Waits for the job to end. Drains an endless cluster job, and cancels a cluster job after an error.

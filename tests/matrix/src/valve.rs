@@ -13,9 +13,6 @@ use crate::halt::{MidInputAction, MidInputPause};
 /// input lasts even on a slow machine.
 const RECORDS_PER_MILLISECOND: u32 = 16;
 
-/// The same during hand-overs. Each starts the count anew, and the first divides the input among more subtasks.
-const RECORDS_PER_MILLISECOND_HANDED_OVER: u32 = 2;
-
 #[derive(Clone)]
 pub(crate) struct MidInputThrottle {
     halt: MidInputPause,
@@ -42,9 +39,7 @@ impl<T: Data> ProcessFunction<T> for MidInputThrottle {
 
     fn process(&mut self, record: T, _: &mut ProcessContext<'_>, out: &mut Collector<T>) -> Result<(), UserError> {
         if !self.is_open && self.passed > 0 && self.halt.holds(0, self.barriers.load(Ordering::Relaxed))? {
-            let is_handed_over = self.halt.middle == MidInputAction::HandOvers;
-            let records = if is_handed_over { RECORDS_PER_MILLISECOND_HANDED_OVER } else { RECORDS_PER_MILLISECOND };
-            thread::sleep(Duration::from_millis(u64::from(self.passed / records + 1)));
+            thread::sleep(Duration::from_millis(u64::from(self.passed / RECORDS_PER_MILLISECOND + 1)));
         }
         self.passed += 1;
         out.emit(record);
