@@ -97,6 +97,17 @@ fn spilled_windows_keep_their_skipped_fields() {
 }
 
 #[test]
+fn reduced_records_keep_their_skipped_fields() {
+    for options in modes() {
+        check(options, |env| {
+            let marked = events(env).map(|(_, number)| Tally { account: number / 3, ..NO_TALLY });
+            let windows = marked.key_by(|it| it.account).window(Windows::tumbling(60 * SECOND));
+            windows.reduce(|all, _| all.mark += 1).map(|all| (all.account, all.mark)).boxed()
+        });
+    }
+}
+
+#[test]
 fn too_many_panes_keep_their_skipped_fields() {
     check(&[STREAMING], |env| {
         let held_back = WatermarkStrategy::bounded_out_of_orderness(60 * SECOND, |event: &Event| event.1.cast_signed());
