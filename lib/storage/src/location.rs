@@ -13,6 +13,9 @@ use super::files::Folder;
 use super::store::FolderOrBucket;
 use super::{Error, JobStorage, RetryBudget};
 
+/// Begins the name of the file with which a folder is checked. A killed process may leave one behind.
+pub(super) const PROBE_PREFIX: &str = ".tidemill-check-";
+
 /// Handle to a folder with the checkpoints of any number of jobs. Cheap to clone.
 #[derive(Clone)]
 pub struct CheckpointStorage {
@@ -138,7 +141,7 @@ impl CheckpointStorage {
 
     /// Writes, reads and deletes a probe file. Call this before a job relies on the folder.
     pub async fn check(&self) -> Result<(), Error> {
-        let name = format!(".tidemill-check-{}", Uuid::new_v4());
+        let name = format!("{PROBE_PREFIX}{}", Uuid::new_v4());
         let file = format!("{}/{name}", self.url);
         let content = Bytes::from_static(b"tidemill");
         let write = async {

@@ -7,6 +7,7 @@ use tidemill_model::savepoint::{METADATA, OWNER, Savepoint, description};
 use uuid::Uuid;
 
 use super::job::ABOVE;
+use super::location::PROBE_PREFIX;
 use super::metadata::{self, RelativePathBase};
 use super::{Error, JobStorage};
 
@@ -154,7 +155,8 @@ impl JobStorage {
         }
         // Only a folder that a coordinator has named is sure to hold no user's files with such names.
         let present = if is_generated(self.url()) { self.list().await? } else { Vec::new() };
-        own.extend(present.iter().map(|(path, _)| path.as_str()).filter(|path| is_copy(path)));
+        let is_left_over = |path: &&str| is_copy(path) || path.starts_with(PROBE_PREFIX);
+        own.extend(present.iter().map(|(path, _)| path.as_str()).filter(is_left_over));
         // A stopped job's folder may be the savepoint.
         let described = description(savepoint.checkpoint);
         if self.parent().is_some_and(|(_, name)| name == savepoint.job.to_string()) {
@@ -237,10 +239,12 @@ mod tests {
             vertices: Vec::new(),
             program: None,
         };
-        for (name, left) in [("mine".to_owned(), 1), (format!("savepoint-000000-{job}"), 0)] {
+        for (name, left) in [("mine".to_owned(), 2), (format!("savepoint-000000-{job}"), 0)] {
             let storage = CheckpointStorage::open(folder.path().join(name).to_str().unwrap()).unwrap().folder();
             storage.describe_savepoint(&savepoint).await.unwrap();
-            storage.create("20261227-10-30").await.unwrap().finish().await.unwrap();
+            for other in ["20261227-10-30", &format!("{PROBE_PREFIX}{job}")] {
+                storage.create(other).await.unwrap().finish().await.unwrap();
+            }
             storage.delete_savepoint().await.unwrap();
             assert_eq!(storage.list().await.unwrap().len(), left);
         }
