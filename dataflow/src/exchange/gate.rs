@@ -75,7 +75,7 @@ impl InputGate {
         let bell =
             InputGateWakeup::new(edges().map(|edge| context.plan().producers(edge, context.subtask()).len()).sum());
         for edge in edges() {
-            let mut restored = setup.restored_in_flight(edge, record_type.stored)?;
+            let mut restored = setup.restored_in_flight(edge, record_type.stored, record_type.check_restored)?;
             for from in context.plan().producers(edge, context.subtask()) {
                 let id = ChannelId { edge, from: SubtaskIndex(from), to: context.subtask() };
                 let half = setup.receiver(id, bell.button(channels.len()))?;

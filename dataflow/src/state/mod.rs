@@ -48,7 +48,9 @@ pub(crate) use snapshot::frozen::decode_entries;
 pub use snapshot::kept::EncodedKeyGroup;
 #[cfg(test)]
 pub(crate) use snapshot::kept::tests::{FORMS, sections};
-pub(crate) use snapshot::kept::{ClonedValueSnapshot, EncodedOperatorState, KeyGroupPart, ValueSnapshot, part_of};
+pub(crate) use snapshot::kept::{
+    ClonedValueSnapshot, EncodedOperatorState, KeyGroupPart, ValueSnapshot, decode_stored_batch, part_of,
+};
 pub use snapshot::originals::OriginalEntries;
 pub use snapshot::outline::{decode_described, encode_described};
 pub(crate) use snapshot::stored::JOURNAL_FILE;

@@ -8,18 +8,25 @@ use crate::exchange::sending::HOLD_BIT;
 use crate::network::wiring::ReceivingHalf;
 use crate::network::{ConnectionLost, WireElement};
 use crate::record::{ControlElement, Data, Error, decode_batch};
+use crate::state::decode_stored_batch;
 use crate::support::any_batch::{AnyBatch, StreamElement};
 
 /// The type of a gate's records, as far as its snapshots need it.
 #[derive(Clone, Copy)]
 pub(crate) struct RecordType {
     pub(super) stored: ValueType,
+    /// Refuses a restored batch whose values the type would alter.
+    pub(super) check_restored: fn(&[u8]) -> Result<(), Error>,
     encode_again: fn(&[u8]) -> Result<Vec<Bytes>, Error>,
 }
 
 impl RecordType {
     pub(crate) fn of<T: Data>() -> Self {
-        Self { stored: ValueType::of::<T>(), encode_again: |bytes| decode_batch::<T>(bytes)?.encode() }
+        Self {
+            stored: ValueType::of::<T>(),
+            check_restored: |bytes| decode_stored_batch::<T>(bytes).map(drop),
+            encode_again: |bytes| decode_batch::<T>(bytes)?.encode(),
+        }
     }
 }
 

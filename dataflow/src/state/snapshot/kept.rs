@@ -33,7 +33,7 @@ use crate::engine::snapshot::ValueEncoding;
 use crate::erased::{
     self, ErasedSeed, FieldNameRequest, LosslessSeed, SeedAdapter, SeedWithResult, SuspectedRename, report_renamed,
 };
-use crate::record::{Data, Error, not_decoded, not_encoded};
+use crate::record::{Batch, Data, Error, Timestamp, decode_batch, not_decoded, not_encoded};
 
 type Suspicions = BTreeSet<SuspectedRename>;
 
@@ -118,6 +118,16 @@ impl ValueEncoding {
         }
         Ok(entries)
     }
+}
+
+/// Decodes spilled or in-flight records, which another version of their type may have written by name.
+pub(crate) fn decode_stored_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
+    let batch = decode_batch::<T>(bytes)?;
+    if codec::is_named(bytes) {
+        let restored = (&batch.records[..], &batch.times[..]);
+        check_restored::<(Vec<T>, Vec<Timestamp>)>(type_name::<T>(), bytes, &restored, &Suspicions::new())?;
+    }
+    Ok(batch)
 }
 
 /// Looks for the losses that show only in the decoded value.

@@ -7,10 +7,10 @@ use super::log::LocatedSegment;
 use super::segment::SegmentKind;
 use super::{Error, Spill, SpillBudget, SpillLog};
 use crate::engine::snapshot::ValueEncoding;
-use crate::record::{Batch, Data, decode_batch};
+use crate::record::{Batch, Data};
 use crate::state::heap::table::Table;
-use crate::state::part_of;
 use crate::state::snapshot::frozen::decode_chunks;
+use crate::state::{decode_stored_batch, part_of};
 
 /// Adds spilled records to entries, as their operator would have.
 pub(crate) trait RecordFolder<K, V, T>: Send {
@@ -51,7 +51,7 @@ impl SpilledPartition {
             let bytes = located.read()?;
             Ok(match located.1.kind {
                 SegmentKind::Entries => SpilledChunk::Entries(bytes),
-                SegmentKind::Records => SpilledChunk::Records(decode_batch(&bytes)?),
+                SegmentKind::Records => SpilledChunk::Records(decode_stored_batch(&bytes)?),
             })
         })
     }

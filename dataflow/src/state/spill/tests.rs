@@ -199,3 +199,23 @@ fn short_segments_are_merged_in_their_order() {
     assert!(spill.logs()[0].all_segments().count() < 50);
     assert_eq!(loaded([spill.partition(0), spill.partition(1)]).unwrap(), lists);
 }
+
+#[test]
+fn changed_type_cannot_round_spilled_records() {
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    #[serde(untagged)]
+    enum Price {
+        Known { amount: f32 },
+    }
+
+    let read = |amount: f64| {
+        let folder = tempfile::tempdir().unwrap();
+        let mut spill = Spill::<u64, (), serde_json::Value>::new(budget(folder.path()), 0..1);
+        spill.push(0, serde_json::json!({ "amount": amount }), i64::MAX - 1);
+        spill.flush().unwrap();
+        spill.partition(0).chunks::<Price>().next().unwrap().map(drop)
+    };
+    read(0.5).unwrap();
+    let error = read(0.1).unwrap_err().to_string();
+    assert!(error.contains("would be rounded"), "{error}");
+}

@@ -9,6 +9,7 @@ use crate::checkpoint::{Error, RestoredSnapshots, StateName};
 use crate::engine::in_flight::InFlightElements;
 use crate::engine::snapshot::{StateId, ValueType};
 use crate::network::{ChannelId, WireElement};
+use crate::record;
 use crate::task::context::IN_FLIGHT;
 
 impl TaskSetup {
@@ -27,11 +28,12 @@ impl TaskSetup {
         Ok(())
     }
 
-    /// Returns an edge's restored in-flight elements, by producer index.
+    /// Returns an edge's restored in-flight elements, by producer index. Without a digest, each batch must pass `check`.
     pub(crate) fn restored_in_flight(
         &self,
         edge: u32,
         record_type: ValueType,
+        check: fn(&[u8]) -> Result<(), record::Error>,
     ) -> Result<BTreeMap<u32, Vec<WireElement>>, Failure> {
         let id = self.context.in_flight_state(edge);
         let mut channels: BTreeMap<u32, Vec<WireElement>> = BTreeMap::new();
@@ -41,6 +43,13 @@ impl TaskSetup {
                 self.context.restore_failure(&Error::Content { state, reason: error.to_string() })
             })?;
             for (ChannelId { from, .. }, element) in elements {
+                if let WireElement::Batch(bytes) = &element
+                    && record_type.digest.is_none()
+                {
+                    check(bytes).map_err(|source| {
+                        self.context.restore_failure(&Error::Record { state: StateName(id.clone()), source })
+                    })?;
+                }
                 channels.entry(from.0).or_default().push(element);
             }
         }
