@@ -48,11 +48,24 @@ impl RestoredSnapshots {
         LoadedLayers(own.map(OpenedSubtaskSnapshot::all_layer_handles).collect())
     }
 
-    /// Returns whether a snapshot with some of these key groups has the keyed state outside a store.
-    pub(crate) fn has_sections(&self, id: &StateId, range: &KeyGroupRange, max_parallelism: u32) -> bool {
-        let own = self.snapshots.iter().filter(|snapshot| snapshot.overlap(range, max_parallelism).is_some());
-        own.filter_map(|snapshot| snapshot.index.state(id))
-            .any(|state| !matches!(state.content, StateDataLocation::Stored(_)))
+    /// Returns whether a missing layer has some of these key groups of the keyed state outside a store.
+    pub(crate) fn has_sections(
+        &self,
+        id: &StateId,
+        range: &KeyGroupRange,
+        max_parallelism: u32,
+    ) -> Result<bool, Error> {
+        for snapshot in self.snapshots.iter().filter(|snapshot| snapshot.overlap(range, max_parallelism).is_some()) {
+            for (layer, _) in self.missing(snapshot)? {
+                if let Some(StateDataLocation::Keyed(listed) | StateDataLocation::Changes(listed)) =
+                    layer.index.state(id).map(|state| &state.content)
+                    && listed.iter().any(|group| range.contains(KeyGroup(group.group)))
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// Returns whether a snapshot has the keyed state in a store.

@@ -41,6 +41,7 @@ fn assert_undisturbed(leader: &mut Leader, mut running: Generation) {
     let output = leader.finish(running);
     let seed = leader.surroundings.seed;
     let mut plain = Leader::new(leader.program, StateBackend::Heap, seed, leader.surroundings.records);
+    plain.surroundings.single_key_steps = leader.surroundings.single_key_steps;
     plain.surroundings.is_punctual = leader.surroundings.is_punctual;
     let mut running = plain.start(1);
     (0..leader.checkpoint).for_each(|_| plain.step(&mut running, TRIGGER));

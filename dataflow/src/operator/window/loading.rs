@@ -151,15 +151,21 @@ impl<K: Key, A: Data, T: Data> WindowLoading<'_, K, A, T> {
         } else if runs && !table.is_on_disk() {
             *path = WindowRepresentation::choose(windowing, self.by_pane, table, runtime);
         }
-        let is_in_store = table.is_on_disk() && matches!(path, WindowRepresentation::General);
-        if setup.is_preloading() && is_in_store && setup.was_on_heap(state) {
-            return Err(setup.obstacle(state, "the state moves to RocksDB"));
-        }
+        self.check_backend_stays(table, path)?;
         if !matches!(path, WindowRepresentation::Panes(_)) {
             apply_fired(fired, table);
         }
         arm(windowing, table, runtime);
         table.settle().map_err(|error| self.unfit(state, error.to_string()))
+    }
+
+    fn check_backend_stays(
+        &self,
+        table: &WindowTable<K, A>,
+        path: &WindowRepresentation<K, A, T>,
+    ) -> Result<(), Failure> {
+        let is_in_store = table.is_on_disk() && matches!(path, WindowRepresentation::General);
+        if is_in_store { self.from.setup.check_was_stored(self.state) } else { Ok(()) }
     }
 
     /// Applies the missing layers to preloaded windows and their timers.
@@ -175,6 +181,7 @@ impl<K: Key, A: Data, T: Data> WindowLoading<'_, K, A, T> {
         let setup = from.setup;
         let watermark = runtime.watermark;
         let fired_until = runtime.fired_until();
+        self.check_backend_stays(table, path)?;
         // All keys of a pane fire together, so the earlier subtasks must have fired the same windows.
         let mut fits = if matches!(path, WindowRepresentation::Panes(_)) {
             self.by_pane && runtime.has_common_watermark(setup)?

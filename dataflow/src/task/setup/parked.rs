@@ -137,10 +137,14 @@ impl TaskSetup {
         Err(self.obstacle(id, reason))
     }
 
-    /// Returns whether some of this subtask's keys of a restored state were outside a store.
-    pub(crate) fn was_on_heap(&self, id: &StateId) -> bool {
-        let task = &self.context;
-        self.restored.as_ref().is_some_and(|it| it.has_sections(id, &task.key_groups(), task.max_parallelism()))
+    /// Checks that a state in the store preloads no keys from the heap. A store cannot apply their later changes.
+    pub(crate) fn check_was_stored(&self, id: &StateId) -> Result<(), Failure> {
+        let Some(restored) = self.restored.as_ref().filter(|_| self.is_preloading) else { return Ok(()) };
+        let was_on_heap = restored.has_sections(id, &self.context.key_groups(), self.context.max_parallelism());
+        if was_on_heap.map_err(|error| self.context.restore_failure(&error))? {
+            return Err(self.obstacle(id, "the state moves to RocksDB"));
+        }
+        Ok(())
     }
 
     /// Checks that a preloaded state does not come from the heap into the store.
@@ -151,8 +155,8 @@ impl TaskSetup {
     ) -> Result<(), Failure> {
         // Only their operator knows whether windows are in the store.
         let is_stored = wanted.shape.is_some_and(|shape| shape.kind != StateKind::Timers && shape.windows.is_none());
-        if self.is_preloading && self.backend.is_on_disk() && is_stored && self.was_on_heap(id) {
-            return Err(self.obstacle(id, "the state moves to RocksDB"));
+        if self.backend.is_on_disk() && is_stored {
+            self.check_was_stored(id)?;
         }
         Ok(())
     }

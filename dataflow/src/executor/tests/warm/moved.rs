@@ -32,6 +32,40 @@ fn moved_state_is_handed_over_warm() {
     }
 }
 
+/// Starts three subtasks, of which only one has a key and has moved. Further keys come after `single_key_steps`.
+fn with_one_key(program: Program, single_key_steps: u64) -> (Leader, Generation) {
+    let mut leader = Leader::new(program, StateBackend::Heap, 1, RECORDS);
+    leader.state_bytes = Some(1);
+    leader.surroundings.single_key_steps = single_key_steps;
+    let mut running = leader.start(3);
+    leader.step(&mut running, TRIGGER);
+    leader.step(&mut running, ROUND);
+    (leader, running)
+}
+
+#[test]
+fn subtasks_without_keys_join_a_moved_one_warm() {
+    // Panes store their progress for each key group, even without keys.
+    for program in PROGRAMS.into_iter().filter(|program| !matches!(program, Program::Sliding { .. })) {
+        let (mut leader, mut running) = with_one_key(program, 4);
+        let standby = leader.standby(1);
+        hand_over_warm(&mut leader, &mut running, standby, 0);
+        assert_undisturbed(&mut leader, running);
+    }
+}
+
+#[test]
+fn first_keys_in_the_hold_are_not_lost() {
+    for program in PROGRAMS {
+        let (mut leader, mut running) = with_one_key(program, 2);
+        let mut standby = leader.standby(1);
+        assert_eq!(leader.load(&mut standby), None, "{program:?}");
+        leader.step(&mut running, HOLD);
+        leader.switch(&mut running, standby);
+        assert_undisturbed(&mut leader, running);
+    }
+}
+
 #[test]
 fn state_too_large_for_the_heap_is_restored_on_disk() {
     for (seed, program) in (0..).zip(PROGRAMS) {

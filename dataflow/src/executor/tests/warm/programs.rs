@@ -45,6 +45,8 @@ pub(super) struct Surroundings {
     pub(super) seed: u64,
     /// The records of one step, and the number of keys.
     pub(super) records: u64,
+    /// The number of first steps whose records all have the same key.
+    pub(super) single_key_steps: u64,
     /// Whether no record is late.
     pub(super) is_punctual: bool,
     /// Whether the sums of windows depend on a skipped field, and thus on restores.
@@ -87,6 +89,7 @@ impl SplitlessReader<Event> for StepReader {
         let now = self.step.cast_signed() * STEP_MS;
         for _ in 0..self.of.records {
             let keys = if random.u8(..10) == 0 { 2 } else { self.of.records };
+            let keys = if self.step < self.of.single_key_steps { 1 } else { keys };
             let fields = (random.u64(..keys), random.u64(..1_000_000));
             let event = if random.bool() { Either::Left(fields) } else { Either::Right(fields) };
             let earliest = if self.of.is_punctual { 0 } else { -2 * STEP_MS };
