@@ -15,8 +15,7 @@ use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
 use self::state::{Arrival, DistinctState};
-use crate::codec::heap_bytes;
-use crate::codec::skipped_after_arrival;
+use crate::codec::{heap_bytes, skipped_after_arrival};
 use crate::function::{KeyedOperatorServices, TimeDomain, TimeUse};
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;

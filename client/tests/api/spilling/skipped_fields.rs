@@ -108,6 +108,27 @@ fn reduced_records_keep_their_skipped_fields() {
 }
 
 #[test]
+fn sum_of_a_skipped_field_is_the_same_when_spilled() {
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    struct Counted {
+        account: u64,
+        cents: u32,
+        #[serde(skip, default = "one")]
+        count: u8,
+    }
+
+    fn one() -> u8 {
+        1
+    }
+
+    check(&[STREAMING], |env| {
+        let counted = events(env).map(|(_, number)| Counted { account: number / 3, cents: 0, count: 1 });
+        let windows = counted.key_by(|it| it.account).window(Windows::tumbling(60 * SECOND));
+        windows.sum(|it| &mut it.count).map(|all| (all.account, all.count)).boxed()
+    });
+}
+
+#[test]
 fn too_many_panes_keep_their_skipped_fields() {
     check(&[STREAMING], |env| {
         let held_back = WatermarkStrategy::bounded_out_of_orderness(60 * SECOND, |event: &Event| event.1.cast_signed());

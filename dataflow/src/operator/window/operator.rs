@@ -112,7 +112,8 @@ where
     const STORES_RECORDS: bool = true;
 
     fn declare(definition: &Self::Definition, services: &mut Services<Self>) -> Result<Self, Failure> {
-        let holds_records = !F::KIND.is_one_value() || definition.function.built_in().is_some();
+        // A sum changes its record. The other built-in aggregates only choose among the values that have arrived.
+        let holds_records = !F::KIND.is_one_value() || definition.function.built_in().is_some_and(|name| name != "sum");
         let search = if F::KIND == StateKind::TimedList {
             // An evictor may change the records.
             skipped_fields::<T>
