@@ -1,5 +1,6 @@
 //! Tests that results do not depend on whether state was spilled.
 
+mod clock;
 mod skipped_fields;
 
 use std::fmt::Debug;

@@ -86,7 +86,8 @@ impl<K: Key> KeyedContext<'_, K> {
     /// Returns the processing time in milliseconds since the Unix epoch.
     #[must_use]
     pub fn processing_time(&self) -> Timestamp {
-        self.runtime.task.processing_time()
+        self.runtime.has_read_clock.set(true);
+        self.runtime.states.processing_time()
     }
 
     /// Returns the subtask's index and its operator's parallelism.

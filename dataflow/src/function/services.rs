@@ -1,5 +1,7 @@
 //! The timers, state, side outputs and watermark of a keyed operator.
 
+use std::cell::Cell;
+
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::Key;
 
@@ -41,6 +43,9 @@ pub const EVENT_TIMERS: &str = "$event-timers";
 pub const PROCESSING_TIMERS: &str = "$processing-timers";
 pub(crate) const WATERMARK: &str = "$watermark";
 
+/// A year. In batch mode, a later timer stands for the end of input.
+const LONGEST_RUN_MS: i64 = 365 * 24 * 3_600_000;
+
 const TIMERS: [(TimeDomain, &str); 2] =
     [(TimeDomain::Event, EVENT_TIMERS), (TimeDomain::Processing, PROCESSING_TIMERS)];
 
@@ -70,6 +75,8 @@ pub(crate) struct KeyedOperatorServices<K> {
     pub(crate) output: OutputWatermark,
     /// Whether the input has ended.
     pub(crate) ended: bool,
+    /// Whether the function has asked for the processing time.
+    pub(crate) has_read_clock: Cell<bool>,
     /// The input's last `Active`, `Vacant` or `Idle`.
     pub(crate) activity: ControlElement,
     pub(crate) name: OperatorName,
@@ -107,6 +114,7 @@ impl<K: Key> KeyedOperatorServices<K> {
             watermark: Timestamp::MIN,
             output: OutputWatermark::default(),
             ended: false,
+            has_read_clock: Cell::new(false),
             activity: ControlElement::Active,
             name: task.operator_name(operator),
             backend: setup.backend().clone(),
@@ -154,6 +162,12 @@ impl<K: Key> KeyedOperatorServices<K> {
     /// Returns a type of the operator's state whose values must not go to disk.
     pub(crate) fn heap_bound_type(&self) -> Option<&'static str> {
         self.budget.heap_bound_type(self.states.types())
+    }
+
+    /// Returns whether the passing of processing time changes the state.
+    pub(crate) fn depends_on_clock(&self) -> bool {
+        let horizon = self.task.processing_time().saturating_add(LONGEST_RUN_MS);
+        self.states.has_time_to_live() || self.processing_timers.next_time().is_some_and(|time| time < horizon)
     }
 
     fn refusal(&self, error: &StateError) -> Failure {

@@ -63,7 +63,7 @@ impl<K: Key> WindowContext<'_, K> {
     /// Returns the processing time in milliseconds since the Unix epoch.
     #[must_use]
     pub fn processing_time(&self) -> Timestamp {
-        self.runtime.task.processing_time()
+        self.runtime.states.processing_time()
     }
 
     /// Emits a record to a side output, with the window's last timestamp.

@@ -6,7 +6,8 @@
 //! memory instead, where they no longer grow.
 //!
 //! No part divides a key. If a part outgrows the memory nevertheless, it moves to RocksDB with all later parts, and
-//! their time ends together.
+//! their time ends together. State that depends on the clock is deferred only if it cannot move, because each part
+//! turns the clock back to the [arrival](super::arrivals) of its first record.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +16,16 @@ use tidemill_model::job::RuntimeMode;
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
+use super::arrivals::ArrivalLog;
 use super::host::KeyedHost;
 use super::operator::{KeyedOperator, Services};
 use super::whole_state::WholeState;
+use crate::function::TimeDomain;
 use crate::push::Push;
-use crate::record::{Batch, Data, NO_TIME};
+use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::state::spill::{Error, Spill, SpillBudget, SpilledChunk, SpilledPartition, TableLimit};
 use crate::state::{EncodedKeyGroup, KeyGroupPart, OriginalEntries, StateBackend};
-use crate::task::TaskContext;
+use crate::task::{PauseFor, TaskContext};
 
 /// The host looks at its memory after this many replayed records. A small record may add much state.
 const RECORDS_PER_BATCH: usize = 256;
@@ -32,24 +35,41 @@ pub(crate) fn can_defer(task: &TaskContext, backend: &StateBackend) -> bool {
     task.mode() == RuntimeMode::Batch && !task.takes_checkpoints() && !backend.is_on_disk()
 }
 
-/// Reads the deferred records of a part.
-fn batches<T: Data>(part: &SpilledPartition) -> impl Iterator<Item = Result<Batch<T>, Error>> {
-    let mut chunks = part.chunks();
-    let mut records = Vec::new().into_iter();
-    let mut times = Vec::new().into_iter();
-    std::iter::from_fn(move || {
-        if records.len() == 0 {
-            let batch = match chunks.next()? {
-                Ok(SpilledChunk::Records(batch)) => batch,
-                Ok(SpilledChunk::Entries(_)) => return Some(Err(Error::Damaged)),
-                Err(error) => return Some(Err(error)),
-            };
-            records = batch.records.into_iter();
-            times = batch.times.into_iter();
+/// Reads the records of a log, a few at a time.
+struct RecordReader<'a, T> {
+    chunks: Box<dyn Iterator<Item = Result<SpilledChunk<T>, Error>> + 'a>,
+    records: std::vec::IntoIter<T>,
+    times: std::vec::IntoIter<Timestamp>,
+}
+
+impl<'a, T: Data> RecordReader<'a, T> {
+    fn new(log: &'a SpilledPartition) -> Self {
+        Self { chunks: Box::new(log.chunks()), records: Vec::new().into_iter(), times: Vec::new().into_iter() }
+    }
+
+    /// Returns the times of the records that can be taken at once. There are none at the log's end.
+    fn next_times(&mut self) -> Result<&[Timestamp], Error> {
+        if self.records.len() == 0
+            && let Some(chunk) = self.chunks.next()
+        {
+            let SpilledChunk::Records(batch) = chunk? else { return Err(Error::Damaged) };
+            self.records = batch.records.into_iter();
+            self.times = batch.times.into_iter();
         }
-        let first = records.by_ref().take(RECORDS_PER_BATCH).collect();
-        Some(Ok(Batch::new(first, times.by_ref().take(RECORDS_PER_BATCH).collect())))
-    })
+        Ok(self.times.as_slice())
+    }
+
+    fn take(&mut self, count: usize) -> Batch<T> {
+        Batch::new(self.records.by_ref().take(count).collect(), self.times.by_ref().take(count).collect())
+    }
+}
+
+/// The logs of one part of a key group.
+struct DeferredPart {
+    part: KeyGroupPart,
+    records: SpilledPartition,
+    /// Empty unless the operator uses the clock.
+    arrivals: SpilledPartition,
 }
 
 /// The deferred state and records of one operator.
@@ -59,6 +79,8 @@ pub(super) struct Deferral<K, T> {
     /// The entries that are in no log, by key group. Each has the number of its part of the state.
     originals: BTreeMap<u32, Vec<(usize, OriginalEntries)>>,
     records: Spill<K, (), T>,
+    /// `None` unless the operator uses the clock.
+    arrivals: Option<ArrivalLog>,
     budget: SpillBudget,
     max_parallelism: u32,
 }
@@ -71,6 +93,13 @@ impl<K: Key, T: Data> Deferral<K, T> {
         let groups = whole.services.task.key_groups().0;
         let max_parallelism = whole.services.task.max_parallelism();
         let per_record = whole.memory_bytes() / records.max(1);
+
+        let now = whole.services.task.processing_time();
+        let uses_clock = whole.services.depends_on_clock() || whole.services.has_read_clock.get();
+        let arrivals = uses_clock.then(|| ArrivalLog::new(&budget, groups.clone(), now));
+        if let Some(arrivals) = &arrivals {
+            whole.services.states.replace_clock(arrivals.clock());
+        }
 
         let is_heap_bound = whole.services.heap_bound_type().is_some();
         let mut originals = BTreeMap::<u32, Vec<_>>::new();
@@ -88,25 +117,30 @@ impl<K: Key, T: Data> Deferral<K, T> {
             state.push(log);
         }
         let records = Spill::new(budget.clone(), groups).with_state_per_record(per_record);
-        Ok(Self { state, originals, records, budget, max_parallelism })
+        Ok(Self { state, originals, records, arrivals, budget, max_parallelism })
     }
 
     #[inline(never)]
-    pub(super) fn push(&mut self, batch: &mut Batch<T>, mut hash: impl FnMut(&T) -> KeyHash) -> Result<(), Error> {
+    pub(super) fn push(
+        &mut self,
+        batch: &mut Batch<T>,
+        now: Timestamp,
+        mut hash: impl FnMut(&T) -> KeyHash,
+    ) -> Result<(), Error> {
         let (records, times) = batch.take();
         for (index, record) in records.enumerate() {
-            let KeyGroup(group) = KeyGroup::of(hash(&record), self.max_parallelism);
+            let hash = hash(&record);
+            let KeyGroup(group) = KeyGroup::of(hash, self.max_parallelism);
+            if let Some(arrivals) = &mut self.arrivals {
+                arrivals.push(group, hash, now)?;
+            }
             self.records.push(group, record, times.get(index).copied().unwrap_or(NO_TIME));
         }
         self.records.flush_if_full()
     }
 
     /// Divides a key group's records into parts whose state fits into memory. An empty key group has none.
-    fn divide(
-        &mut self,
-        group: u32,
-        hash: &mut dyn FnMut(&T) -> KeyHash,
-    ) -> Result<Vec<(KeyGroupPart, SpilledPartition)>, Error> {
+    fn divide(&mut self, group: u32, hash: &mut dyn FnMut(&T) -> KeyHash) -> Result<Vec<DeferredPart>, Error> {
         if self.records.buffered_bytes() > 0 {
             self.records.flush()?;
         }
@@ -115,8 +149,14 @@ impl<K: Key, T: Data> Deferral<K, T> {
             return Ok(Vec::new());
         }
         let count = self.budget.parts(records.memory_bytes());
-        let parts = (0..count).map(|index| KeyGroupPart { index, count });
-        Ok(parts.zip(records.divide::<K, (), T>(count, &self.budget, hash)?).collect())
+        let arrivals = self.arrivals.as_mut().map(|log| log.divide(group, count)).transpose()?;
+        let mut arrivals = arrivals.unwrap_or_default().into_iter();
+        let mut parts = Vec::new();
+        for (index, records) in (0..).zip(records.divide::<K, (), T>(count, &self.budget, hash)?) {
+            let part = KeyGroupPart { index, count };
+            parts.push(DeferredPart { part, records, arrivals: arrivals.next().unwrap_or_default() });
+        }
+        Ok(parts)
     }
 
     /// Adds the deferred entries of all parts after this one.
@@ -156,18 +196,20 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
     #[cold]
     pub(super) fn replay(&mut self, deferral: &mut Deferral<O::Key, O::In>) -> Result<(), Error> {
         let start = self.services.watermark;
+        let end_of_input = self.services.task.processing_time();
         let mut limit = self.state().heap_limit().map(TableLimit::above_parts);
         let mut has_moved = false;
         for group in self.services.task.key_groups().0 {
             let mut hash = |record: &O::In| deferred_hash(&mut self.operator, record, &self.services);
-            for (part, records) in deferral.divide(group, &mut hash)? {
+            for DeferredPart { part, records, arrivals } in deferral.divide(group, &mut hash)? {
                 if !has_moved {
                     deferral.add(group, part, &mut self.state())?;
                     self.state().resume();
                 }
-                for batch in batches(&records) {
+                let mut records = RecordReader::new(&records);
+                let mut arrivals = RecordReader::new(&arrivals);
+                while let Some(mut batch) = self.next_batch(deferral, &mut records, &mut arrivals)? {
                     self.services.task.poll()?;
-                    let mut batch = batch?;
                     let count = batch.records.len();
                     self.push_batch(&mut batch)?;
                     let mut state = self.state();
@@ -177,6 +219,7 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
                         has_moved = true;
                     }
                 }
+                self.replay_clock(deferral, end_of_input)?;
                 if has_moved {
                     continue;
                 }
@@ -191,5 +234,29 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
             }
         }
         Ok(())
+    }
+
+    /// Takes the next records of a part. If their arrival was noted, they share it, and the clock advances to it.
+    fn next_batch(
+        &mut self,
+        deferral: &Deferral<O::Key, O::In>,
+        records: &mut RecordReader<'_, O::In>,
+        arrivals: &mut RecordReader<'_, u64>,
+    ) -> Result<Option<Batch<O::In>>, Error> {
+        let mut count = records.next_times()?.len().min(RECORDS_PER_BATCH);
+        let times = arrivals.next_times()?;
+        if let Some(&first) = times.first() {
+            count = times.iter().take(count).take_while(|time| **time == first).count();
+            arrivals.take(count);
+            self.replay_clock(deferral, first)?;
+        }
+        Ok((count > 0).then(|| records.take(count)))
+    }
+
+    fn replay_clock(&mut self, deferral: &Deferral<O::Key, O::In>, time: Timestamp) -> Result<(), Error> {
+        let Some(arrivals) = &deferral.arrivals else { return Ok(()) };
+        arrivals.set_clock(time);
+        // This clock stands still, so a timer that is always set for the present would fire for ever.
+        Ok(self.fire(TimeDomain::Processing, time.saturating_sub(1), PauseFor::Nothing)?)
     }
 }

@@ -144,9 +144,15 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
             return Ok(());
         }
         self.limit = None;
-        // Deferred records would meet a time to live by the clock of their replay.
-        let needs_store = !self.defers || state.services.states.has_time_to_live() && state.heap_limit().is_some();
-        if follows || needs_store && state.may_move() {
+        let moves = if follows {
+            true
+        } else if self.defers {
+            // Deferred state that depends on the clock could not move any more, should one key prove too large.
+            state.services.depends_on_clock() && state.heap_limit().is_some() && !state.is_heap_bound()
+        } else {
+            state.may_move()
+        };
+        if moves {
             return state.move_to_disk(&|_| Ok(()));
         }
         if self.defers {
@@ -197,7 +203,8 @@ impl<O: KeyedOperator, N: Push<O::Out>> Push<O::In> for KeyedHost<O, N> {
 
     fn push_batch(&mut self, batch: &mut Batch<O::In>) -> Result<(), TaskStopped> {
         if let Some(deferral) = &mut self.deferral {
-            let pushed = deferral.push(batch, |record| deferred_hash(&mut self.operator, record, &self.services));
+            let now = self.services.task.processing_time();
+            let pushed = deferral.push(batch, now, |record| deferred_hash(&mut self.operator, record, &self.services));
             return pushed.map_err(|error| self.services.spill_failure(&error));
         }
         if self.has_backlog() {

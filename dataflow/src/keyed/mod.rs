@@ -4,6 +4,7 @@
 //! the state, loads it ahead of a hand-over, adds it to snapshots, reports its size, and keeps it within its memory.
 //! It also lets checkpoints pass while many timers fire.
 
+mod arrivals;
 mod deferral;
 mod firing;
 mod host;

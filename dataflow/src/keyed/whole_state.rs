@@ -27,8 +27,8 @@ impl<K: Key> WholeState<'_, K> {
         if backend.is_on_disk() {
             self.warn_of_skipped_fields();
         }
-        let is_bound = backend.heap_bound_type.get().is_some();
-        let from = KeyedRestore::new(setup, continues, self.heap_limit().filter(|_| !continues && !is_bound));
+        let from =
+            KeyedRestore::new(setup, continues, self.heap_limit().filter(|_| !continues && !self.is_heap_bound()));
         let restored = self.restore_from(&from);
         if !from.has_overflowed() {
             return restored;
@@ -92,7 +92,12 @@ impl<K: Key> WholeState<'_, K> {
         (backend.overflow.is_some() && !backend.is_on_disk()).then(|| budget.heap_limit())
     }
 
-    /// Returns whether state that has reached that limit may move. Otherwise the log says why not.
+    /// Returns whether a type in the chain keeps its state out of RocksDB.
+    pub(super) fn is_heap_bound(&self) -> bool {
+        self.services.backend.heap_bound_type.get().is_some()
+    }
+
+    /// Returns whether state that has reached its limit may move. Otherwise the log says why not.
     pub(super) fn may_move(&self) -> bool {
         let Some(bound) = self.services.backend.heap_bound_type.get() else { return true };
         let operator: &str = &self.services.name;

@@ -219,6 +219,19 @@ impl<K: Key> StateStore<K> {
         self.states.iter().any(|named| named.expiry.is_some())
     }
 
+    /// Returns the operator's processing time. A replay of deferred records turns it back.
+    pub(crate) fn processing_time(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// Sets the clock of the tables that the next [`take`](Self::take) opens.
+    pub(crate) fn replace_clock(&mut self, clock: ProcessingClock) {
+        for named in &mut self.states {
+            named.expiry = named.expiry.take().map(|expiry| expiry.with_clock(clock.clone()));
+        }
+        self.clock = clock;
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.states.len()
     }

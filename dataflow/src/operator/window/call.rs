@@ -52,7 +52,7 @@ where
     pub(super) fn push_general(&mut self, batch: &mut Batch<T>, hashes: &mut Vec<KeyHash>) -> Result<(), TaskStopped> {
         self.hash_all(batch, hashes);
         // Batches are short, so one clock reading suffices.
-        let clock = self.works.runtime.task.processing_time();
+        let clock = self.works.runtime.states.processing_time();
         self.table.prepare(hashes);
         let (records, times) = batch.take();
         for (index, record) in records.enumerate() {

@@ -188,7 +188,7 @@ where
             })?;
         }
         // Only the general path sets timers in the services.
-        self.clock = services.task.processing_time();
+        self.clock = services.states.processing_time();
         if until == END_OF_TIME && self.ends_at_once(domain) {
             return self.fire_last_timers(domain, services, next);
         }

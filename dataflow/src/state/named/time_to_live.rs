@@ -58,6 +58,10 @@ impl ExpiryChecker {
         Self { time_to_live, clock, ended: Rc::new(Cell::new(Timestamp::MIN)) }
     }
 
+    pub(crate) fn with_clock(self, clock: ProcessingClock) -> Self {
+        Self { clock, ..self }
+    }
+
     /// Returns the time to live as snapshots store it.
     pub(crate) fn stored(&self) -> StoredTimeToLive {
         let TimeToLive { milliseconds, reads_count } = self.time_to_live;
