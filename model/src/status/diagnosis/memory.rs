@@ -9,9 +9,9 @@ const USED_PERCENT: u64 = 60;
 /// State that can go to disk does so before it has this part of the limit.
 const STATE_PERCENT: u64 = 35;
 
-const REMEDY: &str = "build the job with the feature `rocksdb` of `tidemill` and run `tidemill upgrade`, which moves the \
-                      state to disk; add `-D state.reset-skipped-fields=true` unless the state needs a field with \
-                      #[serde(skip)]; or give the job more slots or memory";
+const REMEDY: &str = "run `tidemill upgrade -D state.reset-skipped-fields=true`, which moves the state to disk if the \
+                      program has the feature `rocksdb` of `tidemill`; if the state needs a field with \
+                      #[serde(skip)], give the job more slots or memory instead";
 
 pub(super) fn short_memory(patient: &JobWithMetrics<'_>) -> Option<Cause> {
     patient.job.executors.iter().find_map(|executor| of_executor(patient, executor))
