@@ -8,10 +8,27 @@ use std::time::Duration;
 use tidemill::{Collector, Data, ProcessContext, ProcessFunction, Subtask, UserError};
 
 use crate::halt::{MidInputAction, MidInputPause};
+use crate::setting::{ExecutionScenario, RunConfiguration};
 
 /// The delay per record grows by one millisecond after this many records. Early barriers thus pass quickly, and the
 /// input lasts even on a slow machine.
 const RECORDS_PER_MILLISECOND: u32 = 16;
+
+/// The records of a throttled source. They last until its interruption.
+pub(crate) const COUNT: u64 = 2_000;
+
+/// The same for two hand-overs. Each has many barriers, and a source emits dozens of records between two of them.
+const HAND_OVER_COUNT: u64 = 10_000;
+
+/// Returns the number of records that a job's throttled source emits.
+pub(crate) fn emitted_count(middle: MidInputAction) -> u64 {
+    if middle == MidInputAction::HandOvers { HAND_OVER_COUNT } else { COUNT }
+}
+
+/// Returns the same number for the reference.
+pub(crate) fn expected_count(setting: RunConfiguration) -> u64 {
+    if setting.course == ExecutionScenario::HandOver { HAND_OVER_COUNT } else { COUNT }
+}
 
 #[derive(Clone)]
 pub(crate) struct MidInputThrottle {

@@ -8,9 +8,7 @@ use super::windows::AGES;
 use crate::events::{Event, events};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{ROW, Row};
-
-/// Record count for sources that cannot pause, large enough to last until the interruption.
-const COUNT: u64 = 2_000;
+use crate::valve::{emitted_count, expected_count};
 
 /// Holds all events until the end of input.
 #[derive(Clone, Default)]
@@ -155,14 +153,15 @@ pub(super) const ROWS: &[Row] = &[
         name: "from_iter",
         tries: &["Environment::from_iter", "DataStream::followed_by"],
         run: |job| {
-            let numbers = job.env.from_iter(|| 0..20).followed_by(job.env.from_iter(|| 20..COUNT)).uid("numbers");
+            let count = emitted_count(job.middle);
+            let numbers = job.env.from_iter(|| 0..20).followed_by(job.env.from_iter(move || 20..count)).uid("numbers");
             let steps = job
                 .slowly("numbers", numbers)
                 .key_by(|_| ())
                 .flat_map_with_state(|last, number| last.replace(number).zip(Some(number)));
             job.write(steps.uid("steps"))
         },
-        expected: |_| lines((0..COUNT).zip(1..COUNT)),
+        expected: |setting| lines((0_u64..).zip(1..expected_count(setting))),
         ..ROW
     },
 ];

@@ -12,9 +12,7 @@ use crate::events::{DISORDER_MS, Event, Events, events};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{Guarantee, ROW, Row};
 use crate::setting::ExecutionScenario;
-
-/// Record count for sources that cannot pause, large enough to last until the interruption.
-const COUNT: u64 = 2_000;
+use crate::valve::{COUNT, emitted_count, expected_count};
 
 /// A padded number, so that a source reads few records at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,28 +26,36 @@ pub(super) const ROWS: &[Row] = &[
         name: "from_collection",
         tries: &["Environment::from_collection"],
         run: |job| {
-            let records = (0..COUNT).map(|number| PaddedNumber(number, [[number; 32]; 4])).collect();
+            let records =
+                (0..emitted_count(job.middle)).map(|number| PaddedNumber(number, [[number; 32]; 4])).collect();
             let records = job.slowly("records", job.env.from_collection(records).uid("records"));
             job.write(records.map(|record| record.0 + record.1[3][31]).uid("sum"))
         },
-        expected: |_| lines((0..COUNT).map(|number| number * 2)),
+        expected: |setting| lines((0..expected_count(setting)).map(|number| number * 2)),
         ..ROW
     },
     Row {
         name: "generate_sequence",
         tries: &["Environment::generate_sequence"],
-        run: |job| job.write(job.slowly("numbers", job.env.generate_sequence(0..COUNT, None).uid("numbers"))),
-        expected: |_| lines(0..COUNT),
+        run: |job| {
+            job.write(
+                job.slowly("numbers", job.env.generate_sequence(0..emitted_count(job.middle), None).uid("numbers")),
+            )
+        },
+        expected: |setting| lines(0..expected_count(setting)),
         ..ROW
     },
     Row {
         name: "generate",
         tries: &["Environment::generate"],
         run: |job| {
-            let squares = job.env.generate(0..COUNT, |number| number * number, Some(1_000_000)).uid("squares");
+            let squares = job
+                .env
+                .generate(0..emitted_count(job.middle), |number| number * number, Some(1_000_000))
+                .uid("squares");
             job.write(job.slowly("squares", squares))
         },
-        expected: |_| lines((0..COUNT).map(|number| number * number)),
+        expected: |setting| lines((0..expected_count(setting)).map(|number| number * number)),
         ..ROW
     },
     Row {
