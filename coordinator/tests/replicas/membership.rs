@@ -103,6 +103,10 @@ async fn cluster_grows_to_five_and_shrinks_to_one_under_load() {
         // On a busy machine, the leader's hand-over can time out. Its error asks for a repetition.
         for repetitions in 0.. {
             let Err(error) = cluster.change(Change::Remove(format!("c{}", index + 1))).await else { break };
+            // An attempt with an unknown outcome may have removed the member.
+            if error.message().contains("no coordinator is called") {
+                break;
+            }
             assert!(repetitions < 5 && error.message().ends_with("then retry"), "the others have a quorum: {error}");
         }
         cluster.stop(index).await;
