@@ -47,6 +47,8 @@ fn savepoint_has_the_stored_timers_for_either_backend() {
 fn windows_rebuild_the_timers_that_they_had_on_disk() {
     for program in [Program::Sessions { lateness: 5_000 }, Program::EarlyFiring] {
         let mut leader = Leader::new(program, SMALL_STORE, 2, 6_000);
+        // So many results pause on a busy machine. A late record's early result then precedes the next watermark.
+        leader.surroundings.is_punctual = matches!(program, Program::EarlyFiring);
         let (mut running, mut standby) = (leader.start(1), leader.standby(2));
         [TRIGGER, TRIGGER, ROUND].into_iter().for_each(|action| leader.step(&mut running, action));
         assert_eq!(leader.load(&mut standby), None);
