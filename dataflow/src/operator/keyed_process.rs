@@ -174,8 +174,9 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> KeyedOperat
         let Self { selector, runner, keys, .. } = self;
         let (mut records, times) = batch.take();
         let mut index = 0;
+        let count = services.states.prepared_together();
         while records.len() > 0 {
-            let together = records.as_slice().iter().take(PREPARED_TOGETHER);
+            let together = records.as_slice().iter().take(count);
             keys.extend(together.map(|record| blame_on(&services.name, record, || hashed_key(selector, record))));
             services.states.prepare(keys);
             for ((hash, key), record) in keys.drain(..).zip(&mut records) {

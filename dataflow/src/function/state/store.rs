@@ -174,6 +174,13 @@ impl<K: Key> StateStore<K> {
         state.downcast_mut().expect("a state handle is used with the key type that it was made for")
     }
 
+    /// Returns for how many keys to [`prepare`](Self::prepare) at once. Many sorted lookups share the blocks of indexes.
+    pub(crate) fn prepared_together(&self) -> usize {
+        let loads_many =
+            !self.states.is_empty() && self.states.iter().all(|named| named.state.has_small_entries_on_disk());
+        if loads_many { usize::MAX } else { PREPARED_TOGETHER }
+    }
+
     /// Prepares the states for the keys that are processed next.
     #[inline]
     pub(crate) fn prepare(&mut self, keys: &[(KeyHash, K)]) {

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use tidemill_model::key::{Key, KeyHash};
 
+use self::presence::StoredHashes;
 use self::residency::CacheEntryMetadata;
 use self::sizes::{GrowthEstimate, owned_bytes};
 use super::dirty_entries::DirtyEntries;
@@ -22,6 +23,7 @@ use crate::user_error::UserError;
 mod disk;
 mod eviction;
 mod memory;
+mod presence;
 mod residency;
 mod sizes;
 
@@ -58,6 +60,7 @@ pub(crate) struct Cache<K, V> {
     /// The cursor of [`retain_some`](Self::retain_some).
     scanned_to: KeyHash,
     missing: Vec<KeyHash>,
+    stored: StoredHashes,
 }
 
 impl<K: Key, V: Data> Cache<K, V> {
@@ -76,6 +79,7 @@ impl<K: Key, V: Data> Cache<K, V> {
             hand: None,
             scanned_to: KeyHash(0),
             missing: Vec::new(),
+            stored: StoredHashes::unknown(),
         }
     }
 
@@ -93,14 +97,17 @@ impl<K: Key, V: Data> Cache<K, V> {
 
 impl<K: Key, V: Data> Cache<K, V> {
     fn read_missing(&mut self, groups: &mut KeyGroupTables<K, V>) {
+        self.bytes += self.missing.len() * Self::SLOT_BYTES;
+        self.stored.retain_possible(&mut self.missing);
         if self.missing.is_empty() {
             return;
         }
         self.missing.sort_unstable();
-        self.bytes += self.missing.len() * Self::SLOT_BYTES;
+        let mut vain_lookups = self.missing.len();
         let resident = &mut self.resident;
         let bytes = &mut self.bytes;
         self.disk.read(&self.missing, &mut |hash, entries| {
+            vain_lookups -= 1;
             let table = groups.table_mut(hash);
             entries.into_iter().for_each(|(key, value)| table.put(hash, key, value));
             let heap_bytes = owned_bytes(table, hash);
@@ -110,6 +117,7 @@ impl<K: Key, V: Data> Cache<K, V> {
             }
         });
         self.missing.clear();
+        self.stored.learn(vain_lookups, self.disk.as_mut(), self.memory.bytes());
     }
 
     /// Writes all dirty entries to disk.
@@ -151,6 +159,7 @@ impl<K: Key, V: Data> Cache<K, V> {
         }
         self.bytes = 0;
         self.spared_bytes = 0;
+        self.stored = StoredHashes::unknown();
     }
 }
 
@@ -295,6 +304,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
     }
 
     fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>) {
+        self.stored = StoredHashes::unknown();
         // Sorting places moves no values, and its code is the same for all types.
         let mut order: Vec<(KeyHash, usize)> = entries.iter().map(|entry| stored_hash(entry.0)).zip(0..).collect();
         order.sort_unstable();
@@ -318,6 +328,6 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
     }
 
     fn index_bytes(&self) -> usize {
-        self.resident.slot_count() * Table::<(), CacheEntryMetadata>::slot_bytes()
+        self.resident.slot_count() * Table::<(), CacheEntryMetadata>::slot_bytes() + self.stored.memory_bytes()
     }
 }

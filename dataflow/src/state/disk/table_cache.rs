@@ -55,6 +55,6 @@ pub(crate) trait TableCache<K, V> {
     /// Takes a snapshot and hands the dirty entries to the snapshot writer.
     fn freeze(&mut self, groups: &mut KeyGroupTables<K, V>) -> Box<dyn KeyedStateSnapshot>;
 
-    /// Returns the memory used by the residency index.
+    /// Returns the memory used by the residency index and the filter of stored hashes.
     fn index_bytes(&self) -> usize;
 }

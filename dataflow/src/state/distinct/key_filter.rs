@@ -9,7 +9,7 @@ use crate::state::heap::prefetch::prefetch;
 /// A key has one bit in each word.
 type Block = [u32; 8];
 
-pub(super) struct KeyFilter(Vec<Block, HugePages>);
+pub(in crate::state) struct KeyFilter(Vec<Block, HugePages>);
 
 #[inline(always)]
 fn bits(hash: KeyHash) -> Block {
@@ -18,13 +18,13 @@ fn bits(hash: KeyHash) -> Block {
 }
 
 impl KeyFilter {
-    pub(super) fn with_bytes(bytes: usize) -> Self {
+    pub(in crate::state) fn with_bytes(bytes: usize) -> Self {
         let mut blocks = Vec::new_in(HugePages);
         blocks.resize((bytes / size_of::<Block>()).max(1), [0; 8]);
         Self(blocks)
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(in crate::state) fn memory_bytes(&self) -> usize {
         size_of_val(self.0.as_slice())
     }
 
@@ -36,12 +36,12 @@ impl KeyFilter {
     }
 
     #[inline(always)]
-    pub(super) fn prefetch(&self, hash: KeyHash) {
+    pub(in crate::state) fn prefetch(&self, hash: KeyHash) {
         prefetch(self.0.as_ptr().wrapping_add(self.place(hash)));
     }
 
     /// Adds hashes, whose cache misses overlap.
-    pub(super) fn add_all(&mut self, hashes: &[KeyHash]) {
+    pub(in crate::state) fn add_all(&mut self, hashes: &[KeyHash]) {
         for some in hashes.chunks(crate::state::PREFETCH_BLOCK) {
             some.iter().for_each(|hash| self.prefetch(*hash));
             for &hash in some {
@@ -52,7 +52,7 @@ impl KeyFilter {
     }
 
     #[inline(always)]
-    pub(super) fn may_have(&self, hash: KeyHash) -> bool {
+    pub(in crate::state) fn may_have(&self, hash: KeyHash) -> bool {
         self.0[self.place(hash)].iter().zip(bits(hash)).fold(0, |missing, (word, bit)| missing | (bit & !word)) == 0
     }
 }

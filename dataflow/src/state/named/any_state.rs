@@ -23,6 +23,11 @@ pub(crate) trait AnyState<K>: Any {
     /// Hints that the key with this hash is accessed soon.
     fn prefetch(&self, _hash: KeyHash) {}
 
+    /// Returns whether the entries are on disk, and so small that many may be loaded at once.
+    fn has_small_entries_on_disk(&self) -> bool {
+        false
+    }
+
     /// Scans up to `budget` slots and removes expired values.
     fn sweep(&mut self, budget: usize);
 

@@ -84,6 +84,10 @@ impl<K: Key, V: Data> AnyState<K> for ValueTable<K, V> {
         }
     }
 
+    fn has_small_entries_on_disk(&self) -> bool {
+        !std::mem::needs_drop::<V>() && matches!(self, Self::Plain(table) if table.is_on_disk())
+    }
+
     fn sweep(&mut self, budget: usize) {
         match self {
             Self::Plain(_) => {}

@@ -27,6 +27,9 @@ pub(crate) trait CacheBackingStore<K, V>: 'static {
     /// Visits up to `count` hashes, starting at `from`. Returns the next start, or `None` at the end.
     fn scan(&mut self, from: KeyHash, count: usize, found: &mut dyn FnMut(KeyHash, Vec<(K, V)>)) -> Option<KeyHash>;
 
+    /// Works like [`scan`](Self::scan) for about `bytes` of entries. Lists only their hashes, and waits for no snapshot.
+    fn scan_hashes(&mut self, from: KeyHash, bytes: usize, found: &mut Vec<KeyHash>) -> Option<KeyHash>;
+
     /// Estimates the number of stored hashes. It may include those of other states.
     fn hashes_max(&self) -> usize;
 

@@ -86,7 +86,9 @@ impl<K: Key, V: Data> Cache<K, V> {
                 self.disk.write(hash, &table.of_hash(hash).collect::<Vec<_>>());
                 self.evicted.push(hash);
             }
-            table.retain_hash(hash, |_, _| false);
+            if table.retain_hash(hash, |_, _| false) > 0 {
+                self.stored.add(hash, self.memory.bytes());
+            }
         }
         self.disk.commit();
         if self.evicted.len() > self.changed.len() / 2 {

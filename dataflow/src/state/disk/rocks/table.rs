@@ -148,6 +148,13 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
         next
     }
 
+    fn scan_hashes(&mut self, from: KeyHash, bytes: usize, found: &mut Vec<KeyHash>) -> Option<KeyHash> {
+        list_hashes(&self.store.opened.db, self.number, from, bytes, found).unwrap_or_else(|error| {
+            self.failed(error);
+            Some(from)
+        })
+    }
+
     fn hashes_max(&self) -> usize {
         let keys = self.store.opened.db.property_int_value(ESTIMATE_NUM_KEYS).ok().flatten();
         usize::try_from(keys.unwrap_or(0)).unwrap_or(usize::MAX)
@@ -231,6 +238,31 @@ fn write_back<K: Key, V: Data>(
         Ok::<_, UserError>(())
     })?;
     Ok(opened.write(&mut batch)?)
+}
+
+fn list_hashes(
+    db: &DB,
+    number: u32,
+    from: KeyHash,
+    mut bytes: usize,
+    found: &mut Vec<KeyHash>,
+) -> Result<Option<KeyHash>, Error> {
+    let mut options = ReadOptions::default();
+    options.set_iterate_upper_bound(end_of(number));
+    options.fill_cache(false);
+    let mut entries = db.raw_iterator_opt(options);
+    entries.seek(key(number, from));
+    while let Some((key, value)) = entries.item() {
+        let hash = hash_of(key).ok_or(Error::ForeignKey)?;
+        if bytes == 0 {
+            return Ok(Some(hash));
+        }
+        bytes = bytes.saturating_sub(key.len() + value.len());
+        found.push(hash);
+        entries.next();
+    }
+    entries.status().map_err(database("read"))?;
+    Ok(None)
 }
 
 /// Visits a state's entries in a hash range until `each` returns false. An `end` of `None` is unbounded.

@@ -418,3 +418,26 @@ fn savepoint_converts_few_large_values_at_a_time() {
     let first_chunk_bytes = u32::from_le_bytes(*section.bytes.first_chunk().unwrap());
     assert!(first_chunk_bytes < 1_500_000, "{first_chunk_bytes}");
 }
+
+#[test]
+fn new_keys_need_no_lookup_and_stored_keys_are_found() {
+    let test = TestStore::with_memory(GROUPS, 4 * TINY);
+    let lookups = |table: &mut KeyedTable<u64, u64>, keys: std::ops::Range<u64>, stored_before: u64| {
+        let before = test.store.misses.get();
+        for key in keys {
+            let found = std::mem::replace(table.get_or_insert_with(key.key_hash(), &key, || 0), 1);
+            assert_eq!(found == 1, key < stored_before, "{key}");
+        }
+        table.settle().unwrap();
+        test.store.misses.get() - before
+    };
+    let mut table = test.table("numbers");
+    assert!(lookups(&mut table, 0..6_000, 0) < 400);
+    lookups(&mut table, 0..6_000, 6_000);
+    table.revise(|_, _, _| Ok::<_, ()>(false)).unwrap();
+    // The table now knows as little of its store as a restored one.
+    assert!((500..3_000).contains(&lookups(&mut table, 6_000..12_000, 6_000)));
+    // These keys outgrow the filter.
+    lookups(&mut table, 0..40_000, 12_000);
+    lookups(&mut table, 0..40_000, 40_000);
+}
