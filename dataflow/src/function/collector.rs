@@ -43,6 +43,10 @@ impl<T> Collector<T> {
 
     #[inline]
     pub(crate) fn drain_into<N: Push<T>>(&mut self, next: &mut N) -> Result<(), TaskStopped> {
+        // Most calls emit one record or none, for which a drain costs more than the push.
+        if self.records.len() <= 1 {
+            return self.records.pop().map_or(Ok(()), |(record, time)| next.push(record, time));
+        }
         self.records.drain(..).try_for_each(|(record, time)| next.push(record, time))
     }
 }

@@ -12,7 +12,7 @@ pub(in crate::state) const CACHED_BYTES: usize = 512 * 1024;
 /// Size of entries from which buckets are also prefetched a block ahead. Smaller tables stay in the L3 cache.
 pub(in crate::state) const DISTANT_BYTES: usize = 4 * 1024 * 1024;
 
-/// Prefetches the first and the last cache line of `place`, which need not be valid.
+/// Prefetches the first three cache lines and the last one of `place`, which need not be valid.
 #[inline(always)]
 pub(crate) fn prefetch<T>(place: *const T) {
     #[cfg(target_arch = "x86_64")]
@@ -24,6 +24,12 @@ pub(crate) fn prefetch<T>(place: *const T) {
         // (Intel SDM, volume 2, PREFETCHh).
         unsafe {
             _mm_prefetch::<_MM_HINT_T0>(first);
+            if size_of::<T>() > 64 {
+                _mm_prefetch::<_MM_HINT_T0>(first.wrapping_add(64));
+            }
+            if size_of::<T>() > 128 {
+                _mm_prefetch::<_MM_HINT_T0>(first.wrapping_add(128));
+            }
             // Large tables start at a cache line, so slots whose size divides it lie in one.
             if !64usize.is_multiple_of(size_of::<T>()) {
                 _mm_prefetch::<_MM_HINT_T0>(first.wrapping_add(size_of::<T>().saturating_sub(1)));

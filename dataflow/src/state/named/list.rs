@@ -127,6 +127,10 @@ impl<K: Key, T: Data> ListTable<K, T> {
         let is_paged = self.pages_of(hash, key).is_some();
         let list = self.lists.get_or_insert_with(hash, key, List::new);
         let before = list.elements.len();
+        if before == 0 {
+            // Many lists never get a second element.
+            list.elements.reserve_exact(elements.size_hint().0);
+        }
         list.elements.extend(elements);
         let added = list.elements.len() - before;
         if let Some(expiry) = &self.expiry {
