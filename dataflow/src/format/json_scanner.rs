@@ -47,11 +47,22 @@ impl<'a> JsonScanner<'a> {
     #[inline(always)]
     pub fn takes_word(&mut self, word: &str) -> bool {
         let is_next =
-            self.peek() == word.bytes().next() && self.json.as_bytes()[self.at..].starts_with(word.as_bytes());
+            self.has_next(word.as_bytes()) || self.peek() == word.bytes().next() && self.has_next(word.as_bytes());
         if is_next {
             self.at += word.len();
         }
         is_next
+    }
+
+    /// Compares a short word by its two ends, which costs less than a call.
+    #[inline(always)]
+    fn has_next(&self, word: &[u8]) -> bool {
+        let Some(next) = self.json.as_bytes().get(self.at..self.at + word.len()) else { return false };
+        match word.len() {
+            8..=16 => next.first_chunk::<8>() == word.first_chunk() && next.last_chunk::<8>() == word.last_chunk(),
+            4..8 => next.first_chunk::<4>() == word.first_chunk() && next.last_chunk::<4>() == word.last_chunk(),
+            _ => next == word,
+        }
     }
 
     /// Takes a string, unless it has escapes.
@@ -117,16 +128,17 @@ impl<'a> JsonScanner<'a> {
 /// Returns the place of the next quote, backslash or control character, or the text's length.
 #[inline(always)]
 fn special_from(bytes: &[u8], mut at: usize) -> usize {
-    const EACH: u64 = u64::MAX / 255;
-    while let Some(word) = bytes.get(at..).and_then(|rest| rest.first_chunk()) {
-        let word = u64::from_le_bytes(*word);
-        // Subtracting sets a byte's high bit if the byte is smaller. Flipping bit 1 puts the quote below the space.
-        let below = |word: u64, limit: u8| word.wrapping_sub(EACH * u64::from(limit));
-        let found = (below(word ^ (EACH * 2), b'!') | below(word ^ (EACH * u64::from(b'\\')), 1)) & !word & (EACH << 7);
+    while let Some(block) = bytes.get(at..).and_then(|rest| rest.first_chunk::<16>()) {
+        // This form compiles to vector instructions.
+        let mut marks = [0_u8; 16];
+        for (mark, &byte) in marks.iter_mut().zip(block) {
+            *mark = 0_u8.wrapping_sub(u8::from((byte == b'"') | (byte == b'\\') | (byte < b' ')));
+        }
+        let found = u128::from_le_bytes(marks);
         if found != 0 {
             return at + found.trailing_zeros() as usize / 8;
         }
-        at += 8;
+        at += 16;
     }
     let rest = bytes.get(at..).unwrap_or_default();
     rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' ')).map_or(bytes.len(), |offset| at + offset)

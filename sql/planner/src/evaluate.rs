@@ -52,6 +52,7 @@ impl<'a> Input<'a> {
     }
 }
 
+#[repr(u8)]
 enum Step {
     Column(usize),
     /// A field of a column.
@@ -147,23 +148,38 @@ impl Projection {
 
     /// Takes a row with its event time and the watermark. Returns `None` if the filter rejects the row.
     pub fn apply(&self, cells: &Cells, time: i64, watermark: i64) -> Result<Option<Cells>> {
+        with_arena(|arena| Ok(self.write(cells, time, watermark, arena)?.map(CellsWriter::into_cells)))
+    }
+
+    /// Works like [`apply`](Self::apply) in place. Returns false if the filter rejects the row. An error changes nothing.
+    pub fn replace(&self, cells: &mut Cells, time: i64, watermark: i64) -> Result<bool> {
         with_arena(|arena| {
-            let known = arena.alloc_slice_fill_default(self.repeated);
-            let input = Input { time, watermark, known, ..Input::of(cells) };
-            if let Some(filter) = &self.filter
-                && !filter.holds(&input, arena)?
-            {
-                return Ok(None);
-            }
-            let mut writer = CellsWriter::new(self.outputs.len(), arena);
-            for (index, output) in self.outputs.iter().enumerate() {
-                match output.cell(&input) {
-                    Some((cells, at)) => writer.copy(index, cells, at),
-                    None => writer.set(index, output.computed(&input, arena)?),
-                }
-            }
-            Ok(Some(writer.finish().into()))
+            let Some(writer) = self.write(cells, time, watermark, arena)? else { return Ok(false) };
+            *cells = writer.into_cells();
+            Ok(true)
         })
+    }
+
+    #[inline(always)]
+    fn write<'a>(&self, cells: &Cells, time: i64, watermark: i64, arena: &'a Bump) -> Result<Option<CellsWriter<'a>>> {
+        let known: &[_] = if self.repeated == 0 { &[] } else { arena.alloc_slice_fill_default(self.repeated) };
+        let input = Input { time, watermark, known, ..Input::of(cells) };
+        if let Some(filter) = &self.filter
+            && !filter.holds(&input, arena)?
+        {
+            return Ok(None);
+        }
+        let mut writer = CellsWriter::new(self.outputs.len(), arena);
+        let cells = cells.view();
+        for (index, output) in self.outputs.iter().enumerate() {
+            match output.step {
+                Step::Column(at) => writer.copy(index, cells, at),
+                Step::ColumnField(column, at) => writer.copy(index, cells.parts(column), at),
+                Step::EventTime => writer.set(index, Value::Int(time * time::MILLISECOND)),
+                _ => writer.set(index, output.value(&input, arena)?),
+            }
+        }
+        Ok(Some(writer))
     }
 }
 
@@ -229,7 +245,11 @@ impl Node {
     fn value<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
         match self.cell(input) {
             Some((cells, index)) => Ok(cells.get(index)),
-            None => self.computed(input, arena),
+            None => match self.computed(input, arena) {
+                Ok(Value::Int(number)) => Ok(Value::Int(number)),
+                Ok(Value::Bytes(bytes)) => Ok(Value::Bytes(bytes)),
+                other => other,
+            },
         }
     }
 
@@ -310,8 +330,13 @@ impl Node {
         let args = args.unwrap_or_else(|| arena.alloc_slice_fill_copy(self.args.len(), Value::Null));
         let mut has_null = false;
         for (value, arg) in args.iter_mut().zip(&self.args) {
-            *value = arg.value(input, arena)?;
-            has_null |= value.is_null();
+            // Copying a whole value would wait for the stores that have just written its parts.
+            match arg.value(input, arena)? {
+                Value::Int(number) => *value = Value::Int(number),
+                Value::Bytes(bytes) => *value = Value::Bytes(bytes),
+                Value::Null => has_null = true,
+                other => *value = other,
+            }
         }
         if has_null && !takes_null { Ok(Value::Null) } else { body(args, arena) }
     }

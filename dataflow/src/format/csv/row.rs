@@ -15,13 +15,23 @@ pub struct CsvFields {
 }
 
 impl CsvFields {
+    /// Returns the number of fields.
     #[inline]
-    pub(super) fn len(&self) -> usize {
+    #[must_use]
+    pub fn len(&self) -> usize {
         self.ends.len()
     }
 
+    /// Returns whether no record was cut. A record has at least one field.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.ends.is_empty()
+    }
+
+    /// Returns a field, or `None` beyond the last.
     #[inline(always)]
-    pub(super) fn get(&self, index: usize) -> Option<&str> {
+    #[must_use]
+    pub fn get(&self, index: usize) -> Option<&str> {
         let end = *self.ends.get(index)?;
         let begin = index.checked_sub(1).map_or(0, |before| self.ends[before] + 1);
         self.text.get(begin..end)
@@ -33,6 +43,7 @@ impl CsvFields {
     }
 
     /// Returns whether a field had quotes. Databases tell a text from NULL by them.
+    #[inline]
     #[must_use]
     pub fn is_quoted(&self, index: usize) -> bool {
         self.quoted.binary_search(&index).is_ok()
@@ -61,9 +72,7 @@ impl CsvFields {
     /// # Errors
     /// A quote is not closed, or text follows it.
     pub fn cut(&mut self, record: &str, quoting: QuotingRules) -> Result<(), BadLine> {
-        self.text.clear();
-        self.ends.clear();
-        self.quoted.clear();
+        self.clear();
         if quoting.delimiter.is_ascii() && memchr::memchr(b'"', record.as_bytes()).is_none() {
             self.cut_unquoted(record, quoting.delimiter as u8);
             return Ok(());
@@ -90,6 +99,21 @@ impl CsvFields {
                 rest = behind;
             }
         }
+    }
+
+    /// Cuts a record in which quotes are text.
+    pub fn cut_plain(&mut self, record: &str, delimiter: char) {
+        self.clear();
+        for field in record.split(delimiter) {
+            self.text.push_str(field);
+            self.end_field();
+        }
+    }
+
+    fn clear(&mut self) {
+        self.text.clear();
+        self.ends.clear();
+        self.quoted.clear();
     }
 
     /// Finds the delimiters as one bit per byte. Fields are too short for a search of their own.

@@ -9,15 +9,25 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// With the length and the variant, this fills 48 bytes. It holds four numbers.
-const INLINE_BYTES: usize = 46;
+pub(super) const INLINE_BYTES: usize = 46;
 
 #[derive(Clone)]
 pub(super) enum SharedBytes {
+    /// Invariant: the bytes beyond the length are zero.
     Inline(u8, [u8; INLINE_BYTES]),
     Heap(Arc<[u8]>),
 }
 
 impl SharedBytes {
+    /// Copies the first `length` bytes, behind which all are zero. A copy of fixed size needs no call.
+    #[inline(always)]
+    pub(super) fn copy_padded(padded: &[u8], length: usize) -> Self {
+        match (u8::try_from(length), padded.first_chunk()) {
+            (Ok(short), Some(inline)) if length <= INLINE_BYTES => Self::Inline(short, *inline),
+            _ => Self::Heap(padded[..length].into()),
+        }
+    }
+
     #[inline]
     pub(super) fn copy(bytes: &[u8]) -> Self {
         match u8::try_from(bytes.len()) {
@@ -52,6 +62,11 @@ impl fmt::Debug for SharedBytes {
 impl PartialEq for SharedBytes {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
+        if let (Self::Inline(length, bytes), Self::Inline(other_length, other)) = (self, other) {
+            return length == other_length
+                && bytes[..16] == other[..16]
+                && (*length <= 16 || bytes[16..] == other[16..]);
+        }
         **self == **other
     }
 }

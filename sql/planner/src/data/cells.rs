@@ -12,11 +12,14 @@ use std::fmt;
 use bumpalo::Bump;
 use serde::{Deserialize, Serialize};
 use tidemill::{Key, KeyBytes};
+use tidemill_model::key::KeyHash;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::bytes::SharedBytes;
+use super::bytes::{INLINE_BYTES, SharedBytes};
 use super::with_arena;
 
 const HEAD_BYTES: usize = 4;
+const ONE_NUMBER_BYTES: usize = HEAD_BYTES + 9;
 
 const NULL: u8 = 0;
 const BOOL: u8 = 1;
@@ -28,7 +31,10 @@ const BYTES: u8 = 6;
 const NESTED: u8 = 7;
 
 /// A value, which its [`Type`](super::Type) interprets.
+///
+/// With a tag of a whole word, all parts are aligned, and the compiler moves them in registers.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[repr(u64)]
 pub enum Value<'a> {
     Null,
     Bool(bool),
@@ -180,8 +186,9 @@ impl<'a> CellsWriter<'a> {
     #[inline(always)]
     pub fn new(count: usize, arena: &'a Bump) -> Self {
         // The arena keeps unused room, which adds up in an array of many small values.
-        let (end, room) = (HEAD_BYTES + 9 * count, 96 * count.min(4));
-        let bytes = arena.alloc_slice_fill_copy(end + room, 0);
+        let end = HEAD_BYTES + 9 * count;
+        let bytes: &mut [u8] =
+            if count <= 3 { arena.alloc_with(|| [0; 96]) } else { arena.alloc_slice_fill_copy(end + 384, 0) };
         bytes[..HEAD_BYTES].copy_from_slice(&short(count).to_le_bytes());
         Self { arena, bytes, count, end, next: 0, is_ordered: true }
     }
@@ -222,9 +229,11 @@ impl<'a> CellsWriter<'a> {
     }
 
     /// Copies all cells of `from`, the first to `start`.
-    #[inline]
+    #[inline(always)]
     pub fn copy_all(&mut self, start: usize, from: CellsRef<'_>) {
-        (0..from.count()).for_each(|at| self.copy(start + at, from, at));
+        for at in 0..from.count() {
+            self.copy(start + at, from, at);
+        }
     }
 
     #[inline(always)]
@@ -240,22 +249,21 @@ impl<'a> CellsWriter<'a> {
     }
 
     /// Returns the slot.
-    #[inline]
+    #[inline(always)]
     fn append(&mut self, index: usize, bytes: &[u8]) -> u64 {
         let (start, end) = (self.end, self.end + bytes.len());
         if end > self.bytes.len() {
-            self.grow(end);
+            self.bytes = grown(&self.bytes[..start], end, self.arena);
         }
-        self.bytes[start..end].copy_from_slice(bytes);
+        copy_short(&mut self.bytes[start..end], bytes);
         (self.end, self.next) = (end, index + 1);
         u64::from(short(start)) | u64::from(short(bytes.len())) << 32
     }
 
-    #[cold]
-    fn grow(&mut self, least: usize) {
-        let bytes = self.arena.alloc_slice_fill_copy(least + least / 2, 0);
-        bytes[..self.end].copy_from_slice(&self.bytes[..self.end]);
-        self.bytes = bytes;
+    /// Works like [`finish`](Self::finish), and copies the cells out of the arena.
+    #[inline(always)]
+    pub fn into_cells(self) -> Cells {
+        if self.is_ordered { Cells(SharedBytes::copy_padded(self.bytes, self.end)) } else { self.finish().into() }
     }
 
     #[inline(always)]
@@ -266,6 +274,24 @@ impl<'a> CellsWriter<'a> {
         }
         let cells = CellsRef(&self.bytes[..self.end]);
         if self.is_ordered { cells } else { ordered(cells, self.arena) }
+    }
+}
+
+#[cold]
+fn grown<'a>(written: &[u8], least: usize, arena: &'a Bump) -> &'a mut [u8] {
+    let bytes = arena.alloc_slice_fill_copy(least + least / 2, 0);
+    bytes[..written.len()].copy_from_slice(written);
+    bytes
+}
+
+/// Copies a short string by its two ends, which costs less than a call.
+#[inline(always)]
+fn copy_short(to: &mut [u8], from: &[u8]) {
+    if let length @ 8..=16 = from.len() {
+        to[..8].copy_from_slice(&from[..8]);
+        to[length - 8..length].copy_from_slice(&from[length - 8..]);
+    } else {
+        to.copy_from_slice(from);
     }
 }
 
@@ -373,7 +399,7 @@ impl Cells {
         with_arena(|arena| {
             let mut writer = CellsWriter::new(count, arena);
             fill(&mut writer);
-            writer.finish().into()
+            writer.into_cells()
         })
     }
 
@@ -382,7 +408,11 @@ impl Cells {
     }
 
     pub fn from_values(values: &[Value<'_>]) -> Self {
-        with_arena(|arena| CellsWriter::write(values.iter().copied(), arena).into())
+        Self::write(values.len(), |cells| {
+            for (index, value) in values.iter().enumerate() {
+                cells.set(index, *value);
+            }
+        })
     }
 
     pub fn single(value: Value<'_>) -> Self {
@@ -410,7 +440,21 @@ impl Cells {
     }
 
     /// Returns some columns as a key.
+    #[inline]
     pub fn key(&self, columns: &[usize]) -> Self {
+        if let [column] = columns
+            && let Some(number) = self.view().int(*column)
+        {
+            let mut bytes = [0; INLINE_BYTES];
+            let head = 1 | u128::from(INT) << (8 * HEAD_BYTES);
+            bytes[..16]
+                .copy_from_slice(&(head | u128::from(number.cast_unsigned()) << (8 * HEAD_BYTES + 8)).to_le_bytes());
+            return Self(SharedBytes::copy_padded(&bytes, ONE_NUMBER_BYTES));
+        }
+        self.any_key(columns)
+    }
+
+    fn any_key(&self, columns: &[usize]) -> Self {
         let cells = self.view();
         Self::write(columns.len(), |key| {
             for (index, column) in columns.iter().enumerate() {
@@ -450,50 +494,23 @@ impl Key for Cells {
     fn write_canonical(&self, bytes: &mut KeyBytes) {
         bytes.write_delimited(&self.0);
     }
+
+    #[inline]
+    fn key_hash(&self) -> KeyHash {
+        let SharedBytes::Inline(length, inline) = &self.0 else {
+            return with_arena(|arena| {
+                let canonical = arena.alloc_slice_fill_copy(4 + self.0.len(), 0);
+                canonical[..4].copy_from_slice(&short(self.0.len()).to_le_bytes());
+                canonical[4..].copy_from_slice(&self.0);
+                KeyHash(xxh3_64(canonical))
+            });
+        };
+        let mut canonical = [0; 4 + INLINE_BYTES];
+        canonical[0] = *length;
+        canonical[4..].copy_from_slice(inline);
+        KeyHash(xxh3_64(&canonical[..4 + usize::from(*length)]))
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_encoding_is_frozen() {
-        let arena = Bump::new();
-        let nested = Value::nest(&[Value::Null, true.into()], &arena);
-        let values = [(-2).into(), Value::Float(1.5), Value::Decimal(-3), Value::Decimal(1 << 70), "é".into(), nested];
-        let cells = Cells::from_values(&values);
-        assert!(cells.values().eq(values) && cells.get(6).is_null());
-        let expected = "06000000 020304050607 feffffffffffffff 000000000000f83f fdffffffffffffff 3a00000010000000 \
-                        4a00000002000000 4c00000016000000 00000000000000004000000000000000 c3a9 \
-                        02000000 0001 0000000000000000 0100000000000000";
-        assert_eq!(hex::encode(cells.view().0), expected.replace(' ', ""));
-    }
-
-    #[test]
-    fn the_order_of_writing_leaves_no_trace() {
-        let (mut random, long) = (fastrand::Rng::with_seed(3), "x".repeat(700));
-        let choices = [Value::Null, 7.into(), "".into(), "ab".into(), long.as_str().into(), Value::Decimal(1 << 70)];
-        for _ in 0..2_000 {
-            let arena = Bump::new();
-            let (mut writer, mut values) = (CellsWriter::new(4, &arena), [Value::Null; 4]);
-            for _ in 0..random.usize(..7) {
-                let index = random.usize(..4);
-                values[index] = choices[random.usize(..choices.len())];
-                match random.bool() {
-                    true => writer.set(index, values[index]),
-                    false => writer.copy(index, Cells::from_values(&values).view(), index),
-                }
-            }
-            let cells = Cells::from(writer.finish());
-            assert!(cells.values().eq(values) && cells == Cells::from_values(&values), "{values:?}");
-        }
-    }
-
-    #[test]
-    fn zeros_and_nans_make_one_key_each() {
-        let key = |number| Cells::single(Value::Float(number)).key(&[0]);
-        assert_eq!((key(-0.0), key(-f64::NAN)), (key(0.0), key(f64::NAN)));
-        let key = |number| Cells::single(Value::nest(&[Value::Float(number)], &Bump::new())).key(&[0]);
-        assert_eq!((key(-0.0), key(-f64::NAN)), (key(0.0), key(f64::NAN)));
-    }
-}
+mod tests;

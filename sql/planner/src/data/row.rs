@@ -20,10 +20,12 @@ pub struct Row {
 }
 
 impl Row {
+    #[inline]
     pub fn insert(cells: Cells) -> Self {
         Self { change: Change::Insert, cells }
     }
 
+    #[inline]
     pub fn delete(cells: Cells) -> Self {
         Self { change: Change::Delete, cells }
     }
@@ -38,6 +40,7 @@ impl Row {
         }
     }
 
+    #[inline]
     pub fn update(before: Cells, cells: Cells) -> Self {
         Self { change: Change::Update(before.into()), cells }
     }

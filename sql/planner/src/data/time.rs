@@ -46,7 +46,7 @@ pub fn from_civil(time: DateTime) -> i64 {
 }
 
 /// Returns the start of a day, or `None` if the calendar lacks that day.
-#[inline]
+#[inline(always)]
 pub fn start_of_day(year: i64, month: i64, day: i64) -> Option<i64> {
     /// From the first of March of the year 0 to 1970.
     const DAYS_TO_EPOCH: i64 = 719_468;
@@ -149,6 +149,28 @@ impl Scanner<'_> {
 pub fn parse_time(text: &str) -> Option<i64> {
     let mut scanner = Scanner(text.as_bytes());
     scanner.time().filter(|_| scanner.0.is_empty())
+}
+
+/// Reads the spellings `2026-03-01 10:20:30` and `2026-03-01T10:20:30.123` by their fixed places. `None`: the text needs
+/// [`parse_timestamp`].
+pub fn parse_plain_timestamp(text: &str) -> Option<i64> {
+    let (head, fraction) = text.as_bytes().split_first_chunk::<19>()?;
+    let [_, _, _, _, b'-', _, _, b'-', _, _, b' ' | b'T', _, _, b':', _, _, b':', _, _] = head else { return None };
+    let digit = |byte: u8| Some(i64::from(byte.wrapping_sub(b'0'))).filter(|digit| *digit < 10);
+    let pair = |at: usize| Some(10 * digit(head[at])? + digit(head[at + 1])?);
+    let micros = match fraction {
+        [] => 0,
+        [b'.', digits @ ..] if (1..=6).contains(&digits.len()) => {
+            let mut micros = 0;
+            for (byte, unit) in digits.iter().zip([100_000, 10_000, 1_000, 100, 10, 1]) {
+                micros += digit(*byte)? * unit;
+            }
+            micros
+        }
+        _ => return None,
+    };
+    let day = start_of_day(100 * pair(0)? + pair(2)?, pair(5)?, pair(8)?)?;
+    Some(day + time_of_day(pair(11)?, pair(14)?, pair(17)?)? + micros)
 }
 
 /// Reads a date with an optional time, in SQL's or ISO 8601's spelling. Returns the clock's time, and the offset from
@@ -269,6 +291,23 @@ mod tests {
         for text in ["2026-02-29", "26-03-01", "2026-03-01 24:00", "2026-03-01 09:05:00.", "2026-03-01 09:05x", ""] {
             assert_eq!(parse_timestamp(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn plain_timestamps_are_read_as_all_others() {
+        let mut random = fastrand::Rng::with_seed(2);
+        let mut read = 0;
+        for _ in 0..20_000 {
+            let mut text = b"2024-02-29 13:50:09.1234567"[..random.usize(18..=27)].to_vec();
+            let at = random.usize(..text.len());
+            text[at] = *random.choice(b"0123456789-:.TZ /").unwrap();
+            let text = String::from_utf8(text).unwrap();
+            if let Some(micros) = parse_plain_timestamp(&text) {
+                assert_eq!(parse_timestamp(&text), Some((micros, None)), "{text}");
+                read += 1;
+            }
+        }
+        assert!(read > 2_000, "{read}");
     }
 
     #[test]

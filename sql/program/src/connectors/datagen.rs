@@ -145,6 +145,7 @@ impl Generator {
             return Value::Null;
         }
         match &self.values {
+            Values::Sequence { start } if self.ty.is_integer() => Value::Int(start.wrapping_add_unsigned(number)),
             Values::Sequence { start } => {
                 let value = Value::Int(start.wrapping_add_unsigned(number));
                 cast::cast(value, &Type::BigInt, &self.ty, zone, arena).expect("both ends of the sequence fit")
@@ -217,7 +218,7 @@ impl TableSource for Datagen {
                 for (index, column) in columns.iter().enumerate() {
                     cells.set(index, column.value(number, &mut random, &zone, arena));
                 }
-                Row::insert(cells.finish().into())
+                Row::insert(cells.into_cells())
             })
         };
         let numbers: tidemill::SequenceRange = rows.map_or((0..).into(), |rows| (0..rows).into());

@@ -117,6 +117,7 @@ impl EventTimes {
 impl ProcessFunction<Row> for EventTimes {
     type Out = Row;
 
+    #[inline(always)]
     fn process(
         &mut self,
         row: Row,

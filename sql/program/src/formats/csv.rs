@@ -31,16 +31,15 @@ impl CsvStyle {
         self.has_quotes.then_some(QuotingRules { delimiter: self.delimiter })
     }
 
-    /// Returns a line's fields, each with whether it had quotes. A comment has none.
-    pub(super) fn split<'a>(&self, line: &'a str, buffer: &'a mut CsvFields) -> Result<Vec<(&'a str, bool)>, BadLine> {
-        Ok(match self.quoting() {
-            _ if self.has_comments && line.starts_with('#') => Vec::new(),
-            Some(quoting) => {
-                buffer.cut(line, quoting)?;
-                buffer.fields().enumerate().map(|(index, text)| (text, buffer.is_quoted(index))).collect()
-            }
-            None => line.split(self.delimiter).map(|text| (text, false)).collect(),
-        })
+    /// Cuts a line into its fields. `None`: the line is a comment.
+    #[inline]
+    pub(super) fn split<'a>(&self, line: &str, fields: &'a mut CsvFields) -> Result<Option<&'a CsvFields>, BadLine> {
+        match self.quoting() {
+            _ if self.has_comments && line.starts_with('#') => return Ok(None),
+            Some(quoting) => fields.cut(line, quoting)?,
+            None => fields.cut_plain(line, self.delimiter),
+        }
+        Ok(Some(fields))
     }
 
     pub(super) fn read<'a>(

@@ -172,8 +172,9 @@ pub(crate) struct Reader {
     pub(crate) advice: &'static str,
     /// Counts the bad values that became NULL.
     pub(crate) ignored: Option<Counter>,
-    /// For each field of a CSV line, its index in `columns`. `None`: the file has no header.
-    header: Option<Vec<Option<usize>>>,
+    /// The number of fields in a CSV line, and the columns that the job uses, by the index of their field.
+    field_count: usize,
+    used_fields: Vec<(usize, FormatColumn)>,
     buffer: CsvFields,
     /// The remaining rows of a JSON array, the next one last.
     further: Vec<Row>,
@@ -200,6 +201,8 @@ impl Reader {
         let (blank, buffer) = (Cells::nulls(width), CsvFields::default());
         Ok(Self {
             style,
+            field_count: columns.len(),
+            used_fields: used_fields(columns.iter().map(Some)),
             columns: columns.into(),
             members,
             partitions: [].into(),
@@ -208,7 +211,6 @@ impl Reader {
             keeps_order: false,
             advice: "",
             ignored: None,
-            header: None,
             buffer,
             further: Vec::new(),
         })
@@ -219,13 +221,16 @@ impl Reader {
     }
 
     /// Returns `None` for a blank line or a comment.
+    #[inline]
     fn read(&mut self, bytes: &[u8]) -> Result<Option<Row>, BadLine> {
-        let row = with_arena(|arena| self.read_in(bytes, arena));
-        let is_array = || matches!(self.style, Style::Json { .. }) && bytes.trim_ascii_start().starts_with(b"[");
-        match row {
-            Err(bad) if is_array() => self.read_array(bytes, bad),
-            row => row,
+        if matches!(self.style, Style::Json { .. }) && bytes.trim_ascii_start().starts_with(b"[") {
+            return self.read_one(bytes).or_else(|bad| self.read_array(bytes, bad));
         }
+        self.read_one(bytes)
+    }
+
+    fn read_one(&mut self, bytes: &[u8]) -> Result<Option<Row>, BadLine> {
+        with_arena(|arena| self.read_in(bytes, arena))
     }
 
     /// Reads each object of a JSON array as a row. `bad` is the error if the text is no array.
@@ -235,7 +240,7 @@ impl Reader {
         let objects: Vec<&serde_json::value::RawValue> = serde_json::from_slice(bytes).map_err(|_| bad)?;
         let mut refusals = Vec::new();
         for object in objects.into_iter().rev().map(|object| object.get()) {
-            match (with_arena(|arena| self.read_in(object.as_bytes(), arena)), &self.ignored) {
+            match (self.read_one(object.as_bytes()), &self.ignored) {
                 (Ok(row), _) => self.further.extend(row),
                 (Err(_), Some(ignored)) => ignored.add(1),
                 (Err(bad), None) => refusals.push(format!("the element {object:.4000}: {}", bad.reason)),
@@ -251,6 +256,7 @@ impl Reader {
         })
     }
 
+    #[inline(always)]
     fn read_in(&mut self, bytes: &[u8], arena: &Bump) -> Result<Option<Row>, BadLine> {
         let mut cells = CellsWriter::new(self.blank.view().count(), arena);
         let ignored = self.ignored.as_ref();
@@ -272,40 +278,46 @@ impl Reader {
                 Reading::new(text(bytes)?, arena, ignored, *needs_all).row(&self.members, &mut cells)?;
             }
             Style::Csv(style) => {
-                let fields = style.split(text(bytes)?, &mut self.buffer)?;
-                let wanted = self.header.as_ref().map_or(self.columns.len(), Vec::len);
-                if fields.is_empty() {
-                    return Ok(None);
-                } else if let Some(ignored) = ignored.filter(|_| fields.len() < wanted) {
+                let Some(fields) = style.split(text(bytes)?, &mut self.buffer)? else { return Ok(None) };
+                let wanted = self.field_count;
+                if let Some(ignored) = ignored.filter(|_| fields.len() < wanted) {
                     ignored.add(1);
-                } else if fields.len() < wanted || fields[wanted..].iter().any(|(text, _)| !text.is_empty()) {
+                } else if fields.len() < wanted || (wanted..fields.len()).any(|at| fields.get(at) != Some("")) {
                     let reason = format!(
                         "{} fields where {wanted} belong; check the columns and 'csv.field-delimiter'",
                         fields.len()
                     );
                     return Err(BadLine { field: None, reason });
                 }
-                for (index, text) in fields.into_iter().take(wanted).enumerate() {
-                    let column = self
-                        .header
-                        .as_ref()
-                        .map_or(Some(index), |header| header[index])
-                        .map(|index| &self.columns[index]);
-                    let Some(FormatColumn { position, field, .. }) =
-                        column.filter(|column| column.reads != Reads::Nothing)
-                    else {
-                        continue;
-                    };
-                    let bad = |error: Error| BadLine { field: Some(field.name.clone()), reason: error.to_string() };
-                    cells.set(*position, style.read(text, &field.ty, arena, ignored).map_err(bad)?);
+                for (index, FormatColumn { position, field, .. }) in &self.used_fields {
+                    let Some(text) = fields.get(*index) else { break };
+                    let may_be_null = style.null_literal.as_deref() == Some(text);
+                    if !may_be_null && matches!(field.ty, Type::String) {
+                        cells.set(*position, text.into());
+                    } else if !may_be_null && let Some(number) = scalar::read_plain(text, &field.ty) {
+                        cells.set(*position, number.into());
+                    } else {
+                        let bad = |error: Error| BadLine { field: Some(field.name.clone()), reason: error.to_string() };
+                        cells.set(
+                            *position,
+                            style.read((text, fields.is_quoted(*index)), &field.ty, arena, ignored).map_err(bad)?,
+                        );
+                    }
                 }
             }
         }
         self.partitions.iter().for_each(|column| cells.copy(column.position, self.blank.view(), column.position));
-        Ok(Some(Row::insert(cells.finish().into())))
+        Ok(Some(Row::insert(cells.into_cells())))
     }
 }
 
+/// Takes the column of each field of a line, if it has one.
+fn used_fields<'a>(columns: impl Iterator<Item = Option<&'a FormatColumn>>) -> Vec<(usize, FormatColumn)> {
+    let known = columns.enumerate().filter_map(|(index, column)| Some((index, column?.clone())));
+    known.filter(|(_, column)| column.reads != Reads::Nothing).collect()
+}
+
+#[inline]
 fn text(bytes: &[u8]) -> Result<&str, BadLine> {
     let reason = || "the text is not UTF-8; for files, set 'source.encoding'".to_owned();
     simdutf8::basic::from_utf8(bytes).map_err(|_| BadLine { field: None, reason: reason() })
@@ -355,30 +367,33 @@ impl LineDecoder<Row> for Reader {
         if line.is_some_and(|line| {
             line.trim().is_empty()
                 && (style.skips_first_line || !style.takes_blank(line.as_bytes(), self.columns.len()))
-        }) || names.as_ref().is_some_and(Vec::is_empty)
+        }) || matches!(names, Some(None))
         {
             return Ok(LeadingLineKind::Nothing);
         }
-        let column = |(name, _): &(&str, bool)| {
+        let column = |name: &str| {
             let find = |is_same: fn(&str, &str) -> bool| {
                 self.columns.iter().position(|it| is_same(&it.field.name, name.trim()))
             };
             find(|one, other| one == other).or_else(|| find(str::eq_ignore_ascii_case))
         };
-        let header: Vec<_> = names.iter().flatten().map(column).collect();
+        let header: Vec<_> = names.flatten().into_iter().flat_map(CsvFields::fields).map(column).collect();
         let is_named = |index: usize| header.iter().filter(|column| **column == Some(index)).count() == 1;
         let is_no_row = self.columns.iter().any(|column| column.field.ty.is_number() || column.field.ty.is_temporal());
-        self.header =
-            ((is_no_row || style.skips_first_line) && (0..self.columns.len()).all(is_named)).then_some(header);
-        Ok(if self.header.is_some() || style.skips_first_line {
-            LeadingLineKind::Header
-        } else {
-            LeadingLineKind::Record
-        })
+        let is_header = (is_no_row || style.skips_first_line) && (0..self.columns.len()).all(is_named);
+        if is_header {
+            self.field_count = header.len();
+            self.used_fields = used_fields(header.iter().map(|index| self.columns.get((*index)?)));
+        }
+        Ok(if is_header || style.skips_first_line { LeadingLineKind::Header } else { LeadingLineKind::Record })
     }
 
     fn decode(&mut self, line: &[u8]) -> Result<Option<Row>, BadLine> {
-        self.read(line).map_err(|bad| BadLine { reason: bad.reason + self.advice, ..bad })
+        let mut row = self.read(line);
+        if let Err(bad) = &mut row {
+            bad.reason += self.advice;
+        }
+        row
     }
 
     #[inline]

@@ -20,6 +20,7 @@ const HALF_PAIR: &str = "cannot read a string: an escape is half of a surrogate 
 const ONE_OBJECT: &str = "each line or message must hold one whole object";
 
 #[derive(Debug)]
+#[repr(u8)]
 enum Shape {
     /// The job does not use the value.
     Unused,
@@ -80,6 +81,31 @@ impl Shape {
     }
 }
 
+/// Takes a member's value in its usual spelling. After `None`, the scanner may be anywhere.
+#[inline(always)]
+fn plain_cell(scanner: &mut JsonScanner<'_>, member: &Member, cells: &mut CellsWriter<'_>) -> Option<()> {
+    match scanner.peek()? {
+        b'"' => match (&member.shape, scanner.string()?) {
+            (Shape::Unused, _) => {}
+            (Shape::Text, text) => cells.set(member.position, text.into()),
+            (Shape::Scalar(ty), text) => cells.set(member.position, scalar::read_plain(text, ty)?.into()),
+            _ => return None,
+        },
+        b'n' => match (&member.shape, scanner.takes_word("null").then_some(Value::Null)?) {
+            (Shape::Unused, _) => {}
+            (_, null) => cells.set(member.position, null),
+        },
+        _ => match (&member.shape, scanner.integer()?) {
+            (Shape::Unused, _) => {}
+            (Shape::Integer(_, least, most), number) if (least..=most).contains(&&number) => {
+                cells.set(member.position, number.into())
+            }
+            _ => return None,
+        },
+    }
+    Some(())
+}
+
 /// Reads one message.
 pub(super) struct Reading<'a> {
     json: &'a str,
@@ -126,11 +152,37 @@ impl<'a> Reading<'a> {
         if self.scanner.takes(closing) { Ok(()) } else { Err(self.bad_syntax()) }
     }
 
+    /// Reads an object whose opening bracket was taken. Its members mostly come in order, and this loop is kept short for them.
     fn object(&mut self, members: &'a Members, cells: &mut CellsWriter<'_>) -> Result<()> {
-        let present = self.arena.alloc_slice_fill_copy(members.0.len(), false);
-        let (mut next, mut respelled) = (0, Vec::new());
+        let mut scanner = self.scanner.clone();
+        let mut count = 0;
+        for member in &members.0 {
+            let mut value = scanner.clone();
+            if !((count == 0 || value.takes(b',')) && value.takes_word(&member.label)) {
+                break;
+            }
+            count += 1;
+            scanner = value.clone();
+            if plain_cell(&mut scanner, member, cells).is_none() {
+                self.scanner = value;
+                self.unusual_member(member, cells)?;
+                scanner = self.scanner.clone();
+            }
+        }
+        let is_whole = count == members.0.len() && scanner.takes(b'}');
+        self.scanner = scanner;
+        if is_whole { Ok(()) } else { self.rest_of_object(members, count, cells) }
+    }
+
+    /// Reads on after the members before `next`.
+    #[inline(never)]
+    fn rest_of_object(&mut self, members: &'a Members, mut next: usize, cells: &mut CellsWriter<'_>) -> Result<()> {
+        if next > 0 && self.scanner.takes(b',') == (self.scanner.peek() == Some(b'}')) {
+            return Err(self.bad_syntax());
+        }
+        let present = self.arena.alloc_slice_fill_with(members.0.len(), |index| index < next);
+        let mut respelled = Vec::new();
         self.parts(b'}', |this| {
-            // Members mostly come in order.
             if !members.0.get(next).is_some_and(|member| this.scanner.takes_word(&member.label)) {
                 let Some(name) = this.name()? else { return this.skip(0) };
                 let Some(index) = members.find(|own| own == name) else {
@@ -158,38 +210,22 @@ impl<'a> Reading<'a> {
         }
     }
 
-    #[inline(always)]
     fn member(&mut self, member: &'a Member, cells: &mut CellsWriter<'_>) -> Result<()> {
-        self.cell(&member.shape, member.position, cells)
-            .inspect_err(|_| self.failed = self.failed.or(Some(&member.name)))
+        let mut scanner = self.scanner.clone();
+        if plain_cell(&mut scanner, member, cells).is_none() {
+            return self.unusual_member(member, cells);
+        }
+        self.scanner = scanner;
+        Ok(())
     }
 
-    #[inline(always)]
-    fn cell(&mut self, shape: &'a Shape, position: usize, cells: &mut CellsWriter<'_>) -> Result<()> {
-        let before = self.scanner.clone();
-        match shape {
-            Shape::Unused => return self.skip(0),
-            Shape::Text => {
-                if let Some(text) = self.scanner.string() {
-                    cells.set(position, text.into());
-                    return Ok(());
-                }
-            }
-            Shape::Integer(_, least, most) => {
-                if let Some(number) = self.scanner.integer().filter(|number| (least..=most).contains(&number)) {
-                    cells.set(position, number.into());
-                    return Ok(());
-                }
-                self.scanner = before;
-            }
-            _ => {}
-        }
-        if self.scanner.takes_word("null") {
-            cells.set(position, Value::Null);
-        } else {
-            cells.set(position, self.value(shape)?);
-        }
-        Ok(())
+    #[inline(never)]
+    fn unusual_member(&mut self, member: &'a Member, cells: &mut CellsWriter<'_>) -> Result<()> {
+        let read = match &member.shape {
+            Shape::Unused => self.skip(0),
+            shape => self.value(shape).map(|value| cells.set(member.position, value)),
+        };
+        read.inspect_err(|_| self.failed = self.failed.or(Some(&member.name)))
     }
 
     fn value(&mut self, shape: &'a Shape) -> Result<Value<'a>> {

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tidemill::Counter;
 use tidemill_sql_planner::data::text::{self, Shown, quoted};
-use tidemill_sql_planner::data::{Type, Value, Zone, cast, decimal};
+use tidemill_sql_planner::data::{Type, Value, Zone, cast, decimal, time};
 use tidemill_sql_planner::{Bump, Error, Result};
 
 /// Reads a value. With `ignored`, a bad value is counted, and becomes NULL.
@@ -23,6 +23,17 @@ pub(super) fn read<'a>(text: &'a str, ty: &Type, arena: &'a Bump, ignored: Optio
         _ => text::parse(text, ty, &Zone::UTC),
     };
     value.or_else(|error| whole_number(text, ty).map_or_else(|| bad(error, ignored), Ok))
+}
+
+/// Reads the usual spelling of an integer or a `TIMESTAMP`. `None`: the text needs [`read`].
+#[inline(always)]
+pub(super) fn read_plain(text: &str, ty: &Type) -> Option<i64> {
+    match ty {
+        Type::Timestamp(digits) => Some(time::truncate(time::parse_plain_timestamp(text)?, *digits)),
+        Type::BigInt => text.parse().ok(),
+        Type::Int => text.parse::<i32>().ok().map(i64::from),
+        _ => None,
+    }
 }
 
 /// Reads a JSON number as an integer. As in Flink, a fraction is cut off; that counts as a bad value.

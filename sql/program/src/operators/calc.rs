@@ -94,13 +94,27 @@ impl Calculation {
 impl ProcessFunction<Row> for Calculation {
     type Out = Row;
 
+    #[inline(always)]
     fn process(
         &mut self,
-        row: Row,
+        mut row: Row,
         context: &mut ProcessContext<'_>,
         out: &mut Collector<Row>,
     ) -> Result<(), UserError> {
-        self.change(&row, context)?.into_iter().for_each(|row| out.emit(row));
+        if !matches!(row.change, Change::Insert) || self.of_keys.is_some() {
+            if let Some(row) = self.change(&row, context)? {
+                out.emit(row);
+            }
+            return Ok(());
+        }
+        match self.projection.replace(&mut row.cells, context.timestamp().unwrap_or(0), context.watermark()) {
+            Ok(true) => out.emit(row),
+            Ok(false) => {}
+            Err(error) => {
+                let bad = BadRow::of(error, &row.cells, &self.input, &self.zone);
+                self.bad.take(*bad, |tag, bad| context.output(tag, bad))?;
+            }
+        }
         Ok(())
     }
 }

@@ -40,6 +40,7 @@ struct BeforeSink {
     required: Vec<usize>,
     /// The metadata column that becomes the record's time.
     time: Option<usize>,
+    accepts_all: bool,
     checks: Arc<SinkChecks>,
     nulls: BadRows,
     refused: BadRows,
@@ -52,11 +53,12 @@ pub(crate) fn before_sink(
     runtime: &Runtime,
     label: &Label,
 ) -> BoxedStream<Row> {
-    let required = (0..table.columns.len()).filter(|column| table.columns[*column].is_required).collect();
+    let required: Vec<usize> = (0..table.columns.len()).filter(|column| table.columns[*column].is_required).collect();
     let time = table.columns.iter().position(|column| column.metadata.as_deref() == Some("timestamp"));
     let function = BeforeSink {
         plan: plan.clone().into(),
         table: table.clone().into(),
+        accepts_all: required.is_empty() && time.is_none() && checks.refusal.is_none() && !checks.is_upsert,
         required,
         time,
         nulls: runtime.bad_rows((checks.skips_refused || checks.drops_nulls).then_some(REFUSED_ROWS)),
@@ -138,6 +140,10 @@ impl ProcessFunction<Row> for BeforeSink {
         context: &mut ProcessContext<'_>,
         out: &mut Collector<Row>,
     ) -> Result<(), UserError> {
+        if self.accepts_all {
+            out.emit(row);
+            return Ok(());
+        }
         let Some(row) = self.accepted(row, context)? else { return Ok(()) };
         match self.time.map(|column| row.cells.get(column)) {
             Some(Value::Int(micros)) => out.emit_at(row, micros.div_euclid(MILLISECOND)),

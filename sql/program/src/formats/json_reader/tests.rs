@@ -58,7 +58,8 @@ fn random_json(ty: Option<&Type>, depth: u8, random: &mut Rng) -> String {
         Some(Type::Map(_, ty)) => format!("{{{}}}", member(&pick(&NAMES, random), Some(ty), random)),
         Some(Type::Row(fields)) => {
             let type_of = |name: &str| fields.iter().find(|it| it.name == name && name != "u").map(|it| &it.ty);
-            let names: Vec<_> = (0..random.usize(..8)).map(|_| pick(&NAMES, random)).collect();
+            let in_order = fields.iter().take(random.usize(..8)).map(|field| field.name.clone());
+            let names: Vec<_> = in_order.chain((0..random.usize(..8)).map(|_| pick(&NAMES, random))).collect();
             format!("{{{}}}", names.iter().map(|it| member(it, type_of(it), random)).collect::<Vec<_>>().join(","))
         }
         Some(ty) => {

@@ -1,0 +1,57 @@
+//! Tests of the encoding of cells.
+
+use super::*;
+
+#[test]
+fn the_encoding_is_frozen() {
+    let arena = Bump::new();
+    let nested = Value::nest(&[Value::Null, true.into()], &arena);
+    let values = [(-2).into(), Value::Float(1.5), Value::Decimal(-3), Value::Decimal(1 << 70), "é".into(), nested];
+    let cells = Cells::from_values(&values);
+    assert!(cells.values().eq(values) && cells.get(6).is_null());
+    let expected = "06000000 020304050607 feffffffffffffff 000000000000f83f fdffffffffffffff 3a00000010000000 \
+                        4a00000002000000 4c00000016000000 00000000000000004000000000000000 c3a9 \
+                        02000000 0001 0000000000000000 0100000000000000";
+    assert_eq!(hex::encode(cells.view().0), expected.replace(' ', ""));
+}
+
+#[test]
+fn the_order_of_writing_leaves_no_trace() {
+    let (mut random, long) = (fastrand::Rng::with_seed(3), "x".repeat(700));
+    let choices = [Value::Null, 7.into(), "".into(), "ab".into(), long.as_str().into(), Value::Decimal(1 << 70)];
+    for _ in 0..2_000 {
+        let arena = Bump::new();
+        let (mut writer, mut values) = (CellsWriter::new(4, &arena), [Value::Null; 4]);
+        for _ in 0..random.usize(..7) {
+            let index = random.usize(..4);
+            values[index] = choices[random.usize(..choices.len())];
+            match random.bool() {
+                true => writer.set(index, values[index]),
+                false => writer.copy(index, Cells::from_values(&values).view(), index),
+            }
+        }
+        let cells = Cells::from(writer.finish());
+        assert!(cells.values().eq(values) && cells == Cells::from_values(&values), "{values:?}");
+    }
+}
+
+#[test]
+fn keys_have_the_hash_of_their_canonical_bytes() {
+    let text = "k".repeat(80);
+    let texts = (0..text.len()).map(|length| Value::of_text(&text[..length]));
+    for value in texts.chain([Value::Null, (-2).into(), i64::MAX.into()]) {
+        let key = Cells::from_values(&[true.into(), value]).key(&[1]);
+        assert!(key.values().eq([value]) && key == Cells::from(Cells::single(value).view()));
+        let mut bytes = KeyBytes::default();
+        key.write_canonical(&mut bytes);
+        assert_eq!(key.key_hash(), bytes.hash());
+    }
+}
+
+#[test]
+fn zeros_and_nans_make_one_key_each() {
+    let key = |number| Cells::single(Value::Float(number)).key(&[0]);
+    assert_eq!((key(-0.0), key(-f64::NAN)), (key(0.0), key(f64::NAN)));
+    let key = |number| Cells::single(Value::nest(&[Value::Float(number)], &Bump::new())).key(&[0]);
+    assert_eq!((key(-0.0), key(-f64::NAN)), (key(0.0), key(f64::NAN)));
+}
