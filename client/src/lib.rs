@@ -102,9 +102,10 @@ pub use tidemill_dataflow::format::{
     LeadingLineKind, LineDecoder, LineFormat, QuotingRules, Raw, Text,
 };
 pub use tidemill_dataflow::function::{
-    Aggregate, AsyncOptions, BroadcastProcessFunction, CoProcessFunction, Collector, KeyedBroadcastProcessFunction,
-    KeyedCoProcessFunction, KeyedContext, KeyedProcessFunction, OutputTag, ProcessContext, ProcessFunction,
-    ProcessWindowFunction, SubtaskList, SubtaskStates, TimeDomain, Timer, WatermarkGenerator, WindowContext,
+    Aggregate, AsyncOptions, BroadcastProcessFunction, CoProcessFunction, Collector, Combine,
+    KeyedBroadcastProcessFunction, KeyedCoProcessFunction, KeyedContext, KeyedProcessFunction, OutputTag,
+    ProcessContext, ProcessFunction, ProcessWindowFunction, SubtaskList, SubtaskStates, TimeDomain, Timer,
+    WatermarkGenerator, WindowContext,
 };
 pub use tidemill_dataflow::pipe::Pipe;
 pub use tidemill_dataflow::record::Data;

@@ -1,7 +1,7 @@
 //! `fold`, `aggregate` and `count`: keyed aggregates whose result type may differ from the record type.
 
 use tidemill_dataflow::flow::FlowBuilder;
-use tidemill_dataflow::function::Aggregate;
+use tidemill_dataflow::function::{Aggregate, reducing};
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::{AggregateFunction, FoldFunction, Rolling};
 use tidemill_dataflow::pipe::Pipe;
@@ -108,7 +108,8 @@ where
         let Self { stream, mut selector } = self;
         // Exchange only keys and counts. Batch mode combines the counts before the exchange.
         let keys = stream.map(move |record| (S::into_key(selector.select(&record)), 1u64)).inserted("Key");
-        keys.key_by_ref(|pair| &pair.0).reduce_as("Count", Some("count"), |count, one| count.1 += one.1)
+        let add = |count: &mut (S::Key, u64), one: (S::Key, u64)| count.1 += one.1;
+        keys.key_by_ref(|pair| &pair.0).reduce_as("Count", Some("count"), reducing(add), add)
     }
 }
 

@@ -1,6 +1,6 @@
 //! `key_by`: partitions a stream so that records with equal keys go to the same subtask.
 
-use tidemill_dataflow::flow::OperatorIndex;
+use tidemill_dataflow::flow::{FlowBuilder, OperatorIndex, VertexIndex};
 use tidemill_dataflow::key_selector::{BorrowedKey, ComputedKey, KeySelector};
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_model::key::Key;
@@ -79,12 +79,23 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         types: Vec<String>,
         pipe: impl FnOnce(S, OperatorIndex) -> Q,
     ) -> DataStream<Q> {
+        self.exchanged_by(FlowBuilder::exchange_hashed, name, types, pipe)
+    }
+
+    /// Works like [`exchanged`](Self::exchanged). `exchange` connects the two vertices.
+    pub(super) fn exchanged_by<Q: Pipe>(
+        self,
+        exchange: impl FnOnce(&mut FlowBuilder, VertexIndex, P, S, VertexIndex),
+        name: &str,
+        types: Vec<String>,
+        pipe: impl FnOnce(S, OperatorIndex) -> Q,
+    ) -> DataStream<Q> {
         let DataStream { environment, pipe: upstream, vertex: source, .. } = self.stream;
         let parallelism = environment.parallelism();
         let selector = self.selector.clone();
         let (vertex, operator) = environment.build(|builder| {
             let target = builder.add_vertex(parallelism);
-            builder.exchange_hashed(source, upstream, selector, target);
+            exchange(builder, source, upstream, selector, target);
             (target, builder.add_operator(target, name, types))
         });
         DataStream { environment, pipe: pipe(self.selector, operator), vertex, operator }

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::pipe::Pipe;
 
-use super::{DataStream, KeyedStream};
+use super::{DataStream, KeyedStream, combining};
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
     /// Computes the minimum of one field per key. The other fields come from the key's first record.
@@ -28,7 +28,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: PartialOrd + Clone,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Min", Some("min"), move |least, mut record| {
+        let combine = combining::best_value(self.selector.clone(), field.clone(), Ordering::Less);
+        self.reduce_as("Min", Some("min"), combine, move |least, mut record| {
             let least = field(least);
             let value = field(&mut record);
             if beats(value, least, Ordering::Less) {
@@ -57,7 +58,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: PartialOrd + Clone,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Max", Some("max"), move |greatest, mut record| {
+        let combine = combining::best_value(self.selector.clone(), field.clone(), Ordering::Greater);
+        self.reduce_as("Max", Some("max"), combine, move |greatest, mut record| {
             let greatest = field(greatest);
             let value = field(&mut record);
             if beats(value, greatest, Ordering::Greater) {
@@ -84,7 +86,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: PartialOrd,
         F: Fn(&P::Out) -> N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Min By", Some("min_by"), move |least, record| {
+        let combine = combining::best_record(value.clone(), Ordering::Less);
+        self.reduce_as("Min By", Some("min_by"), combine, move |least, record| {
             if beats(&value(&record), &value(least), Ordering::Less) {
                 *least = record;
             }
@@ -109,7 +112,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: PartialOrd,
         F: Fn(&P::Out) -> N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Max By", Some("max_by"), move |greatest, record| {
+        let combine = combining::best_record(value.clone(), Ordering::Greater);
+        self.reduce_as("Max By", Some("max_by"), combine, move |greatest, record| {
             if beats(&value(&record), &value(greatest), Ordering::Greater) {
                 *greatest = record;
             }

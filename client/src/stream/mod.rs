@@ -8,6 +8,7 @@ mod chaining;
 mod checked_add;
 mod collect;
 mod collection;
+mod combining;
 mod connect;
 mod csv;
 mod discard;

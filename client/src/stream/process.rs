@@ -1,8 +1,9 @@
 //! `process`: functions with access to time, side outputs and, on keyed streams, state and timers.
 
-use tidemill_dataflow::function::{KeyedProcessFunction, OutputTag, ProcessFunction};
+use tidemill_dataflow::flow::{FlowBuilder, VertexIndex};
+use tidemill_dataflow::function::{Combine, KeyedProcessFunction, OutputTag, ProcessFunction};
 use tidemill_dataflow::key_selector::KeySelector;
-use tidemill_dataflow::operator::{KeyedProcess, Process};
+use tidemill_dataflow::operator::{CombineScope, KeyedProcess, Process};
 use tidemill_dataflow::pipe::{Input, Pipe};
 use tidemill_dataflow::record::Data;
 use tidemill_model::job_graph::Partitioning;
@@ -156,13 +157,52 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         self.process_as("Keyed Process", function)
     }
 
+    /// Works like [`process`](Self::process), and lets `combine` turn several records of a key into one before the
+    /// exchange. A hot key then costs its subtask little.
+    ///
+    /// A combined record has the event time of its first record. It leaves when the input pauses, before the next
+    /// watermark or checkpoint, and after 100 ms at the latest. Jobs with unaligned checkpoints combine nothing.
+    ///
+    /// ```
+    /// # use tidemill::{KeyedProcessFunction, BoxedStream};
+    /// fn count(words: BoxedStream<(String, u64)>, totals: impl KeyedProcessFunction<String, (String, u64)>) {
+    ///     let add = |_: &String, held: &mut (String, u64), word: (String, u64)| {
+    ///         held.1 += word.1;
+    ///         None
+    ///     };
+    ///     words.key_by_ref(|word| &word.0).process_combined(add, totals).discard();
+    /// }
+    /// ```
+    pub fn process_combined<C, F>(self, combine: C, function: F) -> DataStream<KeyedProcess<P::Out, S, F>>
+    where
+        C: Combine<S::Key, P::Out>,
+        F: KeyedProcessFunction<S::Key, P::Out>,
+    {
+        let exchange = |builder: &mut FlowBuilder, source, pipe, selector, target| {
+            builder.exchange_combined(source, pipe, selector, combine, CombineScope::BURST, target);
+        };
+        self.process_behind(exchange, "Keyed Process", function)
+    }
+
     pub(super) fn process_as<F>(self, name: &str, function: F) -> DataStream<KeyedProcess<P::Out, S, F>>
+    where
+        F: KeyedProcessFunction<S::Key, P::Out>,
+    {
+        self.process_behind(FlowBuilder::exchange_hashed, name, function)
+    }
+
+    fn process_behind<F>(
+        self,
+        exchange: impl FnOnce(&mut FlowBuilder, VertexIndex, P, S, VertexIndex),
+        name: &str,
+        function: F,
+    ) -> DataStream<KeyedProcess<P::Out, S, F>>
     where
         F: KeyedProcessFunction<S::Key, P::Out>,
     {
         let types = keyed_types::<S::Key, P::Out, F::Out>();
         let pipe = |selector, operator| KeyedProcess::new(selector, function, operator);
-        let stream = self.exchanged(name, types, pipe);
+        let stream = self.exchanged_by(exchange, name, types, pipe);
         stream.environment.build(|builder| {
             builder.mark_needs_time(stream.operator);
             builder.mark_has_side_outputs(stream.operator);

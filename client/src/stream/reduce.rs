@@ -1,7 +1,8 @@
 //! `reduce`: one running record per key.
 
+use tidemill_dataflow::function::{Combine, reducing};
 use tidemill_dataflow::key_selector::KeySelector;
-use tidemill_dataflow::operator::{ReduceFunction, Rolling};
+use tidemill_dataflow::operator::{CombineScope, ReduceFunction, Rolling};
 use tidemill_dataflow::pipe::Pipe;
 
 use super::{DataStream, KeyedStream, keyed_types};
@@ -11,7 +12,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
     ///
     /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
     /// `function` must be associative, because batch mode combines records before the exchange. `function` must not
-    /// change the key.
+    /// change the key; batch mode fails if it does.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -29,13 +30,14 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
     where
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Reduce", None, function)
+        self.reduce_as("Reduce", None, reducing(function.clone()), function)
     }
 
     pub(super) fn reduce_as<F>(
         self,
         name: &str,
         built_in: Option<&str>,
+        combine: impl Combine<S::Key, P::Out>,
         function: F,
     ) -> DataStream<Rolling<P::Out, S, ReduceFunction<F>>>
     where
@@ -44,10 +46,10 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         let DataStream { environment, pipe, vertex, .. } = self.stream;
         let parallelism = environment.parallelism();
         let selector = self.selector.clone();
-        let combiner = function.clone();
         let (vertex, operator) = environment.build(|builder| {
-            let vertex = builder.exchange_by_key(vertex, pipe, selector, combiner, parallelism);
-            (vertex, builder.add_operator(vertex, name, keyed_types::<S::Key, P::Out, P::Out>()))
+            let target = builder.add_vertex(parallelism);
+            builder.exchange_combined(vertex, pipe, selector, combine, CombineScope::INPUT_OF_BATCH, target);
+            (target, builder.add_operator(target, name, keyed_types::<S::Key, P::Out, P::Out>()))
         });
         environment.build(|builder| builder.mark_aggregates(operator));
         let pipe = Rolling::new(self.selector, ReduceFunction(function), operator).computing(built_in);

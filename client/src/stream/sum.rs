@@ -5,7 +5,7 @@ use std::ops::AddAssign;
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::pipe::Pipe;
 
-use super::{DataStream, KeyedStream};
+use super::{DataStream, KeyedStream, combining};
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
     /// Sums one field per key. The other fields come from the key's first record.
@@ -29,7 +29,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         N: AddAssign + Copy + 'static,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Sum", Some("sum"), move |sum, mut record| {
+        let combine = combining::sum(self.selector.clone(), field.clone());
+        self.reduce_as("Sum", Some("sum"), combine, move |sum, mut record| {
             crate::stream::checked_add::add(field(sum), *field(&mut record))
         })
     }

@@ -1,5 +1,6 @@
 //! Tests of windows and joins in an embedded cluster, by example and against oracles.
 
+mod combining;
 mod failures;
 #[cfg(feature = "rocksdb")]
 mod on_disk;

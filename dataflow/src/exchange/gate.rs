@@ -347,7 +347,7 @@ impl InputTask {
         if !context.plan().carries_splits(input.id.edge) {
             let bytes =
                 encoded_bytes.map_or_else(|| input.size.bytes(batch.as_ref()), |bytes| bytes * count / whole.max(1));
-            context.meter().received(count, bytes);
+            context.meter().received(batch.original_count(), bytes);
             let is_local = matches!(input.half, ReceivingHalf::Local(_));
             if is_local && count >= LENT_RECORDS_MIN && bytes <= count * LENT_BYTES_MAX {
                 batch.lend();

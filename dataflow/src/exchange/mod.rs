@@ -3,4 +3,4 @@
 pub mod gate;
 pub(crate) mod output;
 pub mod partition;
-mod sending;
+pub(crate) mod sending;

@@ -77,6 +77,13 @@ impl<T: Data> OutputChannels<T> {
         channel.add(record, time)
     }
 
+    /// Notes for how many records a consumer's next record stands.
+    pub(crate) fn count_next(&mut self, consumer: usize, count: u32) {
+        let batch = &mut self.channels[consumer].batch;
+        batch.counts.resize(batch.records.len(), 1);
+        batch.counts.push(count);
+    }
+
     pub(crate) fn send(&mut self, consumer: usize) -> Result<(), TaskStopped> {
         self.begun.remove(consumer);
         self.channels[consumer].flush(&self.context)
@@ -88,8 +95,8 @@ impl<T: Data> OutputChannels<T> {
     }
 
     /// Returns the records that a consumer's next batch holds so far, and the subtask's meter.
-    pub(crate) fn unsent(&self, consumer: usize) -> (&[T], &SubtaskMeter) {
-        (&self.channels[consumer].batch.records, self.context.meter())
+    pub(crate) fn unsent(&self, consumer: usize) -> (&Batch<T>, &SubtaskMeter) {
+        (&self.channels[consumer].batch, self.context.meter())
     }
 
     pub(crate) fn push_to_all(&mut self, record: T, time: Timestamp) -> Result<(), TaskStopped> {
@@ -242,7 +249,7 @@ impl<T: Data> OutputChannel<T> {
                     let length = encoded_length(record, carrier, EncodingPurpose::Sent);
                     self.fit = learned_capacity::<T>(self.limit, length.unwrap_or(0));
                 }
-                context.meter().sent(records, self.size.bytes(&self.batch));
+                context.meter().sent(self.batch.original_count(), self.size.bytes(&self.batch));
                 let mut full = match sender.buffer() {
                     Some(buffer) => buffer.into_typed(),
                     None => Box::new(Vec::with_capacity(records).into()),
@@ -257,7 +264,7 @@ impl<T: Data> OutputChannel<T> {
                     .map_err(|error| unsendable(&error, self.id, context))?;
                 let encoded_bytes: usize = parts.iter().map(Bytes::len).sum();
                 self.fit = learned_capacity::<T>(self.limit, encoded_bytes / records);
-                context.meter().sent(records, encoded_bytes);
+                context.meter().sent(self.batch.original_count(), encoded_bytes);
                 self.batch.clear();
                 let each = records.div_ceil(parts.len());
                 for part in parts {

@@ -38,8 +38,8 @@ pub(crate) struct HashPartitioner<T, S> {
     consumers: OutputChannels<T>,
     routes: KeyGroupRoutingTable,
     stride: SamplingStride,
-    selector: S,
-    operator: OperatorName,
+    pub(crate) selector: S,
+    pub(crate) operator: OperatorName,
 }
 
 /// Finds the consumer that owns a hash's key group.
@@ -81,6 +81,21 @@ impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
         self.push_to(self.routes.consumer(hash) as usize, record, time)
     }
 
+    /// Sends a record that stands for `count` records.
+    pub(crate) fn push_combined(
+        &mut self,
+        hash: KeyHash,
+        record: T,
+        time: Timestamp,
+        count: u32,
+    ) -> Result<(), TaskStopped> {
+        let consumer = self.routes.consumer(hash) as usize;
+        if count > 1 {
+            self.consumers.count_next(consumer, count);
+        }
+        self.push_to(consumer, record, time)
+    }
+
     #[inline(always)]
     fn push_to(&mut self, consumer: usize, record: T, time: Timestamp) -> Result<(), TaskStopped> {
         if self.consumers.add(consumer, record, time) { self.send(consumer) } else { Ok(()) }
@@ -91,9 +106,9 @@ impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
     #[inline(never)]
     fn send(&mut self, consumer: usize) -> Result<(), TaskStopped> {
         let Self { consumers, stride, selector, operator, .. } = self;
-        let (records, meter) = consumers.unsent(consumer);
-        stride.choose(records.len(), &meter.keys, |position| {
-            let record = &records[position];
+        let (batch, meter) = consumers.unsent(consumer);
+        stride.choose(batch.original_count(), &meter.keys, |position| {
+            let record = batch.combining(position);
             let key = blame_key(operator, record, || record_text(Borrow::<S::Key>::borrow(&selector.select(record))));
             meter.keys.add(key, u32::try_from(consumer).unwrap_or(u32::MAX));
         });

@@ -3,18 +3,16 @@
 use std::sync::Arc;
 
 use tidemill_model::execution::Failure;
-use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::Partitioning;
 
 use super::builder::{ChainEdge, ChainEdgeSource};
 use super::factory::{ChainWithEnd, TaskFactory, exchanging};
 use super::{FlowBuilder, VertexIndex};
-use crate::ending::EitherChainEnd;
 use crate::exchange::partition::{CustomPartitioner, HashPartitioner, OutputPortPartitioner, UnkeyedPartitioning};
-use crate::function::{OutputTag, open_side_port};
+use crate::function::{Combine, OutputTag, open_side_port, reducing};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::key_selector::KeySelector;
-use crate::operator::Combiner;
+use crate::operator::{CombineScope, Combiner};
 use crate::pipe::Pipe;
 use crate::push::Push;
 use crate::record::{self, Data};
@@ -163,20 +161,32 @@ impl FlowBuilder {
         S: KeySelector<P::Out>,
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
-        self.check_type::<S::Key>();
         let target = self.add_vertex(parallelism);
+        self.exchange_combined(from, pipe, selector, reducing(function), CombineScope::INPUT_OF_BATCH, target);
+        target
+    }
+
+    /// Works like [`exchange_hashed`](Self::exchange_hashed), and lets `function` combine records before the exchange.
+    pub fn exchange_combined<P, S, C>(
+        &mut self,
+        from: VertexIndex,
+        pipe: P,
+        selector: S,
+        function: C,
+        scope: CombineScope,
+        target: VertexIndex,
+    ) where
+        P: Pipe,
+        S: KeySelector<P::Out>,
+        C: Combine<S::Key, P::Out>,
+    {
+        self.check_type::<S::Key>();
         let operator = OperatorIndex(self.operators.len());
         let end = move |setup: &TaskSetup| {
-            let name = setup.context().operator_name(operator);
-            let exchange = HashPartitioner::new(selector.clone(), name.clone(), setup)?;
-            Ok(match setup.context().mode() {
-                RuntimeMode::Batch => {
-                    EitherChainEnd::Usual(Combiner::new(selector.clone(), function.clone(), name, exchange))
-                }
-                RuntimeMode::Streaming | RuntimeMode::Automatic => EitherChainEnd::Other(exchange),
-            })
+            let context = setup.context();
+            let exchange = HashPartitioner::new(selector.clone(), context.operator_name(operator), setup)?;
+            Ok(Combiner::new(function.clone(), scope, exchange, context))
         };
         self.end_in_exchange(from, pipe, (target, Partitioning::Hash), end);
-        target
     }
 }

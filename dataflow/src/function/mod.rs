@@ -6,6 +6,7 @@ mod async_call;
 mod broadcast;
 mod co_process;
 mod collector;
+mod combine;
 mod context;
 mod once_join;
 mod outer_join;
@@ -27,6 +28,7 @@ pub use broadcast::{
 };
 pub use co_process::{CoProcess, CoProcessFunction, Either, EitherKey, KeyedCoProcessFunction};
 pub use collector::Collector;
+pub use combine::{Combine, reducing};
 pub use context::{KeyedContext, LATE_RECORDS_DROPPED, ProcessContext};
 pub use once_join::{OnceJoin, UNPAIRED_RECORDS};
 pub use outer_join::OuterJoin;

@@ -211,8 +211,12 @@ impl<K: Key> KeyedOperatorServices<K> {
     pub(crate) fn note_late<T: Data>(&mut self, tag: Option<&OutputTag<T>>, record: T, time: Timestamp) {
         match tag.filter(|tag| self.sides.is_connected(tag)) {
             Some(tag) => self.sides.emit(tag, record, time),
-            None => self.dropped.get_or_insert_with(|| self.task.plan().counters.counter(LATE_RECORDS_DROPPED)).add(1),
+            None => self.count_late(1),
         }
+    }
+
+    pub(crate) fn count_late(&mut self, records: u32) {
+        self.dropped.get_or_insert_with(|| self.task.plan().counters.counter(LATE_RECORDS_DROPPED)).add(records.into());
     }
 
     /// Advances the watermark and returns it. Ignores lower values, which sources may send after a restart.

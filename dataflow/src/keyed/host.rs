@@ -7,6 +7,7 @@ use super::firing::Backlog;
 use super::intake::RecordReset;
 use super::operator::{KeyedOperator, Services};
 use super::whole_state::WholeState;
+use crate::codec::heap_bytes;
 use crate::function::{KeyedOperatorServices, ParkedServices, TimeDomain};
 use crate::id::OperatorIndex;
 use crate::pipe::{Input, Pipe};
@@ -14,6 +15,9 @@ use crate::push::{Push, TaskStopped};
 use crate::record::{Batch, ControlElement, END_OF_TIME, Timestamp};
 use crate::state::spill::{self, TableLimit};
 use crate::task::{PauseFor, StateReporter, Task, TaskSetup};
+
+/// The size of a batch of copies.
+const COPIED_BYTES: usize = 64 * 1024;
 
 /// Implements [`Pipe::fuse`] for a keyed exchange followed by the operator `O`.
 pub(crate) fn fuse<O: KeyedOperator>(
@@ -161,6 +165,39 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
         Ok(())
     }
 
+    /// Passes a batch of combined records, and then the copies that the operator needs of them.
+    #[cold]
+    fn push_combined(&mut self, batch: &mut Batch<O::In>) -> Result<(), TaskStopped> {
+        let mut repeated = Vec::new();
+        for (index, count) in std::mem::take(&mut batch.counts).into_iter().enumerate() {
+            let time = batch.time(index);
+            if count > 1 && self.operator.on_combined(time, count - 1, &mut self.services) {
+                repeated.push((batch.records[index].clone(), time, count - 1));
+            }
+        }
+        self.push_batch(batch)?;
+        let mut waiting = Batch::from(Vec::new());
+        let mut bytes = 0;
+        for (record, time, copies) in repeated {
+            if self.deferral.is_none() && self.operator.add_copies(&record, time, copies) {
+                continue;
+            }
+            let record_bytes = size_of::<(O::In, Timestamp)>() + heap_bytes(&record);
+            for _ in 0..copies {
+                waiting.records.push(record.clone());
+                waiting.times.push(time);
+                bytes += record_bytes;
+                if bytes >= COPIED_BYTES {
+                    self.services.task.poll()?;
+                    self.push_batch(&mut waiting)?;
+                    waiting.clear();
+                    bytes = 0;
+                }
+            }
+        }
+        if bytes > 0 { self.push_batch(&mut waiting) } else { Ok(()) }
+    }
+
     pub(super) fn end_processing_time(&mut self) -> Result<(), TaskStopped> {
         self.services.ended = true;
         self.fire(TimeDomain::Processing, END_OF_TIME, PauseFor::Nothing)
@@ -202,6 +239,9 @@ impl<O: KeyedOperator, N: Push<O::Out>> Push<O::In> for KeyedHost<O, N> {
     }
 
     fn push_batch(&mut self, batch: &mut Batch<O::In>) -> Result<(), TaskStopped> {
+        if !batch.counts.is_empty() {
+            return self.push_combined(batch);
+        }
         if let Some(deferral) = &mut self.deferral {
             let now = self.services.task.processing_time();
             let pushed = deferral.push(batch, now, |record| deferred_hash(&mut self.operator, record, &self.services));

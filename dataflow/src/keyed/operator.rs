@@ -54,6 +54,17 @@ pub(crate) trait KeyedOperator: Sized + 'static {
         next: &mut impl Push<Self::Out>,
     ) -> Result<(), TaskStopped>;
 
+    /// Takes note of a record with this time that stands for `further` records beside itself. Returns whether the
+    /// operator needs a copy of the record for each of these.
+    fn on_combined(&mut self, _time: Timestamp, _further: u32, _services: &mut Services<Self>) -> bool {
+        false
+    }
+
+    /// Adds such copies at once, after the record's batch. Returns false if they must come one by one.
+    fn add_copies(&mut self, _record: &Self::In, _time: Timestamp, _copies: u32) -> bool {
+        false
+    }
+
     /// Handles a timer that the operator has set in its services.
     fn on_timer(
         &mut self,

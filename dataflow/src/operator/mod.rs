@@ -19,6 +19,7 @@ pub mod window;
 
 pub use async_io::AsyncFlatMap;
 pub use broadcast_process::KeyedBroadcastProcess;
+pub use combine::CombineScope;
 pub use dedup::Dedup;
 pub use distinct::Distinct;
 pub use filter::Filter;

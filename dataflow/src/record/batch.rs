@@ -19,6 +19,8 @@ pub struct Batch<T> {
     pub records: Vec<T>,
     /// Event times. Empty if the records have none.
     pub times: Vec<Timestamp>,
+    /// For how many records each of the first records stands, if its producer has combined any. No snapshot has these.
+    pub(crate) counts: Vec<u32>,
     /// Whether the consumer works on clones, and leaves the records for their producer to drop.
     is_lent: bool,
 }
@@ -64,7 +66,21 @@ impl<T> Batch<T> {
     /// Creates a batch. `times` is empty, or has each record's time.
     #[must_use]
     pub fn new(records: Vec<T>, times: Vec<Timestamp>) -> Self {
-        Self { records, times, is_lent: false }
+        Self { records, times, counts: Vec::new(), is_lent: false }
+    }
+
+    /// Returns the number of records before they were combined.
+    pub(crate) fn original_count(&self) -> usize {
+        self.records.len() + self.counts.iter().map(|count| *count as usize - 1).sum::<usize>()
+    }
+
+    /// Returns the record that stands for the original record at `position`.
+    pub(crate) fn combining(&self, mut position: usize) -> &T {
+        for (record, count) in self.records.iter().zip(&self.counts) {
+            let Some(later) = position.checked_sub(*count as usize) else { return record };
+            position = later;
+        }
+        &self.records[self.counts.len() + position]
     }
 
     /// Makes [`take`](Self::take) clone the records, so that each thread frees only what it has allocated.
@@ -89,6 +105,7 @@ impl<T> Batch<T> {
         spent.clear();
         spent.append(&mut self.records);
         self.times.clear();
+        self.counts.clear();
         self.is_lent = false;
     }
 
@@ -96,13 +113,15 @@ impl<T> Batch<T> {
     pub fn clear(&mut self) {
         self.records.clear();
         self.times.clear();
+        self.counts.clear();
     }
 
     /// Retains the first `kept` records and returns the rest.
     #[must_use]
     pub fn split_off(&mut self, kept: usize) -> Self {
         let times = if self.times.is_empty() { Vec::new() } else { self.times.split_off(kept) };
-        Self::new(self.records.split_off(kept), times)
+        let counts = self.counts.split_off(kept.min(self.counts.len()));
+        Self { counts, ..Self::new(self.records.split_off(kept), times) }
     }
 
     /// Returns the event time of the record at `index`.

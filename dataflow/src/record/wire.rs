@@ -30,8 +30,29 @@ pub(crate) fn encode_batch_for<T: Data>(
     purpose: EncodingPurpose,
 ) -> Result<Vec<Bytes>, Error> {
     let mut parts = Vec::with_capacity(1);
-    encode_parts(&batch.records, &batch.times, ((carrier, purpose), MAX_PAYLOAD_BYTES), &mut parts)?;
+    let timed_counts = (!batch.counts.is_empty()).then(|| timed_counts(batch));
+    let times = timed_counts.as_ref().unwrap_or(&batch.times);
+    encode_parts(&batch.records, times, ((carrier, purpose), MAX_PAYLOAD_BYTES), &mut parts)?;
     Ok(parts)
+}
+
+/// Returns each record's time followed by its count. In a batch of combined records, these take the place of the times.
+fn timed_counts<T>(batch: &Batch<T>) -> Vec<i64> {
+    let mut numbers = Vec::with_capacity(2 * batch.records.len());
+    for index in 0..batch.records.len() {
+        numbers.push(batch.time(index));
+        numbers.push(batch.counts.get(index).map_or(1, |count| (*count).into()));
+    }
+    numbers
+}
+
+/// Takes the counts out of the result of [`timed_counts`]. `None`: one is no count.
+fn take_counts(numbers: &mut Vec<i64>) -> Option<Vec<u32>> {
+    let (pairs, _) = numbers.as_chunks();
+    let counts = pairs.iter().map(|[_, count]| u32::try_from(*count).ok().filter(|count| *count > 0));
+    let counts = counts.collect::<Option<_>>()?;
+    *numbers = pairs.iter().map(|[time, _]| *time).collect();
+    Some(counts)
 }
 
 fn encode_parts<T: Data>(
@@ -52,17 +73,24 @@ fn encode_parts<T: Data>(
     drop(bytes);
     let half = records.len() / 2;
     let (first, last) = records.split_at(half);
-    let (first_times, last_times) = times.split_at(half.min(times.len()));
+    let (first_times, last_times) = times.split_at(half * (times.len() / records.len()));
     encode_parts(first, first_times, (how, bytes_max), parts)?;
     encode_parts(last, last_times, (how, bytes_max), parts)
 }
 
 /// Decodes one part from [`encode_batch`].
 pub fn decode_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
-    let (records, times): (Vec<T>, Vec<Timestamp>) =
+    let (records, mut times): (Vec<T>, Vec<Timestamp>) =
         codec::decode_list(bytes).map_err(|error| not_decoded::<T>(&error))?;
     if times.is_empty() || times.len() == records.len() {
         return Ok(Batch::new(records, times));
+    }
+    if times.len() == 2 * records.len()
+        && let Some(counts) = take_counts(&mut times)
+    {
+        let mut batch = Batch::new(records, times);
+        batch.counts = counts;
+        return Ok(batch);
     }
     Err(Error::Times { record_type: std::any::type_name::<T>(), records: records.len(), times: times.len() })
 }
@@ -125,6 +153,18 @@ mod tests {
         }
         let error = encode_parts(&["x".repeat(40)], &[], (HOW, 30), &mut Vec::new()).unwrap_err();
         assert!(matches!(error, Error::TooLarge { length: 41.., .. }), "{error}");
+    }
+
+    #[test]
+    fn counts_stay_with_their_records_in_each_part() {
+        let mut batch = Batch::new(vec!["a".repeat(30), "b".repeat(30), "c".repeat(30)], vec![7, 8, 9]);
+        batch.counts = vec![5, 1];
+        assert_eq!(decode_batch::<String>(&encode_batch(&batch).unwrap()[0]).unwrap().counts, [5, 1, 1]);
+        let mut parts = Vec::new();
+        encode_parts(&batch.records, &timed_counts(&batch), (HOW, 55), &mut parts).unwrap();
+        let parts = parts.iter().map(|part| decode_batch::<String>(part).unwrap());
+        let found: Vec<_> = parts.map(|part| (part.times[0], part.original_count())).collect();
+        assert_eq!(found, [(7, 5), (8, 1), (9, 1)]);
     }
 
     #[test]

@@ -12,6 +12,9 @@ pub trait AnyBatch: Any + Send {
     /// Returns the number of records.
     fn count(&self) -> usize;
 
+    /// Returns the number of records before they were combined.
+    fn original_count(&self) -> usize;
+
     /// Returns the size of one record: its type's, or the last record's encoding if the type owns memory.
     fn record_bytes(&self) -> usize;
 
@@ -28,6 +31,10 @@ pub trait AnyBatch: Any + Send {
 impl<T: Data> AnyBatch for Batch<T> {
     fn count(&self) -> usize {
         self.records.len()
+    }
+
+    fn original_count(&self) -> usize {
+        Self::original_count(self)
     }
 
     fn record_bytes(&self) -> usize {

@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 
 use tidemill_dataflow::engine::window::TimeWindow;
-use tidemill_dataflow::function::{Aggregate, ProcessWindowFunction};
+use tidemill_dataflow::function::{Aggregate, Combine, ProcessWindowFunction};
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::window::{
-    AggregateWindow, Eviction, FoldAggregator, NoMergeFunction, ProcessWindow, UserAggregator,
+    AggregateWindow, CountAggregator, Eviction, FoldAggregator, NoMergeFunction, ProcessWindow, UserAggregator,
 };
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::record::Data;
@@ -72,6 +72,31 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         F: FnMut(&S::Key, TimeWindow, A::Out) -> O + Clone + Send + Sync + 'static,
     {
         self.operate("Window Aggregate", AggregateWindow::new(UserAggregator(aggregate), function))
+    }
+
+    /// Works like [`aggregate_with`](Self::aggregate_with), and lets `combine` turn several records of a key into one
+    /// before the exchange. A hot key then costs its subtask little.
+    ///
+    /// Only tumbling and sliding windows of event time combine, and only without a trigger, an evictor, lateness or
+    /// an output for late records. See [`process_combined`](crate::KeyedStream::process_combined) for an example.
+    pub fn aggregate_combined<C, A, O, F>(
+        self,
+        combine: C,
+        aggregate: A,
+        function: F,
+    ) -> DataStream<impl Pipe<Out = O> + use<P, S, W, E, R, C, A, O, F>>
+    where
+        C: Combine<S::Key, P::Out>,
+        A: Aggregate<P::Out>,
+        O: Data,
+        F: FnMut(&S::Key, TimeWindow, A::Out) -> O + Clone + Send + Sync + 'static,
+    {
+        self.operate_combined(
+            "Window Aggregate",
+            combine,
+            true,
+            AggregateWindow::new(UserAggregator(aggregate), function),
+        )
     }
 
     /// Buffers a window's records and passes them to `function` when the window fires.
@@ -249,11 +274,10 @@ where
     /// # }
     /// ```
     pub fn count(self) -> DataStream<impl Pipe<Out = R::Keyed<S::Key, u64>> + use<P, S, W, E, R>> {
-        let add = |count: &mut u64, _| *count += 1;
-        let pair = R::keyed::<S::Key, _>;
-        let merge = |count: &mut u64, other| *count += other;
-        let window = AggregateWindow::new(FoldAggregator::new(0, add, merge), pair);
-        self.operate("Window Count", window.computing(Some("count")))
+        let window = AggregateWindow::new(CountAggregator, R::keyed::<S::Key, _>);
+        // The exchange tells for how many records the first one stands.
+        let combine = |_: &S::Key, _: &mut P::Out, _: P::Out| None;
+        self.operate_combined("Window Count", combine, true, window.computing(Some("count")))
     }
 
     /// Selects the `count` records with the greatest values, greatest first. Emits `(key, records)` pairs. NaN is least,

@@ -238,7 +238,7 @@ where
         let left = left.map(Either::Left).inserted("Left");
         let right = right.map(Either::Right).inserted("Right");
         let both = selector.clone();
-        self.settings.operate(left.environment, name, (selector, function), |builder, target| {
+        self.settings.operate(left.environment, name, (selector, function), |builder, target, _| {
             builder.exchange_hashed(left.vertex, left.pipe, both.clone(), target);
             builder.exchange_hashed(right.vertex, right.pipe, both, target);
         })

@@ -14,8 +14,9 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use tidemill_dataflow::engine::window::{AnyEvictor, AnyTrigger, EvictionPhase};
-use tidemill_dataflow::function::OutputTag;
+use tidemill_dataflow::function::{Combine, OutputTag};
 use tidemill_dataflow::key_selector::KeySelector;
+use tidemill_dataflow::operator::CombineScope;
 use tidemill_dataflow::operator::window::{Eviction, NoEvictor, WindowFunction};
 use tidemill_dataflow::pipe::Pipe;
 
@@ -298,8 +299,28 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
     {
         let DataStream { environment, pipe, vertex, .. } = self.stream;
         let selector = self.selector.clone();
-        self.settings.operate(environment, name, (self.selector, function), |builder, target| {
+        self.settings.operate(environment, name, (self.selector, function), |builder, target, _| {
             builder.exchange_hashed(vertex, pipe, selector, target);
+        })
+    }
+
+    /// Works like [`operate`](Self::operate). If `combine` is exact, it runs before the exchange where the windows allow it.
+    fn operate_combined<C, F>(
+        self,
+        name: &str,
+        combine: C,
+        is_exact: bool,
+        function: F,
+    ) -> DataStream<WindowedPipe<P::Out, W, E, S, F>>
+    where
+        C: Combine<S::Key, P::Out>,
+        F: WindowFunction<S::Key, P::Out>,
+    {
+        let DataStream { environment, pipe, vertex, .. } = self.stream;
+        let selector = self.selector.clone();
+        self.settings.operate(environment, name, (self.selector, function), |builder, target, scope| {
+            let scope = if is_exact { scope } else { CombineScope::NOTHING };
+            builder.exchange_combined(vertex, pipe, selector, combine, scope, target);
         })
     }
 }

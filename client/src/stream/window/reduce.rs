@@ -3,14 +3,15 @@
 use std::cmp::Ordering;
 use std::ops::AddAssign;
 
+use tidemill_dataflow::function::Combine;
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::window::{AggregateWindow, Eviction, ReduceAggregator};
 use tidemill_dataflow::pipe::Pipe;
 
 use super::windows::WindowKind;
 use super::{WindowOutput, WindowedStream};
-use crate::stream::DataStream;
 use crate::stream::min_max::beats;
+use crate::stream::{DataStream, checked_add, combining};
 
 impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>, R: WindowOutput>
     WindowedStream<P, S, W, E, R>
@@ -36,7 +37,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
     where
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Reduce", None, function)
+        self.operate("Window Reduce", AggregateWindow::new(ReduceAggregator(function), R::reduced::<S::Key, P::Out>))
     }
 
     /// Sums one field per window. The other fields come from the first record.
@@ -60,8 +61,10 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: AddAssign + Copy + 'static,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Sum", Some("sum"), move |sum, mut record| {
-            crate::stream::checked_add::add(field(sum), *field(&mut record))
+        let combine = combining::sum(self.selector.clone(), field.clone());
+        // A sum of floats depends on how they are grouped.
+        self.reduce_as("Window Sum", "sum", combine, checked_add::is_integer::<N>(), move |sum, mut record| {
+            checked_add::add(field(sum), *field(&mut record))
         })
     }
 
@@ -84,7 +87,8 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: PartialOrd + Clone,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Min", Some("min"), move |least, mut record| {
+        let combine = combining::best_value(self.selector.clone(), field.clone(), Ordering::Less);
+        self.reduce_as("Window Min", "min", combine, true, move |least, mut record| {
             let least = field(least);
             let value = field(&mut record);
             if beats(value, least, Ordering::Less) {
@@ -112,7 +116,8 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: PartialOrd + Clone,
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Max", Some("max"), move |greatest, mut record| {
+        let combine = combining::best_value(self.selector.clone(), field.clone(), Ordering::Greater);
+        self.reduce_as("Window Max", "max", combine, true, move |greatest, mut record| {
             let greatest = field(greatest);
             let value = field(&mut record);
             if beats(value, greatest, Ordering::Greater) {
@@ -141,7 +146,8 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: PartialOrd,
         F: Fn(&P::Out) -> N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Min By", Some("min_by"), move |least, record| {
+        let combine = combining::best_record(value.clone(), Ordering::Less);
+        self.reduce_as("Window Min By", "min_by", combine, true, move |least, record| {
             if beats(&value(&record), &value(least), Ordering::Less) {
                 *least = record;
             }
@@ -168,23 +174,27 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         N: PartialOrd,
         F: Fn(&P::Out) -> N + Clone + Send + Sync + 'static,
     {
-        self.reduce_as("Window Max By", Some("max_by"), move |greatest, record| {
+        let combine = combining::best_record(value.clone(), Ordering::Greater);
+        self.reduce_as("Window Max By", "max_by", combine, true, move |greatest, record| {
             if beats(&value(&record), &value(greatest), Ordering::Greater) {
                 *greatest = record;
             }
         })
     }
 
-    fn reduce_as<F>(
+    fn reduce_as<C, F>(
         self,
         name: &str,
-        built_in: Option<&'static str>,
+        built_in: &'static str,
+        combine: C,
+        is_exact: bool,
         function: F,
-    ) -> DataStream<impl Pipe<Out = R::Reduced<S::Key, P::Out>> + use<P, S, W, E, R, F>>
+    ) -> DataStream<impl Pipe<Out = R::Reduced<S::Key, P::Out>> + use<P, S, W, E, R, C, F>>
     where
+        C: Combine<S::Key, P::Out>,
         F: FnMut(&mut P::Out, P::Out) + Clone + Send + Sync + 'static,
     {
         let window = AggregateWindow::new(ReduceAggregator(function), R::reduced::<S::Key, P::Out>);
-        self.operate(name, window.computing(built_in))
+        self.operate_combined(name, combine, is_exact, window.computing(Some(built_in)))
     }
 }

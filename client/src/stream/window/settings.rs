@@ -4,6 +4,7 @@ use tidemill_dataflow::engine::window::{AnyTrigger, Assigner, Error, WindowDefin
 use tidemill_dataflow::flow::{self, FlowBuilder, VertexIndex};
 use tidemill_dataflow::function::OutputTag;
 use tidemill_dataflow::key_selector::KeySelector;
+use tidemill_dataflow::operator::CombineScope;
 use tidemill_dataflow::operator::window::{Eviction, Window, WindowFunction};
 use tidemill_dataflow::record::Data;
 
@@ -34,13 +35,13 @@ impl<T: Data, W, E> WindowSettings<T, W, E> {
 }
 
 impl<T: Data, W: WindowKind<T>, E: Eviction<T>> WindowSettings<T, W, E> {
-    /// Adds the operator. `exchange` connects the inputs to the new vertex.
+    /// Adds the operator. `exchange` connects the inputs to the new vertex, and learns which records it may combine.
     pub(super) fn operate<S, F>(
         self,
         environment: Environment,
         name: &str,
         (selector, function): (S, F),
-        exchange: impl FnOnce(&mut FlowBuilder, VertexIndex),
+        exchange: impl FnOnce(&mut FlowBuilder, VertexIndex, CombineScope),
     ) -> DataStream<WindowedPipe<T, W, E, S, F>>
     where
         S: KeySelector<T>,
@@ -69,7 +70,9 @@ impl<T: Data, W: WindowKind<T>, E: Eviction<T>> WindowSettings<T, W, E> {
         let (vertex, operator, windowing) = environment.build(|builder| {
             builder.check_type::<F::Contents>();
             let target = builder.add_vertex(parallelism);
-            exchange(builder, target);
+            // A side output needs each late record.
+            let combinable = windowing.as_ref().ok().filter(|_| late.is_none());
+            exchange(builder, target, combinable.map_or(CombineScope::NOTHING, CombineScope::of_windows));
             let operator = builder.add_operator(target, name, details);
             builder.mark_needs_time(operator);
             if requires_time {

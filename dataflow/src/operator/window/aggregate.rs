@@ -25,6 +25,9 @@ pub trait WindowAggregator<T>: Clone + Send + Sync + 'static {
     /// Whether [`merge`](Self::merge) is supported.
     const MERGES: bool = true;
 
+    /// See [`WindowFunction::ADD_COPIES`].
+    const ADD_COPIES: Option<fn(&mut Self::Accumulator, u32)> = None;
+
     /// Returns whether merging gives the result of adding all records to one accumulator.
     fn merges_exactly(&self) -> bool {
         Self::MERGES
@@ -68,6 +71,35 @@ impl<T: Data, F: FnMut(&mut T, T) + Clone + Send + Sync + 'static> WindowAggrega
 
     fn result(&mut self, accumulator: T) -> T {
         accumulator
+    }
+}
+
+/// Counts records.
+#[derive(Clone)]
+pub struct CountAggregator;
+
+impl<T> WindowAggregator<T> for CountAggregator {
+    type Accumulator = u64;
+    type Out = u64;
+    const KIND: StateKind = StateKind::Folding;
+    const ADD_COPIES: Option<fn(&mut u64, u32)> = Some(|count, copies| *count += u64::from(copies));
+
+    #[inline(always)]
+    fn first(&mut self, _record: T) -> u64 {
+        1
+    }
+
+    #[inline(always)]
+    fn add(&mut self, count: &mut u64, _record: T) {
+        *count += 1;
+    }
+
+    fn merge(&mut self, into: &mut u64, from: u64) {
+        *into += from;
+    }
+
+    fn result(&mut self, count: u64) -> u64 {
+        count
     }
 }
 
@@ -235,6 +267,7 @@ where
     const SHARING: PaneSharingMode = if A::MERGES { PaneSharingMode::Panes } else { PaneSharingMode::Windows };
     const MERGES: bool = A::MERGES;
     const BY_PANE: bool = true;
+    const ADD_COPIES: Option<fn(&mut A::Accumulator, u32)> = A::ADD_COPIES;
 
     fn sharing(&self) -> PaneSharingMode {
         if self.aggregate.merges_exactly() { PaneSharingMode::Panes } else { PaneSharingMode::Windows }

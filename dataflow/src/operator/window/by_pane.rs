@@ -176,6 +176,13 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
         (signs >= 0 && !pane.fires_again).then_some(place)
     }
 
+    /// Returns a key's contents in a time's pane, if they are in memory and no record of theirs is on disk.
+    pub(super) fn resident(&mut self, key: &K, time: Timestamp) -> Option<&mut A> {
+        let place = self.only_pane(&[time]).filter(|place| !self.has_spilled(*place..*place + 1))?;
+        let hash = key.key_hash();
+        self.tables.get_mut(place)?.table_mut(hash).get_mut(hash, |other| other == key)
+    }
+
     /// Finds each record's pane in advance, so that prefetching also works for out-of-order records.
     fn find_places(&mut self, times: &[Timestamp]) {
         self.places.clear();

@@ -28,6 +28,10 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     /// Whether firing leaves the contents unchanged, so that they can be kept by pane.
     const BY_PANE: bool = matches!(Self::SHARING, PaneSharingMode::Panes);
 
+    /// Adds copies of a record to contents that depend only on the number of records. `None`: they depend on more, and a
+    /// combined record holds all that they need.
+    const ADD_COPIES: Option<fn(&mut Self::Contents, u32)> = None;
+
     /// Returns whether this function's overlapping windows may share contents.
     fn sharing(&self) -> PaneSharingMode {
         Self::SHARING

@@ -32,7 +32,8 @@ use crate::record::Data;
 use crate::task::{Task, TaskSetup};
 
 pub use aggregate::{
-    AggregateWindow, FoldAggregator, NoMergeFunction, ReduceAggregator, UserAggregator, WindowAggregator,
+    AggregateWindow, CountAggregator, FoldAggregator, NoMergeFunction, ReduceAggregator, UserAggregator,
+    WindowAggregator,
 };
 pub use elements::ProcessWindow;
 pub use evicting::{EvictingWindow, Eviction, NoEvictor};

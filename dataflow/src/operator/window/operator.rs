@@ -1,5 +1,7 @@
 //! The window operator, which passes each batch and each time to the path that holds its windows.
 
+use std::borrow::Borrow;
+
 use tidemill_model::execution::Failure;
 use tidemill_model::key::KeyHash;
 
@@ -160,6 +162,24 @@ where
         })?;
         self.hashes = hashes;
         self.state.leave_crowded_panes(services).map_err(|error| services.spill_failure(&error))
+    }
+
+    fn on_combined(&mut self, time: Timestamp, further: u32, services: &mut Services<Self>) -> bool {
+        let forgotten = || self.state.windowing.panes().and_then(|panes| Some(panes.forgotten(panes.of(time)?)));
+        if time <= services.watermark && forgotten().is_some_and(|forgotten| forgotten <= services.watermark) {
+            services.count_late(further);
+            return false;
+        }
+        F::ADD_COPIES.is_some()
+    }
+
+    fn add_copies(&mut self, record: &T, time: Timestamp, copies: u32) -> bool {
+        let Some(add) = F::ADD_COPIES else { return false };
+        let WindowRepresentation::Panes(panes) = &mut self.state.path else { return false };
+        let key = blame(&self.name, || self.selector.select(record));
+        let Some(contents) = panes.resident(key.borrow(), time) else { return false };
+        add(contents, copies);
+        true
     }
 
     fn on_timer(

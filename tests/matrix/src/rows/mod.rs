@@ -1,6 +1,7 @@
 //! All rows, grouped by kind of operator.
 
 mod closures;
+mod combined;
 mod connected;
 mod files;
 mod in_time;
@@ -16,8 +17,16 @@ mod windows;
 use crate::row::Row;
 
 /// The groups of rows that have operators with state.
-const STATEFUL: [&[Row]; 7] =
-    [keyed::ROWS, windows::ROWS, window_settings::ROWS, connected::ROWS, joins::ROWS, closures::ROWS, in_time::ROWS];
+const STATEFUL: [&[Row]; 8] = [
+    keyed::ROWS,
+    windows::ROWS,
+    window_settings::ROWS,
+    connected::ROWS,
+    joins::ROWS,
+    closures::ROWS,
+    in_time::ROWS,
+    combined::ROWS,
+];
 
 /// The first two cannot pause between snapshots, and other rows have their operators. The rest have no state.
 const UNRECORDED: &[&str] =
