@@ -158,6 +158,21 @@ impl AggregateCall {
         format!("{}({}{argument}){filter}", self.function.name(), if self.is_distinct { "DISTINCT " } else { "" })
     }
 
+    /// Returns whether the result is the same in any order and any grouping of the rows, and has a fixed size.
+    pub fn is_order_free(&self) -> bool {
+        /// No sum of a billion such numbers overflows.
+        const DIGITS_MAX: u8 = 29;
+        match self.function {
+            AggregateFunction::Count => true,
+            AggregateFunction::Sum | AggregateFunction::Avg => {
+                self.input.digits().is_some_and(|(digits, _)| digits <= DIGITS_MAX)
+            }
+            // The two zeros of floats are equal, so the first one wins.
+            AggregateFunction::Min | AggregateFunction::Max => !self.input.is_approximate() && !self.input.is_nested(),
+            _ => false,
+        }
+    }
+
     /// Returns whether a row's value is not NULL, and the filter accepts the row.
     #[inline(always)]
     pub fn takes(&self, cells: &Cells) -> bool {
@@ -350,7 +365,7 @@ impl AggregateCall {
 
     /// Returns a sum, or its average over `count` values. `None`: the result does not fit.
     #[inline]
-    fn exact(&self, sum: i128, count: Option<i64>) -> Option<Value<'static>> {
+    pub(crate) fn exact(&self, sum: i128, count: Option<i64>) -> Option<Value<'static>> {
         let Type::Decimal(precision, scale) = self.ty else {
             return cast::integer(count.map_or(sum, |count| sum / i128::from(count)), &self.ty);
         };

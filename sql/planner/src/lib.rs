@@ -5,6 +5,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "a match names the types or syntax it takes, and refuses the rest")]
 
+pub mod accumulators;
 pub mod aggregate;
 mod bind;
 pub mod catalog;

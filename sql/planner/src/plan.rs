@@ -19,7 +19,10 @@ use crate::expr::Expr;
 use crate::{Error, Result, refuse};
 
 /// The version of the format. Each version has all operators of the earlier ones.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
+
+/// From this version on, the rows that spilled windows store may be combined ones.
+pub const VERSION_WITH_COMBINED_ROWS: u32 = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {

@@ -12,6 +12,8 @@ const ERRORS_TABLE: &str = "tidemill.errors-table";
 
 pub const ACCEPT_PARTIAL: &str = "tidemill.accept-partial";
 
+const PHASE_STRATEGY: &str = "table.optimizer.agg-phase-strategy";
+
 const NOT_NULL_ENFORCER: &str = "table.exec.sink.not-null-enforcer";
 
 const DUPLICATE_CHANGES: &str = "table.exec.source.cdc-events-duplicate";
@@ -47,6 +49,8 @@ impl Settings {
                 parse_flag(key, value).map(drop)?
             }
             "sql-client.execution.result-mode" => changed.result_mode().map(drop)?,
+            PHASE_STRATEGY if ["AUTO", "ONE_PHASE", "TWO_PHASE"].contains(&value.trim().to_uppercase().as_str()) => {}
+            PHASE_STRATEGY => warning = Some(format!("'{key}' = {value:?} has no effect; use AUTO or ONE_PHASE")),
             NOT_NULL_ENFORCER if ["ERROR", "DROP"].contains(&value.trim().to_uppercase().as_str()) => {}
             NOT_NULL_ENFORCER => refuse!("invalid value {value:?} of '{key}'; use ERROR or DROP"),
             _ => warning = check_unread(key, value)?,
@@ -95,6 +99,11 @@ impl Settings {
     /// Returns whether sinks drop a row with NULL in a `NOT NULL` column, instead of failing.
     pub fn drops_nulls(&self) -> bool {
         self.get(NOT_NULL_ENFORCER).is_some_and(|value| value.eq_ignore_ascii_case("DROP"))
+    }
+
+    /// Returns whether each row must reach the plan's own operator, without being combined or waiting for the end.
+    pub fn has_one_phase(&self) -> bool {
+        self.get(PHASE_STRATEGY).is_some_and(|value| value.eq_ignore_ascii_case("ONE_PHASE"))
     }
 
     /// Returns whether a source of changes may deliver a change twice.

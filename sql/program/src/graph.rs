@@ -2,6 +2,7 @@
 
 mod downstream;
 mod expiry;
+mod final_rows;
 mod idleness;
 
 use std::collections::VecDeque;
@@ -12,7 +13,7 @@ use tidemill_sql_planner::aggregate::AggregateFunction;
 use tidemill_sql_planner::catalog::Emitted;
 use tidemill_sql_planner::data::{Row, Zone};
 use tidemill_sql_planner::explain::describe;
-use tidemill_sql_planner::plan::{Node, Operator, Scan, StateBound};
+use tidemill_sql_planner::plan::{Node, Operator, Scan, StateBound, VERSION_WITH_COMBINED_ROWS};
 use tidemill_sql_planner::{Error, Result, refuse};
 
 use crate::connectors::{Streams, Table, TableUse};
@@ -48,6 +49,10 @@ impl Job {
         self.add_script_to(env, false)
     }
 
+    fn expires(&self) -> bool {
+        self.time_to_live.is_some() || self.plan.nodes.iter().any(|node| !node.times_to_live.is_empty())
+    }
+
     /// Builds the job on trial, so that a script that passes also starts.
     pub(crate) fn check(&self, options: &[String]) -> Result<()> {
         Environment::check_job(options, |env| Ok(self.add_script_to(env, true).map(drop)?))
@@ -74,13 +79,14 @@ impl Job {
             zone: Zone::named(&self.plan.zone)?,
             is_batch: self.plan.is_batch,
             needs_order: self.plan.nodes.iter().any(|node| needs_order(&node.operator)),
-            expires: self.time_to_live.is_some() || self.plan.nodes.iter().any(|node| !node.times_to_live.is_empty()),
+            expires: self.expires(),
             before_temporal_joins: (0..self.plan.nodes.len())
                 .filter(|at| self.feeds_temporal_join(*at))
                 .map(|at| self.plan.nodes[at].uid.clone())
                 .collect(),
             renewals: self.renewals(),
             mini_batch: self.mini_batch,
+            combines: !self.has_one_phase && self.plan.version >= VERSION_WITH_COMBINED_ROWS,
             idle_timeout: self.idle_timeout,
             is_trial,
             keyed_paths: (0..self.plan.nodes.len())
@@ -95,6 +101,7 @@ impl Job {
             diverted: self.errors.as_ref().map(|_| Vec::new()).into(),
         };
         let (nodes, mut results) = (&self.plan.nodes, None);
+        let waits = self.waiting_nodes();
         // Each node's streams, in the order of its readers, until those have taken them.
         let mut outputs = Vec::<VecDeque<BoxedStream<Row>>>::new();
         for (index, node) in nodes.iter().enumerate() {
@@ -114,7 +121,7 @@ impl Job {
                     results = Some(receiver);
                     None
                 }
-                _ => Some(self.stream(node, inputs, &runtime, &label)?),
+                _ => Some(self.stream(node, waits[index], inputs, &runtime, &label)?),
             };
             let readers = self.readers(index);
             outputs.push(match stream {
@@ -199,6 +206,7 @@ impl Job {
     fn stream(
         &self,
         node: &Node,
+        waits: bool,
         mut streams: Vec<BoxedStream<Row>>,
         runtime: &Runtime,
         label: &Label,
@@ -223,6 +231,7 @@ impl Job {
             Operator::Calc(calc) => operators::calc(first, calc, runtime, label),
             Operator::Normalize(key) => Ok(operators::normalize(first, key, runtime, label)),
             Operator::AssignWindows(windowing) => Ok(operators::assign_windows(first, windowing, runtime, label)),
+            Operator::Aggregate(aggregate) if waits => Ok(operators::final_aggregate(first, aggregate, runtime, label)),
             Operator::Aggregate(aggregate) => Ok(operators::aggregate(first, aggregate, runtime, label)),
             Operator::WindowAggregate(aggregate, windowing) => {
                 Ok(operators::window_aggregate(first, aggregate, windowing, runtime, label))

@@ -24,6 +24,9 @@ pub(crate) struct Output {
     pub(crate) is_json: bool,
     /// Whether to print each change, and not the current rows. `None`: the query and the terminal decide.
     pub(crate) is_changelog: Option<bool>,
+    /// Whether the reader uses only the rows at the end.
+    #[serde(skip)]
+    pub(crate) is_final: bool,
 }
 
 /// A plan with all that may differ when the plan is restored. Clusters store it, so it holds no password.
@@ -43,6 +46,9 @@ pub struct Job {
     /// Whether sinks skip the rows that have NULL in a `NOT NULL` column.
     #[serde(default)]
     pub(crate) drops_nulls: bool,
+    /// Whether rows are neither combined, nor wait for the end of input.
+    #[serde(default)]
+    pub(crate) has_one_phase: bool,
     /// Whether an upgrade to this job may leave results incomplete. `None`: the job was not planned for an upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) accepts_partial: Option<bool>,
@@ -51,6 +57,13 @@ pub struct Job {
 }
 
 impl Job {
+    /// Lets a `SELECT` that ends leave out the changes before its last rows.
+    pub(crate) fn skip_intermediate_rows(&mut self) {
+        if let Some(output) = &mut self.output {
+            output.is_final = true;
+        }
+    }
+
     /// Returns whether the job ends by itself: with its sources, or with the last row of its `LIMIT`.
     pub(crate) fn ends(&self) -> bool {
         let is_limited =

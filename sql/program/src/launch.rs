@@ -112,7 +112,10 @@ fn wait(processes: &mut JobProcesses, id: Option<u32>) -> Result<(), Stop> {
 pub(crate) fn be_job() -> Result<ExitCode, Box<dyn std::error::Error>> {
     let env = Environment::from_args()?;
     let has_parent = end_with_parent()?;
-    let job = Job::of_process(&env)?;
+    let mut job = Job::of_process(&env)?;
+    if job.output.is_some() && Printer::new(&job, Zone::UTC).waits_for_end() {
+        job.skip_intermediate_rows();
+    }
     job.check_checkpoints(&env)?;
     let rows = job.build(&env)?;
     if rows.is_none() && !has_parent {

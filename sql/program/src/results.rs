@@ -72,6 +72,11 @@ impl<'a> Printer<'a> {
         }
     }
 
+    /// Returns whether nothing is shown before the job has ended.
+    pub(crate) fn waits_for_end(&self) -> bool {
+        !self.is_changelog && (self.is_json || !io::stdout().is_terminal())
+    }
+
     /// Takes rows until there are no more.
     pub(crate) fn follow(&mut self, rows: &Receiver<Row>) -> io::Result<End> {
         let mut left = self.results.limit.filter(|_| !self.node.updates).unwrap_or(usize::MAX);

@@ -289,6 +289,7 @@ impl Session {
             format!("insert into {}", Vec::from_iter(sinks.collect::<BTreeSet<_>>()).join(", "))
         };
         let output = Output {
+            is_final: false,
             is_json: self.is_json,
             is_changelog: settings.result_mode()?.map(|mode| mode == ResultMode::Changelog),
         };
@@ -297,6 +298,7 @@ impl Session {
             tables,
             errors,
             drops_nulls: settings.drops_nulls(),
+            has_one_phase: settings.has_one_phase(),
             accepts_partial: self.ignores_savepoint.then(|| settings.accepts_partial()),
             is_bounded: checks.is_bounded,
             time_to_live: settings.duration(TIME_TO_LIVE)?,

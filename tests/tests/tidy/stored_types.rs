@@ -14,7 +14,7 @@ fn types_named_in_snapshots_still_exist() {
 /// Reports a type of Tidemill that its crate does not define.
 fn missing(present: &str, sources: &[(String, String)]) -> Option<String> {
     let (folder, name) = present.strip_prefix("tidemill_")?.split_once("::")?;
-    let folder = format!("{folder}/src/");
+    let folder = format!("{}/src/", folder.replace('_', "/"));
     let mut own = sources.iter().filter(|(path, text)| path.contains(&folder) && text.contains(name));
     let remedy = "put its new name into dataflow/src/engine/stored_type.rs, beside the old path";
     (!own.any(|(_, text)| defines(text, name))).then(|| format!("{present} does not exist; {remedy}"))

@@ -14,7 +14,7 @@ use super::terms::{Term, Terms, Way};
 use super::verdict::{Finding, Upgrade, Verdict};
 use crate::explain::kind;
 use crate::expr::Expr;
-use crate::plan::{History, Node, Operator, Plan, VERSION};
+use crate::plan::{History, Node, Operator, Plan};
 use crate::{Result, refuse};
 
 /// The first version whose programs take the checkpoints of an edited plan back.
@@ -76,7 +76,9 @@ pub(super) fn transfer(fresh: &Plan, stored: &Plan, pairs: &[Option<usize>], cir
     let plan = findings.iter().all(|finding| finding.verdict != Verdict::Refused).then(|| {
         let Transfer { assembly, mut history, .. } = transfer;
         history.final_edits += u32::from(!is_reversible);
-        Plan { version: VERSION, nodes: assembly.finish(stored, history.edits), history, ..fresh.clone() }
+        // A rollback may return to the release that has written the stored plan.
+        let version = stored.version.max(VERSION_WITH_EDITS);
+        Plan { version, nodes: assembly.finish(stored, history.edits), history, ..fresh.clone() }
     });
     Upgrade { plan, findings, is_edit: true, is_reversible }
 }

@@ -1,6 +1,5 @@
 //! `GROUP BY` and `DISTINCT`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -8,20 +7,25 @@ use tidemill::{
     BoxedStream, Collector, Counter, KeyedProcessFunction, MapState, StateDescriptor, StateRegistry, Timer, UserError,
     ValueState,
 };
-use tidemill_sql_planner::aggregate::{Accumulator, AggregateCall, AggregateFunction};
+use tidemill_sql_planner::accumulators::Accumulators;
+use tidemill_sql_planner::aggregate::{Accumulator, AggregateFunction};
 use tidemill_sql_planner::data::{Cells, Row, SortColumn, SortKey, Value};
 use tidemill_sql_planner::plan::Aggregate;
 
+use super::combining::{RowCombiner, combined};
 use super::distinct::DistinctValues;
-use super::runtime::{Context, DeadlineTimer, Input, Label, Runtime};
-use super::slots::{self, fitted, results};
+use super::runtime::{Context, DeadlineTimer, Input, Label, Runtime, key_of};
+use super::slots::{Slots, fitted};
+
+/// Combining may hold a row for a fifth of this time, which a shorter mini-batch would show.
+const COMBINED_BATCH_MS_MIN: i64 = 500;
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Group {
     rows: i64,
     /// One for each call. The count in the sweep's slot is the time to live with which `sweep` was planned. It has no
     /// field of its own, because checkpoints of earlier releases hold these fields by position.
-    accumulators: Vec<Accumulator>,
+    accumulators: Accumulators,
     /// The row that later operators have.
     emitted: Option<Cells>,
     /// Whether a timer will emit the group.
@@ -33,7 +37,7 @@ struct Group {
 impl Group {
     /// Returns the time to live behind `sweep`, in milliseconds. `None`: an earlier release has planned it.
     fn sweep_length(&self, slot: usize) -> Option<i64> {
-        if let Some(Accumulator::Count(length)) = self.accumulators.get(slot) { Some(*length) } else { None }
+        if let Some(Accumulator::Count(length)) = self.accumulators.get(slot).as_deref() { Some(*length) } else { None }
     }
 }
 
@@ -48,7 +52,7 @@ struct RankedValues {
 
 #[derive(Clone)]
 struct GroupAggregate {
-    calls: Arc<[AggregateCall]>,
+    slots: Slots,
     retracts: bool,
     deadline: Option<DeadlineTimer>,
     /// The length of a mini-batch in milliseconds.
@@ -87,7 +91,7 @@ pub(crate) fn aggregate(input: Input<'_>, aggregate: &Aggregate, runtime: &Runti
     let batch_ms = runtime.mini_batch.filter(|_| updates).and_then(millis);
     let needs_timer = until.is_none() && (batch_ms.is_some() || !distinct.is_empty() || !ranked.is_empty());
     let function = GroupAggregate {
-        calls: slots::calls(aggregate),
+        slots: Slots::of_groups(aggregate, retracts),
         sweep_slot: aggregate.sweep_slot.unwrap_or(calls.len()),
         retracts,
         deadline: until.map(|deadline| runtime.timer(deadline)),
@@ -101,7 +105,9 @@ pub(crate) fn aggregate(input: Input<'_>, aggregate: &Aggregate, runtime: &Runti
         counts: vec![true; calls.len()],
         unmatched: runtime.unmatched(),
     };
-    input.process_by(keys, function, label)
+    let waits = batch_ms.is_some_and(|length| length >= COMBINED_BATCH_MS_MIN);
+    let combiner = RowCombiner::new(&function.slots, runtime.combines && waits && !retracts);
+    label.finish(input.within_key(keys).key_by(key_of(keys)).process_combined(combiner, function))
 }
 
 impl RankedValues {
@@ -125,12 +131,12 @@ impl GroupAggregate {
     fn group<'a>(&self, context: &'a mut Context<'_>) -> &'a mut Group {
         let group = self.group.get_or_insert_with(context, || Group {
             rows: 0,
-            accumulators: Vec::new(),
+            accumulators: self.slots.empty.clone(),
             emitted: None,
             is_waiting: false,
             sweep: None,
         });
-        slots::complete(&self.calls, &mut group.accumulators, |call| call.accumulator(self.retracts));
+        self.slots.complete(&mut group.accumulators);
         group
     }
 
@@ -153,12 +159,7 @@ impl GroupAggregate {
     fn set_sweep(&self, time: i64, length: i64, context: &mut Context<'_>) {
         let group = self.group(context);
         group.sweep = Some(time);
-        if let Some(planned) = group.accumulators.get_mut(self.sweep_slot) {
-            *planned = Accumulator::Count(length);
-        } else {
-            group.accumulators.reserve_exact(1);
-            group.accumulators.push(Accumulator::Count(length));
-        }
+        group.accumulators.set(self.sweep_slot, Accumulator::Count(length));
         context.set_processing_timer(time);
     }
 
@@ -174,42 +175,72 @@ impl GroupAggregate {
 
     /// Adds or retracts a row. Returns the group.
     fn add<'a>(&mut self, cells: &Cells, sign: i64, context: &'a mut Context<'_>) -> &'a mut Group {
-        self.distinct.iter().for_each(|values| values.count(cells, sign, &self.calls, &mut self.counts, context));
-        for values in self.ranked.iter().filter(|values| self.calls[values.call].takes(cells)) {
-            let value = self.calls[values.call].value(cells);
+        self.distinct.iter().for_each(|values| values.count(cells, sign, &self.slots.calls, &mut self.counts, context));
+        for values in self.ranked.iter().filter(|values| self.slots.calls[values.call].takes(cells)) {
+            let value = self.slots.calls[values.call].value(cells);
             self.counts[values.call] = sign > 0;
             let is_best = |best: &Accumulator| matches!(best, Accumulator::Chosen(Some(best)) if best.get(0).compare(value).is_eq());
-            if values.count(value, sign, context) && is_best(&self.group(context).accumulators[values.call]) {
+            if values.count(value, sign, context)
+                && self.group(context).accumulators.get(values.call).as_deref().is_some_and(is_best)
+            {
                 let next = values.counts.iter(context).next().map(|(_, (cells, _))| cells.clone());
-                self.group(context).accumulators[values.call] = Accumulator::Chosen(next);
+                self.group(context).accumulators.set(values.call, Accumulator::Chosen(next));
             }
         }
         let group = self.group(context);
         group.rows += sign;
-        for ((call, accumulator), counts) in self.calls.iter().zip(&mut group.accumulators).zip(&self.counts) {
-            if *counts {
-                call.add_row(accumulator, cells, sign);
-            }
-        }
+        group.accumulators.add_row(&self.slots.calls, cells, sign, |slot| self.counts[slot]);
         group
+    }
+
+    /// Emits a group's change. Returns whether the group is empty or final.
+    #[inline]
+    fn emit_group(&self, key: &Cells, group: &mut Group, out: &mut Collector<Row>) -> Result<bool, UserError> {
+        let current = if group.rows > 0 { Some(self.slots.results(key, &group.accumulators, &[])?) } else { None };
+        group.is_waiting = false;
+        let emitted = std::mem::replace(&mut group.emitted, current.clone());
+        match (emitted.map(|cells| fitted(cells, key.view().count() + self.slots.calls.len())), current) {
+            (Some(before), Some(after)) if self.repeats || before != after => out.emit(Row::update(before, after)),
+            (Some(before), None) => out.emit(Row::delete(before)),
+            (None, Some(after)) => out.emit(Row::insert(after)),
+            _ => {}
+        }
+        Ok(group.rows <= 0 || self.deadline.is_some())
     }
 
     /// Emits the group's change. Discards the group if it is empty or final.
     fn emit(&self, context: &mut Context<'_>, out: &mut Collector<Row>) -> Result<(), UserError> {
         let key = context.key().clone();
-        let Some(group) = self.group.get_mut(context) else { return Ok(()) };
-        let current = (group.rows > 0).then(|| results(&key, &self.calls, &group.accumulators, &[])).transpose()?;
-        let is_over = current.is_none() || self.deadline.is_some();
-        group.is_waiting = false;
-        let emitted = std::mem::replace(&mut group.emitted, current.clone());
-        match (emitted.map(|cells| fitted(cells, key.view().count() + self.calls.len())), current) {
-            (Some(before), Some(after)) if self.repeats => out.emit(Row::update(before, after)),
-            (before, after) => Row::between(before, after).into_iter().for_each(|row| out.emit(row)),
-        }
-        if is_over {
+        if let Some(group) = self.group.get_mut(context)
+            && self.emit_group(&key, group, out)?
+        {
             self.discard(context);
         }
         Ok(())
+    }
+
+    /// Applies a row to its group. `None`: the row only renews the group, or retracts from one that has expired.
+    #[inline]
+    fn apply<'a>(&mut self, row: &Row, context: &'a mut Context<'_>) -> Option<&'a mut Group> {
+        if !self.retracts
+            && let Some((rows, accumulators)) = combined(row)
+        {
+            let group = self.group(context);
+            group.rows += rows;
+            self.slots.merge(&mut group.accumulators, accumulators);
+            return Some(group);
+        }
+        let (before, after) = row.sides();
+        match before {
+            Some(_) if !self.retracts => return None,
+            Some(_) if self.group.get(context).is_none_or(|group| group.rows == 0) => self.unmatched.add(1),
+            Some(before) if after.is_none() => return Some(self.add(before, -1, context)),
+            Some(before) => {
+                self.add(before, -1, context);
+            }
+            None => {}
+        }
+        Some(self.add(after?, 1, context))
     }
 }
 
@@ -231,22 +262,19 @@ impl KeyedProcessFunction<Cells, Row> for GroupAggregate {
             return Ok(());
         }
         self.sweep_ms.into_iter().for_each(|length| self.plan_sweep(length, context));
-        let (before, after) = row.sides();
-        if before.is_some() && !self.retracts {
-            // A renewal from `DISTINCT`.
-            return self.emit(context, out);
-        }
-        let is_unmatched = before.is_some() && self.group.get(context).is_none_or(|group| group.rows == 0);
-        self.unmatched.add(is_unmatched.into());
-        let (waits, mut was_waiting) = (deadline.is_some() || self.batch_ms.is_some(), None);
-        for (cells, sign) in [(before.filter(|_| !is_unmatched), -1), (after, 1)] {
-            if let Some(cells) = cells {
-                was_waiting.get_or_insert(std::mem::replace(&mut self.add(cells, sign, context).is_waiting, waits));
+        let key = (deadline.is_none() && self.batch_ms.is_none()).then(|| context.key().clone());
+        let Some(group) = self.apply(&row, context) else {
+            return if key.is_some() || !self.retracts { self.emit(context, out) } else { Ok(()) };
+        };
+        if let Some(key) = key {
+            if self.emit_group(&key, group, out)? {
+                self.discard(context);
             }
+            return Ok(());
         }
         match (deadline.flatten(), self.batch_ms) {
-            (None, None) => return self.emit(context, out),
-            _ if was_waiting != Some(false) => {}
+            _ if std::mem::replace(&mut group.is_waiting, true) => {}
+            (None, None) => {}
             (Some(time), _) => context.set_event_timer(time),
             (None, Some(length)) => context.set_processing_timer((context.processing_time() / length + 1) * length),
         }

@@ -39,6 +39,8 @@ pub(crate) struct Runtime {
     /// The uids of the nodes whose rows a temporal join finds versions for.
     pub(crate) before_temporal_joins: Vec<String>,
     pub(crate) mini_batch: Option<Duration>,
+    /// Whether the settings and the plan's version let rows be combined before an exchange.
+    pub(crate) combines: bool,
     pub(crate) idle_timeout: Option<Duration>,
     /// Whether the job is built only to check its script.
     pub(crate) is_trial: bool,

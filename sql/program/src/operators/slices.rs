@@ -4,19 +4,18 @@
 //! into its first one. Each firing sets the timer of the key's next window. Each slice also has a timer at its last
 //! window, because no timer can be set at the end of input. All times are milliseconds; bounds are on the zone's clock.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tidemill::{
     BoxedStream, Collector, Counter, KeyedProcessFunction, MapState, StateRegistry, Timer, UserError, ValueState,
 };
-use tidemill_sql_planner::aggregate::{Accumulator, AggregateCall};
+use tidemill_sql_planner::accumulators::Accumulators;
 use tidemill_sql_planner::data::time::MILLISECOND;
 use tidemill_sql_planner::data::{Cells, Row, Value, Zone};
 use tidemill_sql_planner::plan::{Aggregate, Clock, Window, Windowing};
 
 use super::runtime::{Context, Input, Label, Runtime, set_timer};
-use super::slots::{self, results};
+use super::slots::Slots;
 use super::windows::zone_of;
 
 /// The bounds of windows, each of which is known by its end.
@@ -85,12 +84,12 @@ impl Grid {
 
 #[derive(Clone)]
 struct SlicedAggregate {
-    calls: Arc<[AggregateCall]>,
+    slots: Slots,
     grid: Grid,
     clock: Clock,
     time_column: usize,
     /// By their starts.
-    slices: MapState<i64, Vec<Accumulator>>,
+    slices: MapState<i64, Accumulators>,
     /// The end of the next window to emit.
     next: ValueState<i64>,
     /// The instant up to which the last timer has closed windows. No row gets an earlier processing time.
@@ -111,7 +110,7 @@ pub(crate) fn sliced_aggregate(
     };
     let cumulates = matches!(windowing.window, Window::Cumulate { .. });
     let function = SlicedAggregate {
-        calls: slots::calls(aggregate),
+        slots: Slots::of_windows(aggregate),
         grid: Grid { size, step, offset, cumulates, zone: zone_of(windowing, runtime) },
         clock: if windowing.is_processing_time { Clock::Processing } else { Clock::Event },
         time_column: windowing.time_column,
@@ -125,12 +124,8 @@ pub(crate) fn sliced_aggregate(
 }
 
 impl SlicedAggregate {
-    fn empty(&self) -> Vec<Accumulator> {
-        self.calls.iter().map(AggregateCall::mergeable_accumulator).collect()
-    }
-
-    fn merged(&self, mut into: Vec<Accumulator>, later: impl IntoIterator<Item = Accumulator>) -> Vec<Accumulator> {
-        slots::merge(&self.calls, &mut into, later);
+    fn merged(&self, mut into: Accumulators, later: Accumulators) -> Accumulators {
+        self.slots.merge(&mut into, later);
         into
     }
 
@@ -142,13 +137,14 @@ impl SlicedAggregate {
         let spent: Vec<i64> =
             self.slices.iter(context).map(|(slice, _)| *slice).take_while(|slice| *slice < kept_from).collect();
         let taken = spent.iter().filter_map(|slice| self.slices.remove(context, slice));
-        let mut total = taken.reduce(|total, later| self.merged(total, later)).unwrap_or_else(|| self.empty());
+        let mut total =
+            taken.reduce(|total, later| self.merged(total, later)).unwrap_or_else(|| self.slots.empty.clone());
         for (_, later) in self.slices.iter(context).take_while(|(slice, _)| **slice < end) {
-            total = self.merged(total, later.iter().cloned());
+            total = self.merged(total, later.clone());
         }
         let closing = grid.closing(end);
         let bounds = [start, end, closing].map(|time| Value::Int(time * MILLISECOND));
-        out.emit_at(Row::insert(results(context.key(), &self.calls, &total, &bounds)?), closing);
+        out.emit_at(Row::insert(self.slots.results(context.key(), &total, &bounds)?), closing);
         if grid.cumulates && end < start + grid.size {
             self.slices.put(context, start, total);
         }
@@ -179,7 +175,7 @@ impl KeyedProcessFunction<Cells, Row> for SlicedAggregate {
         });
         let slice = grid.slice(time);
         if let Some(accumulators) = self.slices.get_mut(context, &slice) {
-            slots::add(&self.calls, accumulators, &row.cells);
+            self.slots.add(accumulators, &row.cells);
             return Ok(());
         }
         let passed = if self.clock == Clock::Event { context.watermark() } else { i64::MIN };
@@ -187,8 +183,8 @@ impl KeyedProcessFunction<Cells, Row> for SlicedAggregate {
             self.late.add((time < grid.last_end(time)).into());
             return Ok(());
         };
-        let mut accumulators = self.empty();
-        slots::add(&self.calls, &mut accumulators, &row.cells);
+        let mut accumulators = self.slots.empty.clone();
+        self.slots.add(&mut accumulators, &row.cells);
         self.slices.put(context, slice, accumulators);
         set_timer(self.clock, grid.closing(grid.last_end(time)), context);
         if self.next.get(context).is_none_or(|next| end < *next) {

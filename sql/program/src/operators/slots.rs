@@ -5,7 +5,8 @@
 use std::sync::Arc;
 
 use tidemill::{UserError, permanent};
-use tidemill_sql_planner::aggregate::{Accumulator, AggregateCall};
+use tidemill_sql_planner::accumulators::Accumulators;
+use tidemill_sql_planner::aggregate::AggregateCall;
 use tidemill_sql_planner::data::{Cells, CellsWriter, Value, with_arena};
 use tidemill_sql_planner::plan::Aggregate;
 
@@ -27,71 +28,67 @@ pub(super) fn fitted(stored: Cells, width: usize) -> Cells {
     if stored.view().count() == width { stored } else { Cells::write(width, |cells| copy(cells, 0, &stored, width)) }
 }
 
-/// Returns a call for each slot.
-pub(super) fn calls(aggregate: &Aggregate) -> Arc<[AggregateCall]> {
-    let mut calls = aggregate.calls.clone();
-    for slot in &aggregate.retired {
-        calls[*slot].filter = RETIRED;
-    }
-    calls.into()
+/// A call for each slot of an aggregate.
+#[derive(Clone)]
+pub(super) struct Slots {
+    pub(super) calls: Arc<[AggregateCall]>,
+    pub(super) empty: Accumulators,
 }
 
-/// Appends the accumulators that a stored list lacks.
-#[inline]
-pub(super) fn complete(
-    calls: &[AggregateCall],
-    accumulators: &mut Vec<Accumulator>,
-    empty: impl Fn(&AggregateCall) -> Accumulator,
-) {
-    if accumulators.len() < calls.len() {
-        accumulators.reserve_exact(calls.len() - accumulators.len());
-        accumulators.extend(calls[accumulators.len()..].iter().map(empty));
+impl Slots {
+    /// Returns slots whose caller discards repeated values, and retracts rows if it says so.
+    pub(super) fn of_groups(aggregate: &Aggregate, retracts: bool) -> Self {
+        let empty = aggregate.calls.iter().map(|call| call.accumulator(retracts)).collect();
+        Self { empty, ..Self::of_windows(aggregate) }
     }
-}
 
-/// Adds a row to a window's accumulators.
-#[inline]
-pub(super) fn add(calls: &[AggregateCall], accumulators: &mut Vec<Accumulator>, cells: &Cells) {
-    complete(calls, accumulators, AggregateCall::mergeable_accumulator);
-    for (call, accumulator) in calls.iter().zip(accumulators) {
-        call.add_row(accumulator, cells, 1);
+    pub(super) fn of_windows(aggregate: &Aggregate) -> Self {
+        let mut calls = aggregate.calls.clone();
+        for slot in &aggregate.retired {
+            calls[*slot].filter = RETIRED;
+        }
+        Self { empty: calls.iter().map(AggregateCall::mergeable_accumulator).collect(), calls: calls.into() }
     }
-}
 
-/// Adds the accumulators of later rows. A retired slot may hold any kind of accumulator.
-pub(super) fn merge(
-    calls: &[AggregateCall],
-    into: &mut Vec<Accumulator>,
-    later: impl IntoIterator<Item = Accumulator>,
-) {
-    complete(calls, into, AggregateCall::mergeable_accumulator);
-    for ((call, into), later) in calls.iter().zip(into).zip(later) {
-        if call.filter != RETIRED {
-            call.merge(into, later);
+    /// Appends the accumulators that a stored list lacks.
+    #[inline]
+    pub(super) fn complete(&self, accumulators: &mut Accumulators) {
+        for slot in accumulators.count()..self.calls.len() {
+            accumulators.set(slot, self.empty.get(slot).expect("each call has a slot").into_owned());
         }
     }
-}
 
-/// Returns a key's row with the calls' results, and with `further` values behind them.
-pub(super) fn results(
-    key: &Cells,
-    calls: &[AggregateCall],
-    accumulators: &[Accumulator],
-    further: &[Value<'_>],
-) -> Result<Cells, UserError> {
-    with_arena(|arena| {
-        let start = key.view().count();
-        let mut cells = CellsWriter::new(start + calls.len() + further.len(), arena);
-        cells.copy_all(0, key.view());
-        for (slot, call) in calls.iter().enumerate().filter(|(_, call)| call.filter != RETIRED) {
-            match accumulators.get(slot) {
-                Some(accumulator) => cells.set(start + slot, call.result(accumulator, arena).map_err(permanent)?),
-                None => cells.set(start + slot, call.result(&call.accumulator(false), arena).map_err(permanent)?),
+    pub(super) fn add(&self, accumulators: &mut Accumulators, cells: &Cells) {
+        self.complete(accumulators);
+        accumulators.add_row(&self.calls, cells, 1, |_| true);
+    }
+
+    /// Adds the accumulators of later rows. A retired slot may hold any kind of accumulator.
+    pub(super) fn merge(&self, into: &mut Accumulators, later: Accumulators) {
+        self.complete(into);
+        into.merge(&self.calls, later, |slot| self.calls[slot].filter != RETIRED);
+    }
+
+    /// Returns a key's row with the calls' results, and with `further` values behind them.
+    pub(super) fn results(
+        &self,
+        key: &Cells,
+        accumulators: &Accumulators,
+        further: &[Value<'_>],
+    ) -> Result<Cells, UserError> {
+        with_arena(|arena| {
+            let start = key.view().count();
+            let mut cells = CellsWriter::new(start + self.calls.len() + further.len(), arena);
+            cells.copy_all(0, key.view());
+            for (slot, call) in self.calls.iter().enumerate().filter(|(_, call)| call.filter != RETIRED) {
+                let holder = if slot < accumulators.count() { accumulators } else { &self.empty };
+                let result = holder.result(slot, call, arena).expect("each call has a slot");
+                cells.set(start + slot, result.map_err(permanent)?);
             }
-        }
-        for (index, value) in (start + calls.len()..).zip(further) {
-            cells.set(index, *value);
-        }
-        Ok(cells.finish().into())
-    })
+            for (index, value) in (start + self.calls.len()..).zip(further) {
+                cells.set(index, *value);
+            }
+            Ok(cells.into_cells())
+        })
+    }
 }

@@ -1,18 +1,19 @@
 //! Windows: rows with their windows' bounds, and aggregates over Tidemill's windows.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use tidemill::stream::RegularWindows;
 use tidemill::{
     BoxedStream, Collector, ProcessContext, ProcessFunction, TimeWindow, UserError, WatermarkStrategy, Windows,
 };
-use tidemill_sql_planner::aggregate::{Accumulator, AggregateCall};
+use tidemill_sql_planner::accumulators::Accumulators;
 use tidemill_sql_planner::data::time::MILLISECOND;
 use tidemill_sql_planner::data::{Cells, Row, Value, Zone};
 use tidemill_sql_planner::plan::{Aggregate, Window, Windowing};
 
+use super::combining::{RowCombiner, combined};
 use super::runtime::{Input, Label, Runtime, key_of, millis};
-use super::slots::{self, results};
+use super::slots::Slots;
 
 #[derive(Clone)]
 struct AssignWindows {
@@ -78,10 +79,12 @@ impl AssignWindows {
 
 #[derive(Clone)]
 struct WindowCalls {
-    calls: Arc<[AggregateCall]>,
+    slots: Slots,
     zone: Zone,
     /// How many milliseconds before its first row a window starts.
     lead: i64,
+    /// The last window, with its start, end and time. All keys of a window fire together.
+    bounds: Option<(TimeWindow, [i64; 3])>,
 }
 
 /// Moves each row's time back by a millisecond.
@@ -105,28 +108,48 @@ impl ProcessFunction<Row> for LeadSessions {
     }
 }
 
-impl tidemill::Aggregate<Row> for WindowCalls {
-    type Accumulator = Vec<Accumulator>;
-    type Out = Vec<Accumulator>;
+impl tidemill::Aggregate<Row> for Slots {
+    type Accumulator = Accumulators;
+    type Out = Accumulators;
 
-    fn create(&mut self) -> Vec<Accumulator> {
-        self.calls.iter().map(AggregateCall::mergeable_accumulator).collect()
+    fn create(&mut self) -> Accumulators {
+        self.empty.clone()
     }
 
-    fn add(&mut self, accumulators: &mut Vec<Accumulator>, row: Row) {
-        slots::add(&self.calls, accumulators, &row.cells);
+    fn add(&mut self, accumulators: &mut Accumulators, row: Row) {
+        match combined(&row) {
+            Some((_, later)) => Self::merge(self, accumulators, later),
+            None => Self::add(self, accumulators, &row.cells),
+        }
     }
 
-    fn merge(&mut self, into: &mut Vec<Accumulator>, from: Vec<Accumulator>) {
-        slots::merge(&self.calls, into, from);
+    fn merge(&mut self, into: &mut Accumulators, from: Accumulators) {
+        Self::merge(self, into, from);
     }
 
-    fn result(&mut self, accumulators: Vec<Accumulator>) -> Vec<Accumulator> {
+    fn result(&mut self, accumulators: Accumulators) -> Accumulators {
         accumulators
     }
 }
 
-type FiredWindow = (Cells, TimeWindow, Vec<Accumulator>);
+pub(super) type FiredWindow = (Cells, TimeWindow, Accumulators);
+
+fn fired(key: &Cells, window: TimeWindow, accumulators: Accumulators) -> FiredWindow {
+    (key.clone(), window, accumulators)
+}
+
+/// Aggregates in tumbling or sliding windows.
+pub(super) fn in_windows(
+    rows: BoxedStream<Row>,
+    key: &[usize],
+    windows: Windows<RegularWindows>,
+    slots: Slots,
+    runtime: &Runtime,
+    label: &Label,
+) -> BoxedStream<FiredWindow> {
+    let combiner = RowCombiner::new(&slots, runtime.combines);
+    label.finish(rows.key_by(key_of(key)).window(windows).aggregate_combined(combiner, slots, fired))
+}
 
 /// Computing a result can fail, which an aggregate of windows cannot.
 impl ProcessFunction<FiredWindow> for WindowCalls {
@@ -139,9 +162,14 @@ impl ProcessFunction<FiredWindow> for WindowCalls {
         out: &mut Collector<Row>,
     ) -> Result<(), UserError> {
         let (key, window, accumulators) = fired;
-        let (start, last) = ((window.start + self.lead) * MILLISECOND, (window.end - 1) * MILLISECOND);
-        let bounds = [self.zone.to_local(start), self.zone.to_local(last) + MILLISECOND, last].map(Value::Int);
-        out.emit(Row::insert(results(&key, &self.calls, &accumulators, &bounds)?));
+        self.bounds.take_if(|(known, _)| *known != window);
+        let (_, bounds) = self.bounds.get_or_insert_with(|| {
+            let start = (window.start + self.lead) * MILLISECOND;
+            let last = (window.end - 1) * MILLISECOND;
+            (window, [self.zone.to_local(start), self.zone.to_local(last) + MILLISECOND, last])
+        });
+        let bounds = bounds.map(Value::Int);
+        out.emit(Row::insert(self.slots.results(&key, &accumulators, &bounds)?));
         Ok(())
     }
 }
@@ -165,10 +193,9 @@ pub(crate) fn window_aggregate(
     if lead > 0 {
         rows = label.part("Session times").finish(rows.process(LeadSessions));
     }
-    let calls = WindowCalls { calls: slots::calls(aggregate), zone: zone_of(windowing, runtime), lead };
-    let (keyed, length) =
-        (rows.key_by(key_of(&aggregate.keys)), |millis: i64| Duration::from_millis(millis.unsigned_abs()));
-    let fired = |key: &Cells, window, accumulators| (key.clone(), window, accumulators);
+    let slots = Slots::of_windows(aggregate);
+    let calls = WindowCalls { slots: slots.clone(), zone: zone_of(windowing, runtime), lead, bounds: None };
+    let length = |millis: i64| Duration::from_millis(millis.unsigned_abs());
     let fired = match windowing.window {
         Window::Hop { size, slide, offset } => {
             // The planner has checked that any of the zone's offsets gives the same bounds.
@@ -179,12 +206,12 @@ pub(crate) fn window_aggregate(
                 Windows::sliding(length(size), length(slide))
             };
             let windows = if windowing.is_processing_time { windows.in_processing_time() } else { windows };
-            label.finish(keyed.window(windows.offset(length(offset))).aggregate_with(calls.clone(), fired))
+            in_windows(rows, &aggregate.keys, windows.offset(length(offset)), slots, runtime, label)
         }
         Window::Session { gap, .. } => {
             let windows = Windows::session(length(gap + lead));
             let windows = if windowing.is_processing_time { windows.in_processing_time() } else { windows };
-            label.finish(keyed.window(windows).aggregate_with(calls.clone(), fired))
+            label.finish(rows.key_by(key_of(&aggregate.keys)).window(windows).aggregate_with(slots, fired))
         }
         Window::Cumulate { .. } => unreachable!("such windows have slices"),
     };

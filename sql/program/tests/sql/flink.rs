@@ -6,8 +6,9 @@ use std::fs;
 use expect_test::expect_file;
 use tidemill_sql::{Action, Session};
 use tidemill_sql_planner::plan::StateBound;
+use tidemill_test_servers::Folder;
 
-use crate::program::{as_strings, program, rows, types, with_stack};
+use crate::program::{FAST_PATHS, as_strings, program, rows, types, with_stack};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/flink");
 const QUERY_LISTS: [&str; 2] = ["queries", "aggregates"];
@@ -87,11 +88,12 @@ fn answer(session: &Session, query: &str, arguments: &[&str]) -> String {
     format!("{}; {}\t{}", mode(session, query), types.join(", "), rows.join(" | "))
 }
 
-fn assert_differs_as_listed(name: &str, backend: &str) {
+fn assert_differs_as_listed(name: &str, settings: &str) {
     let cases = read(&format!("{name}.txt"));
     let session = session();
-    let backend = format!("-Dstate.backend.type={backend}");
-    let answers = cases.lines().map(|case| (case, answer(&session, case, &["-p", "1", &backend]))).collect();
+    let folder = Folder::default();
+    let settings = folder.write("settings.sql", settings);
+    let answers = cases.lines().map(|case| (case, answer(&session, case, &["-p", "1", "-i", &settings]))).collect();
     expect_file![format!("{FOLDER}/{name}.differences.txt")].assert_eq(&differences(name, &cases, &answers));
 }
 
@@ -99,7 +101,7 @@ fn assert_differs_as_listed(name: &str, backend: &str) {
 fn queries_differ_from_flink_only_as_listed() {
     with_stack(|| {
         for name in QUERY_LISTS {
-            assert_differs_as_listed(name, "hashmap");
+            assert_differs_as_listed(name, "SET 'state.backend.type' = 'hashmap';");
         }
     });
 }
@@ -108,7 +110,16 @@ fn queries_differ_from_flink_only_as_listed() {
 fn queries_in_rocksdb_differ_from_flink_only_as_listed() {
     with_stack(|| {
         for name in QUERY_LISTS {
-            assert_differs_as_listed(name, "rocksdb");
+            assert_differs_as_listed(name, "SET 'state.backend.type' = 'rocksdb';");
+        }
+    });
+}
+
+#[test]
+fn queries_on_fast_paths_differ_from_flink_only_as_listed() {
+    with_stack(|| {
+        for name in QUERY_LISTS {
+            assert_differs_as_listed(name, FAST_PATHS);
         }
     });
 }

@@ -5,7 +5,7 @@ use std::fs;
 use tidemill_sql::Session;
 use tidemill_test_servers::{Folder, Postgres};
 
-use crate::program::{as_strings, assert_same_rows, ended, program, rows, types, with_stack};
+use crate::program::{FAST_PATHS, as_strings, assert_same_rows, ended, program, rows, types, with_stack};
 
 /// At this rate, the events take 80 s around midnight, and no two have the same time.
 const EVENTS: [(&str, &str); 2] = [("$COUNT", "8000"), ("$RATE", "100")];
@@ -71,11 +71,13 @@ fn nexmark_gives_the_results_of_postgres() {
         for (text, settings) in queries.into_iter().zip(settings.into_iter().cycle()) {
             let (query, for_postgres) = text.split_once("-- PostgreSQL").unwrap_or((text, text));
             let types = types(&session, query).expect(query);
-            let script = format!("{tables}{settings}{}", as_strings(query, types.len()));
-            let actual = rows(program(&folder.path("")).args(["-p", "2"]), &script).expect(query);
-            assert!(!actual.is_empty(), "{query}");
-            let actual = actual.iter().map(|row| row.join("|")).collect();
-            assert_same_rows(actual, expected(&postgres, for_postgres, &types), query);
+            for paths in ["", FAST_PATHS] {
+                let script = format!("{paths}{tables}{settings}{}", as_strings(query, types.len()));
+                let actual = rows(program(&folder.path("")).args(["-p", "2"]), &script).expect(query);
+                assert!(!actual.is_empty(), "{query}");
+                let actual = actual.iter().map(|row| row.join("|")).collect();
+                assert_same_rows(actual, expected(&postgres, for_postgres, &types), query);
+            }
         }
     });
 }

@@ -8,6 +8,9 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 use tidemill_test_servers::{Folder, KillOnDrop, LocalCluster, Postgres, until};
 
+/// Lets rows be combined, and aggregates wait for the end of input.
+pub(crate) const FAST_PATHS: &str = "SET 'table.optimizer.agg-phase-strategy' = 'AUTO';";
+
 /// Prepares the program to run in `folder`, with UTC as its time zone.
 pub(crate) fn program(folder: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidemill-sql"));
@@ -24,7 +27,10 @@ pub(crate) fn ended(command: &mut Command) -> Result<String, String> {
 }
 
 /// Runs a script that ends in a `SELECT`, and returns the text of each cell of its JSON rows, with the columns sorted by name.
+///
+/// The query has the operators of an `INSERT` without an end, unless the script says [`FAST_PATHS`].
 pub(crate) fn rows(command: &mut Command, script: &str) -> Result<Vec<Vec<String>>, String> {
+    command.arg("-Dtable.optimizer.agg-phase-strategy=ONE_PHASE");
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let row = |line: &str| {
         let row: std::collections::BTreeMap<String, Value> = serde_json::from_str(line).unwrap();

@@ -12,7 +12,7 @@ use fastrand::Rng;
 use tidemill_test_servers::{Folder, LocalCluster, Postgres, output, until};
 
 use self::shapes::{Shapes, as_lines};
-use crate::program::{assert_same_rows, jdbc_options, program, rows, submission};
+use crate::program::{FAST_PATHS, assert_same_rows, jdbc_options, program, rows, submission};
 
 const QUERIES_PER_JOB: usize = 6;
 const CHANGES: Range<u32> = 0..120;
@@ -100,9 +100,13 @@ fn random_queries_give_the_results_of_postgres() {
             + pick(&mut random, "||SET 'execution.runtime-mode' = 'batch';");
         let (query, parallelism) = (queries(&mut random), random.u32(1..4).to_string());
         let context = format!("seed {seed}, parallelism {parallelism}: {settings} {query}");
-        let script = format!("{settings} {} {query}", tables(&folder, ""));
-        let actual = rows(program("/").args(["-p", &parallelism]), &script).expect(&context);
-        assert_same_rows(actual.iter().map(|row| row.join("|")).collect(), answer(&postgres, &query), &context);
+        let expected = answer(&postgres, &query);
+        for paths in ["", FAST_PATHS] {
+            let context = format!("{paths} {context}");
+            let script = format!("{paths} {settings} {} {query}", tables(&folder, ""));
+            let actual = rows(program("/").args(["-p", &parallelism]), &script).expect(&context);
+            assert_same_rows(actual.iter().map(|row| row.join("|")).collect(), expected.clone(), &context);
+        }
     }
 }
 

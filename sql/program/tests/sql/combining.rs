@@ -1,0 +1,90 @@
+//! Rows that are combined before an exchange, or wait for the end of input, give the results of the plain operators.
+
+use tidemill_test_servers::{LocalCluster, output, until};
+
+use crate::program::{FAST_PATHS, assert_same_rows, ended, json_files, lines, program, rows, submission};
+
+const CALLS: &str = "COUNT(*) AS a, SUM(v) AS b, AVG(price) AS c, MIN(s) AS d, MAX(v) FILTER (WHERE k > 0) AS e";
+const WINDOWS: &str = "TABLE(HOP(TABLE t, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '2' SECOND))";
+const MINI_BATCHES: &str =
+    "SET 'table.exec.mini-batch.enabled' = 'true'; SET 'table.exec.mini-batch.allow-latency' = '500 ms';";
+const SPILLING: &str = "SET 'state.memory.fixed-per-slot' = '1 b';";
+
+fn table(rows_per_second: u32) -> String {
+    format!(
+        "CREATE TABLE t (n BIGINT, k AS NULLIF(MOD(n, 5), 4), v AS NULLIF(MOD(n * 7, 23) - 11, 3),
+           s AS CAST(MOD(n * 13, 601) AS STRING),
+           price AS n * 0.25, x AS 1e0 / n, ts AS TO_TIMESTAMP_LTZ(n, 3), WATERMARK FOR ts AS ts)
+         WITH ('connector' = 'datagen', 'rows-per-second' = '{rows_per_second}',
+           'fields.n.kind' = 'sequence', 'fields.n.start' = '1', 'fields.n.end' = '3000');"
+    )
+}
+
+fn answer(script: &str, parallelism: &str) -> Vec<String> {
+    let found = rows(program("/").args(["-p", parallelism]), &(table(1_000_000) + script)).expect(script);
+    assert!(!found.is_empty(), "{script}");
+    found.iter().map(|row| row.join("|")).collect()
+}
+
+#[test]
+fn fast_paths_give_the_rows_of_the_plain_operators() {
+    let queries = [
+        &format!("SELECT k, window_end, {CALLS} FROM {WINDOWS} GROUP BY k, window_start, window_end"),
+        &format!("SELECT {CALLS} FROM t"),
+        "SELECT MOD(total, 3), COUNT(*), MIN(total) FROM (SELECT SUM(n) AS total FROM t GROUP BY s) GROUP BY MOD(total, 3)",
+        "SELECT k, COUNT(*), COUNT(DISTINCT s), SUM(DISTINCT v), COUNT(DISTINCT s) FILTER (WHERE v > 5) FROM t GROUP BY k",
+        "SELECT v, COUNT(DISTINCT NULLIF(v, 2)) FROM t GROUP BY v",
+        "SELECT a.k, COUNT(*), SUM(b.n) FROM t a JOIN t b ON a.s = b.s AND a.k = b.k GROUP BY a.k",
+        "SELECT COUNT(*), SUM(b.n) FROM t a JOIN t b ON a.s = b.s AND a.k IS NOT DISTINCT FROM b.k",
+    ];
+    for query in queries {
+        let expected = answer(query, "1");
+        for settings in ["", SPILLING, "SET 'execution.runtime-mode' = 'batch';"] {
+            let script = format!("{FAST_PATHS} {settings} {query}");
+            assert_same_rows(answer(&script, "2"), expected.clone(), &script);
+        }
+    }
+}
+
+#[test]
+fn floats_are_added_in_their_order() {
+    // Several tables would leave a combiner, and their sums would be rounded apart.
+    let query = "SELECT SUM(x), STDDEV_POP(x) FROM t GROUP BY k";
+    let slow = rows(program("/").args(["-p", "1"]), &format!("{FAST_PATHS} {} {query}", table(6_000))).unwrap();
+    assert_same_rows(slow.iter().map(|row| row.join("|")).collect(), answer(query, "1"), query);
+}
+
+#[test]
+fn only_a_final_table_leaves_intermediate_rows_out() {
+    let run = |script: &str| ended(program("/").args(["-p", "1", "--json", "-e", &(table(1_000_000) + script)]));
+    let changelog = "SET 'sql-client.execution.result-mode' = 'changelog';";
+    assert_eq!(run(&format!("{changelog} SELECT COUNT(*) FROM t")).unwrap().lines().count(), 2 * 3000 - 1);
+    let query = "SELECT 2998 / (COUNT(*) - 2) AS share FROM t";
+    assert_eq!(run(query).unwrap(), "{\"share\":1}\n");
+    assert!(run(&format!("{changelog} {query}")).unwrap_err().contains("cannot divide by zero"));
+}
+
+#[test]
+fn mini_batches_of_combined_rows_end_at_the_same_results() {
+    // A time to live keeps the aggregate from waiting for the end, and makes `DISTINCT` send renewals.
+    for input in ["t", "(SELECT DISTINCT k, v, 0.5 * v AS price, 's' AS s FROM t)"] {
+        let query = format!("SET 'table.exec.state.ttl' = '1 d'; SELECT k, {CALLS} FROM {input} GROUP BY k");
+        assert_same_rows(answer(&format!("{FAST_PATHS} {MINI_BATCHES} {query}"), "2"), answer(&query, "1"), &query);
+    }
+}
+
+#[test]
+fn spilled_combined_rows_survive_a_rescale() {
+    let mut cluster = LocalCluster::start(1);
+    let query = "SELECT k, COUNT(*) AS a, SUM(v) AS b FROM t GROUP BY k, TUMBLE(ts, INTERVAL '1' HOUR)";
+    let sink = json_files(&cluster.folder.path("sums"));
+    let script = |rate| format!("{SPILLING} {} CREATE TABLE sums WITH ({sink}) AS {query}", table(rate));
+    cluster.job = output(&mut submission(&cluster, &script(60), &["-p", "1"]));
+    until("rows have spilled", || cluster.status()["records_in"].as_u64() > Some(100));
+    output(&mut cluster.command(&["rescale", &cluster.job, "-p2"]));
+    let savepoint = cluster.stop();
+    cluster.job = output(&mut submission(&cluster, &script(1_000_000), &["-p", "1", "-s", &savepoint]));
+    cluster.await_end();
+    let expected = ended(program("/").args(["--json", "-e", &(table(1_000_000) + query)])).unwrap();
+    assert_same_rows(lines(&cluster.folder, "sums"), expected.lines().map(str::to_owned).collect(), query);
+}
