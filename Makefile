@@ -245,12 +245,15 @@ bench-large-state: setup ## Measure jobs whose state is ten times their memory, 
 	cargo build --release $(BENCHMARKS) --example workloads
 	scripts/bench_large_state.sh $(FILTER)
 
-bench-sql: setup ## Run Nexmark in SQL beside Flink, and time the first row; FILTER='q3 q5', EVENTS=1000000.
+bench-sql: setup ## Run SQL beside DuckDB, typed jobs and Flink; FILTER='distinct q5', REPETITIONS=3, SCALE=1, EVENTS=1000000.
 	scripts/requirements.sh connectors
 	$(ENVIRONMENT)
-	cargo build --release -p tidemill-sql
+	cargo build --release -p tidemill-sql -p tidemill-workloads --bin tidemill-sql --example workloads
 	scripts/bench_peers.sh "$(CARGO_TARGET_DIR)/bench/peers"
-	python3 tests/bench/peers/nexmark_sql.py "$(CARGO_TARGET_DIR)/release/tidemill-sql" "$(CARGO_TARGET_DIR)/bench" $(or $(EVENTS),1000000) $(FILTER)
+	python3 tests/bench/peers/clicks_sql.py "$(CARGO_TARGET_DIR)/release" "$(CARGO_TARGET_DIR)/bench" \
+	  --scale $(or $(SCALE),1) --repetitions $(or $(REPETITIONS),3) $(FILTER)
+	python3 tests/bench/peers/nexmark_sql.py "$(CARGO_TARGET_DIR)/release/tidemill-sql" "$(CARGO_TARGET_DIR)/bench" \
+	  $(or $(EVENTS),1000000) $(or $(REPETITIONS),3) $(FILTER)
 
 record-flink: ## Record Flink's answers to the expressions and queries of SQL's tests.
 	scripts/bench_peers.sh "$(CARGO_TARGET_DIR)/bench/peers"

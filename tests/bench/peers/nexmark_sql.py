@@ -1,6 +1,6 @@
-"""Runs the Nexmark queries in Tidemill and in Flink over one JSON file. Times some jobs, and the first row, in Tidemill.
+"""Runs the Nexmark queries in Tidemill and in Flink over one JSON file. Times the first row in Tidemill.
 
-usage: nexmark_sql.py PROGRAM FOLDER EVENTS [QUERY...]    (`make bench-sql`)
+usage: nexmark_sql.py PROGRAM FOLDER EVENTS REPETITIONS [QUERY...]    (`make bench-sql`)
 """
 
 import math
@@ -27,28 +27,11 @@ SETTINGS = {
 ROCKSDB = {"state.backend.type": "rocksdb"}
 # With RocksDB, Flink needs more than four minutes for each of q9 and q20.
 ROCKSDB_QUERIES = ["q4", "q7"]
-GENERATED_EVENTS = 10_000_000
-GENERATED_TABLES = f"""
-SET 'parallelism.default' = '2';
-CREATE TABLE events (n BIGINT, k BIGINT) WITH (
-  'connector' = 'datagen', 'rows-per-second' = '1000000000', 'fields.k.min' = '1', 'fields.k.max' = '1000000',
-  'fields.n.kind' = 'sequence', 'fields.n.start' = '1', 'fields.n.end' = '{GENERATED_EVENTS}');
-CREATE TABLE timed (ts AS TO_TIMESTAMP_LTZ(n / 200, 3), WATERMARK FOR ts AS ts) LIKE events;
-CREATE TABLE nowhere (k BIGINT, a BIGINT, b BIGINT) WITH ('connector' = 'blackhole');
-"""
-GENERATED_JOBS = {
-    "W2": "INSERT INTO nowhere SELECT k, COUNT(*), SUM(n) FROM events GROUP BY k",
-    "W3": """INSERT INTO nowhere SELECT k, COUNT(*), SUM(n)
-             FROM TABLE(TUMBLE(TABLE timed, DESCRIPTOR(ts), INTERVAL '10' SECOND)) GROUP BY k, window_start, window_end""",
-    # The join keeps all events under one key. One partner comes first, and one in the middle.
-    "hot-key": """SET 'state.backend.type' = 'rocksdb';
-                  INSERT INTO nowhere SELECT k, n, label FROM (SELECT SIGN(k) AS k, n FROM events) AS hot
-                  JOIN (SELECT SIGN(k) AS id, n AS label FROM events WHERE MOD(n, 5000000) = 1) AS rare ON k = id""",
-}
 
 
 class Benchmark:
-    def __init__(self, program: str, flink: subprocess.Popen[str], folder: Path, events: int) -> None:
+    def __init__(self, program: str, flink: subprocess.Popen[str], folder: Path, events: int, repetitions: int) -> None:
+        self.repetitions = repetitions
         self.program, self.flink, self.folder = program, flink, folder
         self.counts = [events // SHORT_PART, events]
         (folder / "labels.csv").write_text("".join(f"{number},label {number}\n" for number in range(10_000)))
@@ -92,8 +75,12 @@ class Benchmark:
         short, full = (self.script(query, count, settings) for count in self.counts)
         millions = (self.counts[1] - self.counts[0]) / 1e6
         self.flink_seconds(short)
-        own = self.own_seconds(full) - self.own_seconds(short)
-        return millions / own, millions / (self.flink_seconds(full) - self.flink_seconds(short))
+        own: list[float] = []
+        flink: list[float] = []
+        for _ in range(self.repetitions):
+            own.append(self.own_seconds(full) - self.own_seconds(short))
+            flink.append(self.flink_seconds(full) - self.flink_seconds(short))
+        return millions / statistics.median(own), millions / statistics.median(flink)
 
     def first_row_seconds(self) -> float:
         script = self.tables(self.counts[1]) + "SELECT auction, price FROM bid"
@@ -117,21 +104,17 @@ def compare(benchmark: Benchmark, backend: str, queries: dict[str, str], setting
 
 
 def main() -> None:
-    program, folder, events, *chosen = sys.argv[1:]
+    program, folder, events, repetitions, *chosen = sys.argv[1:]
     with (
         tempfile.TemporaryDirectory(dir=folder) as scratch,
         subprocess.Popen(f"{folder}/peers/flink-sql", stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as flink,
     ):
-        benchmark = Benchmark(program, flink, Path(scratch).resolve(), int(events))
+        benchmark = Benchmark(program, flink, Path(scratch).resolve(), int(events), int(repetitions))
         texts = (NEXMARK / "queries.sql").read_text().split("\n\n")
         queries = {text.split(":")[0].removeprefix("-- "): text.split("-- PostgreSQL")[0] for text in texts}
         queries = {name: query for name, query in queries.items() if not chosen or name in chosen}
         compare(benchmark, "heap", queries, {})
         compare(benchmark, "RocksDB", {name: queries[name] for name in ROCKSDB_QUERIES if name in queries}, ROCKSDB)
-        for name, job in GENERATED_JOBS.items():
-            if not chosen or name in chosen:
-                rate = GENERATED_EVENTS / 1e6 / benchmark.own_seconds(GENERATED_TABLES + job)
-                print(f"{name}: {rate:.2f} million events per CPU-second", flush=True)
         waits = [benchmark.first_row_seconds() for _ in range(9)]
         print(f"start to first row: median {statistics.median(waits):.3f} s, longest {max(waits):.3f} s")
 

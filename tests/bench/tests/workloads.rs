@@ -16,6 +16,7 @@ fn compare(is_chosen: fn(&&str) -> bool, events: u64) -> anyhow::Result<()> {
         bytes: 0,
         seconds: 0,
         repetitions: 1,
+        scale: 1,
     };
     bench.compare_results(events)
 }

@@ -31,10 +31,13 @@ struct Arguments {
     /// Number of alternating runs of Tidemill and its peers. The table shows the median.
     #[arg(long, default_value_t = 5)]
     repetitions: usize,
+    /// Multiplies the number of events, to show how time and memory grow.
+    #[arg(long, default_value_t = 1)]
+    scale: u64,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let Arguments { dir, bin_dir, workloads, small, bytes, seconds, repetitions } = Arguments::parse();
-    ThroughputBench { dir, bin_dir, workloads, small, bytes, seconds, repetitions }.run().await
+    let Arguments { dir, bin_dir, workloads, small, bytes, seconds, repetitions, scale } = Arguments::parse();
+    ThroughputBench { dir, bin_dir, workloads, small, bytes, seconds, repetitions, scale }.run().await
 }

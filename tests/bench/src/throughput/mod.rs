@@ -19,7 +19,7 @@ pub use workload::WORKLOADS;
 use workload::{RunMode, Workload};
 
 /// Forms that are slow, or compared with no goal.
-const RUN_ONCE: [RunMode; 4] = [RunMode::Cluster, RunMode::TlsCluster, RunMode::Embedded(1), RunMode::Flink];
+const RUN_ONCE: [RunMode; 3] = [RunMode::Cluster, RunMode::TlsCluster, RunMode::Flink];
 
 /// Settings of a benchmark run.
 #[derive(Debug, Clone)]
@@ -37,6 +37,8 @@ pub struct ThroughputBench {
     pub seconds: u64,
     /// Number of runs of each form. The table shows the median.
     pub repetitions: usize,
+    /// The factor for each number of events.
+    pub scale: u64,
 }
 
 impl ThroughputBench {
@@ -47,6 +49,7 @@ impl ThroughputBench {
         let mut memory = Vec::new();
         for name in &self.workloads {
             let workload = Workload::named(name, self.small)?;
+            let workload = Workload { events: workload.events * self.scale, ..workload };
             // The excluded workloads are slow, or spend their time generating events.
             let is_repeated = !matches!(workload.name, "w1" | "w6") && !name.starts_with('q');
             let mut all = Vec::new();
@@ -165,6 +168,9 @@ impl ThroughputBench {
                 let output = self.dir.join("counts");
                 remove(&output)?;
                 command.arg("--input").arg(self.text()?).arg("--output").arg(output);
+            }
+            "w12-cold" => {
+                command.args(["--n", &workload.events.to_string(), "--keys", &(workload.events / 6 * 5).to_string()]);
             }
             "w6" => {
                 command.args(["--seconds", &self.seconds.to_string()]);

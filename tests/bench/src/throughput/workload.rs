@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 
 /// The names of all workloads, separated by commas.
 pub const WORKLOADS: &str = "json,csv,parquet,wide,w1,w2,w3,w3-few,w4,w4-many,w5,w6,w7,w8,w8-wide,w9,w10,w11,w12,\
-                             w13,q0,q1,q2,q3,q4,q5,q6,q7,q8,q11,q12";
+                             w13,w7-single,w8-single,w13-single,w12-cold,q0,q1,q2,q3,q4,q5,q6,q7,q8,q11,q12";
 
 /// A way to run a workload. Unless a form says otherwise, it has parallelism 2 and default settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,6 +98,8 @@ impl<'a> Workload<'a> {
             "csv" => &[Loop, DuckDb, Embedded(2), Lean],
             "parquet" => &[Loop, DuckDb, Lean],
             "wide" => &[Embedded(2), Embedded(16), Embedded(64), Embedded(128), Cluster, WideCluster],
+            "w7-single" | "w8-single" | "w12-cold" => &[Loop, Embedded(1)],
+            "w13-single" => &[Timely, Embedded(1)],
             "w1" => &[Embedded(1), Embedded(2), Cluster],
             "w2" => &[Loop, Timely, Embedded(2), Embedded(1), Cluster, TlsCluster],
             "w3" | "w3-few" | "w4" | "w4-many" | "w13" => &[Loop, Timely, Embedded(2), Batch, EarlyWatermarks, Cluster],
@@ -110,7 +112,8 @@ impl<'a> Workload<'a> {
         let events = match name {
             "w2" if small => 20_000_000,
             "w5" if small => 12_000_000,
-            "w2" | "w3" | "w3-few" | "w4" | "w5" | "w13" => 50_000_000,
+            "w2" | "w3" | "w3-few" | "w4" | "w5" | "w13" | "w13-single" => 50_000_000,
+            "w12-cold" => 6_000_000,
             "parquet" | "wide" => 20_000_000,
             "json" | "csv" | "w9" | "w11" => 4_000_000,
             _ if name.starts_with('q') => 1_000_000,
@@ -134,6 +137,13 @@ impl<'a> Workload<'a> {
             "w3-few" => vec!["w3", "--keys", "10000"],
             "w4-many" => vec!["w4", "--keys", "1000000"],
             "w8-wide" => vec!["w8", "--within", "1000"],
+            "w7-single" => vec!["w7"],
+            "w8-single" => vec!["w8", "--within", "2000"],
+            "w13-single" => vec!["w13", "--workers", "1"],
+            "w12-cold" if form == RunMode::Loop => vec!["w12"],
+            "w12-cold" => {
+                vec!["w12", "-Dstate.backend.type=rocksdb", "-Dstate.backend.rocksdb.memory.fixed-per-slot=64mb"]
+            }
             name => vec![name],
         };
         if form == RunMode::Batch {
