@@ -17,11 +17,13 @@ fn the_encoding_is_frozen() {
 
 #[test]
 fn the_order_of_writing_leaves_no_trace() {
-    let (mut random, long) = (fastrand::Rng::with_seed(3), "x".repeat(700));
+    let mut random = fastrand::Rng::with_seed(3);
+    let long = "x".repeat(700);
     let choices = [Value::Null, 7.into(), "".into(), "ab".into(), long.as_str().into(), Value::Decimal(1 << 70)];
     for _ in 0..2_000 {
         let arena = Bump::new();
-        let (mut writer, mut values) = (CellsWriter::new(4, &arena), [Value::Null; 4]);
+        let mut writer = CellsWriter::new(4, &arena);
+        let mut values = [Value::Null; 4];
         for _ in 0..random.usize(..7) {
             let index = random.usize(..4);
             values[index] = choices[random.usize(..choices.len())];
