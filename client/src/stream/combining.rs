@@ -10,6 +10,28 @@ use tidemill_dataflow::key_selector::KeySelector;
 
 use super::checked_add;
 
+/// Retains the first record. The exchange tells for how many records it stands.
+#[derive(Clone)]
+pub(super) struct FirstRecord;
+
+impl<K, T: 'static> Combine<K, T> for FirstRecord {
+    type Partial = T;
+
+    const READS_FIELDS: bool = false;
+
+    fn first(&mut self, record: T) -> T {
+        record
+    }
+
+    fn add(&mut self, _: &K, _: &mut T, _: T) -> Option<T> {
+        None
+    }
+
+    fn finish(&mut self, first: T) -> T {
+        first
+    }
+}
+
 /// Gives a field of the held record the value that `combined` computes from the two records' values.
 ///
 /// The key may depend on that field. The first value that changes the key, or that the selector cannot take, is undone

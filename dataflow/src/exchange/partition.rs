@@ -75,6 +75,10 @@ impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
         Ok(Self { routes, stride: SamplingStride::default(), consumers, selector, operator })
     }
 
+    pub(crate) fn consumer_count(&self) -> usize {
+        self.consumers.count()
+    }
+
     /// Sends a record with a precomputed key hash.
     #[inline(always)]
     pub(crate) fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp) -> Result<(), TaskStopped> {

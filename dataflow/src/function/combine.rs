@@ -11,6 +11,10 @@ pub trait Combine<K, T>: Clone + Send + Sync + 'static {
     /// What is held for a key. It should not grow with the number of its records.
     type Partial: 'static;
 
+    /// Whether the result depends on the records' fields. If so, records that may have a field with `#[serde(skip)]`
+    /// pass one by one, because the exchange could reset a partial result.
+    const READS_FIELDS: bool = true;
+
     /// Returns whether to combine at all.
     fn is_enabled(&self) -> bool {
         true

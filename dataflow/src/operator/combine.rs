@@ -12,7 +12,7 @@ use tidemill_model::execution::FailureKind;
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::key::{Key, KeyHash};
 
-use crate::codec::heap_bytes;
+use crate::codec::{SkippedFields, heap_bytes, skipped_fields};
 use crate::engine::window::{PaneLayout, WindowDefinition};
 use crate::exchange::partition::HashPartitioner;
 use crate::exchange::sending::travels;
@@ -77,15 +77,6 @@ impl CombineScope {
         let panes = windowing.panes().filter(|panes| panes.merges && panes.lateness == 0);
         Self(panes.map_or(Scope::Nothing, Scope::Pane))
     }
-
-    /// Returns whether a subtask combines. An unaligned barrier must not wait until a table has left.
-    fn applies(self, context: &TaskContext) -> bool {
-        match self.0 {
-            Scope::Nothing => false,
-            Scope::InputOfBatch => context.mode() == RuntimeMode::Batch,
-            Scope::Burst | Scope::Pane(_) => !context.takes_unaligned_checkpoints(),
-        }
-    }
 }
 
 /// The times from `first` to `last`.
@@ -143,11 +134,17 @@ pub(crate) struct Combiner<T, S: KeySelector<T>, C: Combine<S::Key, T>> {
 }
 
 impl<T: Data, S: KeySelector<T>, C: Combine<S::Key, T>> Combiner<T, S, C> {
+    const IS_SMALL: bool = !needs_drop::<(T, S::Key)>() && size_of::<T>() <= 64;
+
     pub(crate) fn new(function: C, scope: CombineScope, next: HashPartitioner<T, S>, context: &TaskContext) -> Self {
         Self {
             table: Table::new(),
             selector: next.selector.clone(),
-            scope: if scope.applies(context) && function.is_enabled() { scope.0 } else { Scope::Nothing },
+            scope: if function.is_enabled() && Self::combines(scope.0, next.consumer_count(), context) {
+                scope.0
+            } else {
+                Scope::Nothing
+            },
             function,
             pane: TimeSpan::EMPTY,
             latest: NO_TIME,
@@ -161,6 +158,21 @@ impl<T: Data, S: KeySelector<T>, C: Combine<S::Key, T>> Combiner<T, S, C> {
             operator: next.operator.clone(),
             context: context.clone(),
             next,
+        }
+    }
+
+    /// Returns whether a subtask combines at all.
+    fn combines(scope: Scope, consumers: usize, context: &TaskContext) -> bool {
+        match scope {
+            Scope::Nothing => false,
+            Scope::InputOfBatch => context.mode() == RuntimeMode::Batch,
+            // That would only move the consumer's work to the producer.
+            Scope::Pane(_) if Self::IS_SMALL && consumers == 1 && context.parallelism() == 1 => false,
+            // Such a barrier must not wait until a table has left.
+            Scope::Burst | Scope::Pane(_) if context.takes_unaligned_checkpoints() => false,
+            Scope::Burst | Scope::Pane(_) => {
+                !C::READS_FIELDS || context.plan().resets_skipped_fields || skipped_fields::<T>() == SkippedFields::None
+            }
         }
     }
 
@@ -240,8 +252,7 @@ impl<T: Data, S: KeySelector<T>, C: Combine<S::Key, T>> Combiner<T, S, C> {
 
     fn saves_too_little(&self) -> bool {
         let keys = self.table.len();
-        let is_small = !needs_drop::<(T, S::Key)>() && size_of::<T>() <= 64;
-        let needs_hot_key = is_small && matches!(self.scope, Scope::Pane(_));
+        let needs_hot_key = Self::IS_SMALL && matches!(self.scope, Scope::Pane(_));
         let has_hot_key = || self.table.iter().any(|(_, _, held)| held.count as usize * HOT_KEY_PART >= self.records);
         keys >= JUDGED_KEYS_MIN && (self.records < RECORDS_PER_KEY_MIN * keys || needs_hot_key && !has_hot_key())
     }

@@ -14,6 +14,7 @@ use tidemill_dataflow::record::Data;
 use super::windows::WindowKind;
 use super::{WindowOutput, WindowedStream};
 use crate::stream::DataStream;
+use crate::stream::combining::FirstRecord;
 use crate::stream::min_max::beats;
 
 impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>, R: WindowOutput>
@@ -275,9 +276,7 @@ where
     /// ```
     pub fn count(self) -> DataStream<impl Pipe<Out = R::Keyed<S::Key, u64>> + use<P, S, W, E, R>> {
         let window = AggregateWindow::new(CountAggregator, R::keyed::<S::Key, _>);
-        // The exchange tells for how many records the first one stands.
-        let combine = |_: &S::Key, _: &mut P::Out, _: P::Out| None;
-        self.operate_combined("Window Count", combine, true, window.computing(Some("count")))
+        self.operate_combined("Window Count", FirstRecord, true, window.computing(Some("count")))
     }
 
     /// Selects the `count` records with the greatest values, greatest first. Emits `(key, records)` pairs. NaN is least,

@@ -83,7 +83,7 @@ impl Aggregate<Event> for Arrivals {
 #[test]
 fn hot_key_is_combined_unless_keys_are_rare_or_windows_fire_again() {
     let arrivals = |rare_keys: u64, repeats: usize, lateness: u64| {
-        let env = environment_in_mode(1, "batch");
+        let env = environment_in_mode(2, "batch");
         let keys = (1..=rare_keys).flat_map(|key| std::iter::repeat_n(key, repeats));
         let events: Vec<_> = keys.chain([0; 1_000]).map(|key| event(key, 0, 1)).collect();
         let add = |_: &u64, held: &mut Event, event: Event| {
@@ -102,10 +102,13 @@ fn hot_key_is_combined_unless_keys_are_rare_or_windows_fire_again() {
     assert_eq!(arrivals(100, 1, 5), [1_000, 1_000]);
 }
 
-/// Each list is combined by itself, because the harness sends a barrier after it.
+/// Each list is combined by itself, because the harness sends a barrier after it. Its one subtask would not combine
+/// bare numbers.
 fn sum_of<N: tidemill::Data + Copy + std::ops::AddAssign>(lists: [Vec<N>; 2]) -> Vec<N> {
-    let sum =
-        |lists: TestStream<Vec<N>>| lists.flat_map(|list| list).window_all(Windows::tumbling(ms(10))).sum(|it| it);
+    let sum = |lists: TestStream<Vec<N>>| {
+        let named = lists.flat_map(|list| list).map(|number| (String::new(), number));
+        named.window_all(Windows::tumbling(ms(10))).sum(|it| &mut it.1).map(|(_, sum)| sum)
+    };
     let mut harness = TestHarness::new(sum).unwrap();
     harness.push_all(lists.map(|list| (list, 1))).unwrap();
     harness.watermark(9).unwrap();
@@ -132,6 +135,27 @@ fn sum_of_the_field_that_makes_the_key_keeps_its_groups() {
     for sums in [rolling, windowed] {
         assert_eq!(sorted(result.collected(&sums).unwrap()), [135, 145, 155].map(|sum| event(0, 0, sum)));
     }
+}
+
+#[test]
+fn partial_sum_is_not_lost_in_a_skipped_field() {
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    struct Counted {
+        account: u64,
+        cents: u32,
+        #[serde(skip, default = "one")]
+        count: u8,
+    }
+
+    fn one() -> u8 {
+        1
+    }
+
+    let env = environment_in_mode(2, "batch");
+    let counted = timed(&env, &[event(0, 0, 0); 9]).map(|event| Counted { account: event.key, cents: 0, count: 1 });
+    let windows = counted.key_by(|it| it.account).window(Windows::tumbling(ms(10)));
+    let sums = windows.sum(|it| &mut it.count).map(|sum| sum.count).collect();
+    assert_eq!(env.execute("skipped").unwrap().collected(&sums).unwrap(), [9]);
 }
 
 #[test]
