@@ -1,5 +1,7 @@
 //! Takes the usual tokens from a JSON text, and cuts out the other values for a complete parser.
 
+use wide::u8x16;
+
 /// The most digits that always fit an `i64`.
 const DIGITS_MAX: usize = 18;
 
@@ -27,6 +29,7 @@ impl<'a> JsonScanner<'a> {
     pub fn peek(&mut self) -> Option<u8> {
         loop {
             match self.byte()? {
+                byte @ b'!'.. => return Some(byte),
                 b' ' | b'\t' | b'\r' | b'\n' => self.at += 1,
                 byte => return Some(byte),
             }
@@ -125,21 +128,55 @@ impl<'a> JsonScanner<'a> {
     }
 }
 
+/// Returns a bit for each quote, backslash and control character.
+#[inline(always)]
+fn special_bits(block: [u8; 16]) -> u32 {
+    let block = u8x16::new(block);
+    let controls = block.min(u8x16::splat(b' ' - 1)).simd_eq(block);
+    (block.simd_eq(u8x16::splat(b'"')) | block.simd_eq(u8x16::splat(b'\\')) | controls).to_bitmask()
+}
+
 /// Returns the place of the next quote, backslash or control character, or the text's length.
 #[inline(always)]
-fn special_from(bytes: &[u8], mut at: usize) -> usize {
-    while let Some(block) = bytes.get(at..).and_then(|rest| rest.first_chunk::<16>()) {
-        // This form compiles to vector instructions.
-        let mut marks = [0_u8; 16];
-        for (mark, &byte) in marks.iter_mut().zip(block) {
-            *mark = 0_u8.wrapping_sub(u8::from((byte == b'"') | (byte == b'\\') | (byte < b' ')));
-        }
-        let found = u128::from_le_bytes(marks);
+fn special_from(bytes: &[u8], at: usize) -> usize {
+    let mut rest = bytes.get(at..).unwrap_or_default();
+    while let Some((block, behind)) = rest.split_first_chunk() {
+        let found = special_bits(*block);
         if found != 0 {
-            return at + found.trailing_zeros() as usize / 8;
+            return bytes.len() - rest.len() + found.trailing_zeros() as usize;
         }
-        at += 16;
+        rest = behind;
     }
-    let rest = bytes.get(at..).unwrap_or_default();
-    rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' ')).map_or(bytes.len(), |offset| at + offset)
+    let found = match bytes.last_chunk() {
+        Some(last) => special_bits(*last) >> (last.len() - rest.len()),
+        None => special_bits_of_short(rest),
+    };
+    bytes.len() - rest.len().saturating_sub(found.trailing_zeros() as usize)
+}
+
+#[cold]
+fn special_bits_of_short(bytes: &[u8]) -> u32 {
+    let mut block = [b' '; 16];
+    block[..bytes.len()].copy_from_slice(bytes);
+    special_bits(block)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn special_bytes_are_found_at_each_place() {
+        for length in 0..50 {
+            for place in 0..length {
+                for special in [b'"', b'\\', 0, 0x1f] {
+                    let mut bytes: Vec<u8> = [b' ', 0x80, 0xff].into_iter().cycle().take(length).collect();
+                    bytes[place] = special;
+                    for at in 0..length + 2 {
+                        assert_eq!(special_from(&bytes, at), if at <= place { place } else { length });
+                    }
+                }
+            }
+        }
+    }
 }

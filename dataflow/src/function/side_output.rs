@@ -116,6 +116,7 @@ impl SideOutputs {
     }
 
     /// Returns and clears the error of a failed send.
+    #[inline]
     pub(crate) fn check(&mut self) -> Result<(), TaskStopped> {
         self.stopped.take().map_or(Ok(()), Err)
     }

@@ -1,5 +1,7 @@
 //! The fields of one record.
 
+use wide::u8x16;
+
 use super::quoting::QuotingRules;
 use crate::format::BadLine;
 
@@ -73,10 +75,15 @@ impl CsvFields {
     /// A quote is not closed, or text follows it.
     pub fn cut(&mut self, record: &str, quoting: QuotingRules) -> Result<(), BadLine> {
         self.clear();
-        if quoting.delimiter.is_ascii() && memchr::memchr(b'"', record.as_bytes()).is_none() {
-            self.cut_unquoted(record, quoting.delimiter as u8);
+        if quoting.delimiter.is_ascii() && self.cut_unquoted(record, quoting.delimiter as u8) {
             return Ok(());
         }
+        self.cut_quoted(record, quoting)
+    }
+
+    #[inline(never)]
+    fn cut_quoted(&mut self, record: &str, quoting: QuotingRules) -> Result<(), BadLine> {
+        self.clear();
         let mut rest = record;
         loop {
             if let Some(quoted) = rest.strip_prefix('"') {
@@ -116,27 +123,37 @@ impl CsvFields {
         self.quoted.clear();
     }
 
-    /// Finds the delimiters as one bit per byte. Fields are too short for a search of their own.
-    fn cut_unquoted(&mut self, record: &str, delimiter: u8) {
-        const LOW_BITS: u64 = u64::from_le_bytes([0x7f; 8]);
-        let (blocks, rest) = record.as_bytes().as_chunks::<64>();
-        let mut last = [!delimiter; 64];
-        last[..rest.len()].copy_from_slice(rest);
-        for (index, block) in blocks.iter().chain([&last]).enumerate() {
-            let mut found = block.as_chunks().0.iter().rev().fold(0_u64, |found, word| {
-                let differences = u64::from_le_bytes(*word) ^ u64::from_le_bytes([delimiter; 8]);
-                // Only a byte that is zero keeps its high bit clear. The product gathers these bits in its top byte.
-                let zeros = !(((differences & LOW_BITS) + LOW_BITS) | differences | LOW_BITS);
-                found << 8 | (zeros >> 7).wrapping_mul(0x0102_0408_1020_4080) >> 56
-            });
-            self.ends.extend((0..found.count_ones()).map(|_| {
-                let end = index * 64 + found.trailing_zeros() as usize;
+    /// Finds the delimiters in 16 bytes at a time. Returns false at a quote.
+    fn cut_unquoted(&mut self, record: &str, delimiter: u8) -> bool {
+        let delimiters = u8x16::splat(delimiter);
+        // Takes a block whose first `known` bytes lie before `start`.
+        let mut search = |block: [u8; 16], known: usize, start: usize| {
+            let block = u8x16::new(block);
+            let mut found = block.simd_eq(delimiters).to_bitmask() >> known;
+            while found != 0 {
+                self.ends.push(start + found.trailing_zeros() as usize);
                 found &= found - 1;
-                end
-            }));
+            }
+            block.simd_eq(u8x16::splat(b'"')).to_bitmask() == 0
+        };
+        let (blocks, rest) = record.as_bytes().as_chunks();
+        for (index, block) in blocks.iter().enumerate() {
+            if !search(*block, 0, 16 * index) {
+                return false;
+            }
+        }
+        let known = 16 - rest.len();
+        let last = record.as_bytes().last_chunk().copied().unwrap_or_else(|| {
+            let mut padded = [0; 16];
+            padded[known..].copy_from_slice(rest);
+            padded
+        });
+        if !search(last, known, 16 * blocks.len()) {
+            return false;
         }
         self.text.push_str(record);
         self.end_field();
+        true
     }
 
     /// Reads a field after its opening quote. Returns the text after the closing quote.
@@ -186,6 +203,7 @@ mod tests {
         for length in 0..200 {
             let record: String = (0..length).map(|at| if (at * at + length) % 7 < 2 { ',' } else { '-' }).collect();
             assert_eq!(row(&record).unwrap(), record.replace(',', "|"));
+            assert_eq!(row(&format!("{record},\",\"")).unwrap(), record.replace(',', "|") + "|,");
         }
         assert_eq!(row("x,\"open").unwrap_err(), "2: the closing quote is missing");
         assert_eq!(row("\"a\"b,c").unwrap_err(), "1: text follows the closing quote");
