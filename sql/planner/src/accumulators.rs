@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::Result;
 use crate::aggregate::{Accumulator, AggregateCall, AggregateFunction};
 use crate::data::cast::overflow;
-use crate::data::{Cells, Value};
+use crate::data::{Cells, CellsRef, Type, Value};
 
 const FIXED_MAX: usize = 3;
 
@@ -97,6 +97,20 @@ impl FixedAccumulator {
         self.merge(call, later)
     }
 
+    /// Works like [`add`](Self::add) for a row, if the call takes it.
+    #[inline(always)]
+    fn add_row(&mut self, call: &AggregateCall, cells: CellsRef<'_>, sign: i64) -> Option<()> {
+        if call.filter.is_some_and(|column| !cells.is_true(column)) {
+            return Some(());
+        }
+        let Some(column) = call.argument else { return self.add(call, Value::Bool(true), sign) };
+        match cells.int(column) {
+            Some(number) => self.add(call, Value::Int(number), sign),
+            None if cells.is_null(column) => Some(()),
+            None => self.add(call, cells.get(column), sign),
+        }
+    }
+
     #[inline(always)]
     fn result<'a>(self, call: &AggregateCall, arena: &'a Bump) -> Result<Value<'a>> {
         match self.kind {
@@ -128,7 +142,7 @@ impl Accumulators {
     #[inline(always)]
     pub fn count(&self) -> usize {
         match &self.0 {
-            Layout::Fixed(all) => all.iter().map(|fixed| usize::from(fixed.is_some())).sum(),
+            Layout::Fixed(all) => all.iter().position(Option::is_none).unwrap_or(FIXED_MAX),
             Layout::Listed(all) => all.len(),
         }
     }
@@ -161,8 +175,9 @@ impl Accumulators {
     pub fn add_row(&mut self, calls: &[AggregateCall], cells: &Cells, sign: i64, is_wanted: impl Fn(usize) -> bool) {
         let mut slot = 0;
         if let Layout::Fixed(all) = &mut self.0 {
+            let cells = cells.view();
             while let (Some(call), Some(Some(fixed))) = (calls.get(slot), all.get_mut(slot)) {
-                if is_wanted(slot) && call.takes(cells) && fixed.add(call, call.value(cells), sign).is_none() {
+                if is_wanted(slot) && fixed.add_row(call, cells, sign).is_none() {
                     break;
                 }
                 slot += 1;
@@ -190,8 +205,24 @@ impl Accumulators {
         }
     }
 
-    /// Returns `None` beyond the last slot.
+    /// Returns a slot's result if that is the stored integer itself.
     #[inline(always)]
+    pub fn stored_result(&self, slot: usize, call: &AggregateCall) -> Option<i64> {
+        let Layout::Fixed(all) = &self.0 else { return None };
+        let fixed = all.get(slot)?.as_ref()?;
+        let is_result = match fixed.kind {
+            Kind::Count => true,
+            Kind::Chosen => fixed.count > 0,
+            Kind::Exact => {
+                fixed.count > 0 && matches!((&call.function, &call.ty), (AggregateFunction::Sum, Type::BigInt))
+            }
+            Kind::Approximate => false,
+        };
+        is_result.then_some(fixed.value)
+    }
+
+    /// Returns `None` beyond the last slot.
+    #[inline(never)]
     pub fn result<'a>(&'a self, slot: usize, call: &AggregateCall, arena: &'a Bump) -> Option<Result<Value<'a>>> {
         match &self.0 {
             Layout::Fixed(all) => Some((*all.get(slot)?)?.result(call, arena)),
@@ -232,7 +263,6 @@ impl Serialize for Accumulators {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::Type;
 
     #[test]
     fn fixed_accumulators_agree_with_listed_ones() {
@@ -270,6 +300,9 @@ mod tests {
             let arena = Bump::new();
             for (slot, call) in calls.iter().enumerate() {
                 assert_eq!(fixed.result(slot, call, &arena), listed.result(slot, call, &arena), "{call:?}");
+                if let Some(number) = fixed.stored_result(slot, call) {
+                    assert_eq!(Some(Ok(number.into())), listed.result(slot, call, &arena), "{call:?}");
+                }
             }
         }
         assert!(stayed_fixed > 500, "{stayed_fixed}");

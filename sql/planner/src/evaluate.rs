@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bumpalo::Bump;
@@ -10,7 +11,7 @@ use bumpalo::Bump;
 use crate::Result;
 use crate::data::{Cells, CellsRef, CellsWriter, Type, Value, Zone, cast, time, with_arena};
 use crate::expr::{CURRENT_WATERMARK, Expr, Op};
-use crate::functions::{self, Body};
+use crate::functions::{self, Body, IntegerBody};
 use crate::plan::Calc;
 
 /// The columns of a row, or of two rows side by side.
@@ -70,6 +71,14 @@ enum Step {
     Compare([bool; 3]),
     /// The same for a value and a constant integer.
     CompareWith(i64, [bool; 3]),
+    /// `=` or `<>` of a value and a constant string, with the result for an equal value.
+    EqualsText(Box<[u8]>, bool),
+    /// A call with two integers. `body` takes the cases in which `quick` has no result within the range.
+    OfIntegers {
+        quick: IntegerBody,
+        range: RangeInclusive<i64>,
+        body: Body,
+    },
     Case,
     Coalesce,
     Cast {
@@ -102,6 +111,15 @@ impl Evaluator {
     #[inline]
     pub fn value<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
         self.0.value(input, arena)
+    }
+
+    /// Returns the value of an integer, a date, a time or an interval.
+    #[inline(always)]
+    pub fn integer(&self, cells: &Cells) -> Result<Option<i64>> {
+        match self.0.step {
+            Step::Column(index) => Ok(cells.view().int(index)),
+            _ => self.0.integer(&Input::of(cells), &Bump::new()),
+        }
     }
 
     /// Returns whether a condition is true. Its conjuncts are tried in order, until one is not true.
@@ -176,7 +194,7 @@ impl Projection {
                 Step::Column(at) => writer.copy(index, cells, at),
                 Step::ColumnField(column, at) => writer.copy(index, cells.parts(column), at),
                 Step::EventTime => writer.set(index, Value::Int(time * time::MILLISECOND)),
-                _ => writer.set(index, output.value(&input, arena)?),
+                _ => writer.set(index, output.part(&input, arena)?),
             }
         }
         Ok(Some(writer))
@@ -214,8 +232,17 @@ impl Node {
                 let function = functions::resolve(name, &mut expr.args.clone(), zone)?;
                 match (functions::as_plain_comparison(expr), expr.args.last().and_then(Expr::as_literal)) {
                     (Some(results), Some(Value::Int(number))) => Step::CompareWith(number, results),
+                    (Some([less, equal, greater]), Some(Value::Bytes(text))) if less == greater => {
+                        Step::EqualsText(text.into(), equal)
+                    }
                     (Some(results), _) => Step::Compare(results),
-                    (None, _) => Step::Call { body: function.body, takes_null: function.takes_null },
+                    (None, _) => match function.of_integers {
+                        Some(quick) => {
+                            let (least, most) = function.ty.integer_range().unwrap_or((i64::MIN, i64::MAX));
+                            Step::OfIntegers { quick, range: least..=most, body: function.body }
+                        }
+                        None => Step::Call { body: function.body, takes_null: function.takes_null },
+                    },
                 }
             }
         };
@@ -253,7 +280,7 @@ impl Node {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn holds<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<bool> {
         let conjuncts = if let Step::Until(false) = self.step { &self.args } else { std::slice::from_ref(self) };
         for conjunct in conjuncts {
@@ -272,12 +299,67 @@ impl Node {
         {
             return Ok(cells.int(index).map(|number| result(results, number.cmp(constant))));
         }
+        if let Step::EqualsText(constant, if_equal) = &self.step
+            && let Some((cells, index)) = self.args[0].cell(input)
+        {
+            return Ok(cells.bytes(index).map(|text| (text == &**constant) == *if_equal));
+        }
         self.computed_truth(input, arena)
+    }
+
+    /// Returns the value of an expression whose values are [`Value::Int`].
+    #[inline(always)]
+    fn integer<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Option<i64>> {
+        match self.cell(input) {
+            Some((cells, index)) => Ok(cells.int(index)),
+            None => self.computed_integer(input, arena),
+        }
+    }
+
+    fn computed_integer<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Option<i64>> {
+        let value = match &self.step {
+            Step::OfIntegers { quick, range, body } => {
+                let left = self.args[0].integer(input, arena)?;
+                let Some((left, right)) = left.zip(self.args[1].integer(input, arena)?) else { return Ok(None) };
+                match quick(left, right) {
+                    Some(result) if range.contains(&result) => return Ok(Some(result)),
+                    _ => body(&[left.into(), right.into()], arena)?,
+                }
+            }
+            Step::Case => return self.branch(input, arena)?.integer(input, arena),
+            _ => self.computed(input, arena)?,
+        };
+        Ok((!value.is_null()).then(|| value.int()))
+    }
+
+    /// Returns the branch that a `CASE` takes.
+    #[inline(always)]
+    fn branch<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<&'a Self> {
+        let (branches, default) = self.args.as_chunks();
+        for [condition, branch] in branches {
+            if condition.truth(input, arena)? == Some(true) {
+                return Ok(branch);
+            }
+        }
+        Ok(&default[0])
     }
 
     fn computed_truth<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Option<bool>> {
         match &self.step {
-            Step::Compare(results) | Step::CompareWith(_, results) => {
+            Step::CompareWith(constant, results) => {
+                Ok(self.args[0].integer(input, arena)?.map(|number| result(results, number.cmp(constant))))
+            }
+            Step::EqualsText(constant, if_equal) => {
+                let value = self.args[0].part(input, arena)?;
+                Ok((!value.is_null()).then(|| (value.bytes() == &**constant) == *if_equal))
+            }
+            Step::Compare(results) => {
+                let stored = |node: &'a Self| node.cell(input).and_then(|(cells, index)| cells.int(index));
+                if let Some(one) = stored(&self.args[0])
+                    && let Some(other) = stored(&self.args[1])
+                {
+                    return Ok(Some(result(results, one.cmp(&other))));
+                }
                 let (one, other) = (self.args[0].value(input, arena)?, self.args[1].value(input, arena)?);
                 Ok((!one.is_null() && !other.is_null()).then(|| result(results, one.compare(other))))
             }
@@ -299,16 +381,11 @@ impl Node {
     fn computed<'a>(&'a self, input: &Input<'a>, arena: &'a Bump) -> Result<Value<'a>> {
         match &self.step {
             Step::EventTime => Ok(Value::Int(input.time * time::MILLISECOND)),
-            Step::Until(_) | Step::Compare(_) | Step::CompareWith(..) => self.truth(input, arena).map(Value::from),
-            Step::Case => {
-                let (branches, default) = self.args.as_chunks();
-                for [condition, branch] in branches {
-                    if condition.truth(input, arena)? == Some(true) {
-                        return branch.part(input, arena);
-                    }
-                }
-                default[0].part(input, arena)
+            Step::Until(_) | Step::Compare(_) | Step::CompareWith(..) | Step::EqualsText(..) => {
+                self.truth(input, arena).map(Value::from)
             }
+            Step::OfIntegers { .. } => self.computed_integer(input, arena).map(Value::from),
+            Step::Case => self.branch(input, arena)?.part(input, arena),
             Step::Repeated(place) => match input.known[*place].get() {
                 Some(value) => Ok(value),
                 None => self.args[0].computed(input, arena).inspect(|value| input.known[*place].set(Some(*value))),

@@ -22,11 +22,11 @@ pub fn with_arena<R>(work: impl FnOnce(&Bump) -> R) -> R {
 struct LentArena(Option<Box<Bump>>);
 
 impl Drop for LentArena {
-    #[inline]
+    #[inline(always)]
     fn drop(&mut self) {
         if let Some(mut arena) = self.0.take().filter(|arena| arena.allocated_bytes() <= KEPT_BYTES) {
             arena.reset();
-            ARENA.set(Some(arena));
+            ARENA.replace(Some(arena));
         }
     }
 }

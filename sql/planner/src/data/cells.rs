@@ -6,20 +6,19 @@
 //! A slot holds a number, or the offset and length of bytes in the tail. All numbers are little-endian. Equal values
 //! of one type have equal bytes.
 
+mod keys;
+pub(super) mod pack;
+
 use std::cmp::Ordering;
 use std::fmt;
 
 use bumpalo::Bump;
 use serde::{Deserialize, Serialize};
-use tidemill::{Key, KeyBytes};
-use tidemill_model::key::KeyHash;
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::bytes::{INLINE_BYTES, SharedBytes};
+use super::bytes::SharedBytes;
 use super::with_arena;
 
 const HEAD_BYTES: usize = 4;
-const ONE_NUMBER_BYTES: usize = HEAD_BYTES + 9;
 
 const NULL: u8 = 0;
 const BOOL: u8 = 1;
@@ -173,7 +172,7 @@ impl<'a> From<&'a str> for Value<'a> {
 pub struct CellsWriter<'a> {
     arena: &'a Bump,
     bytes: &'a mut [u8],
-    count: usize,
+    count: u32,
     /// The end of the tail.
     end: usize,
     /// The cell behind the last one that has bytes in the tail.
@@ -190,7 +189,7 @@ impl<'a> CellsWriter<'a> {
         let bytes: &mut [u8] =
             if count <= 3 { arena.alloc_with(|| [0; 96]) } else { arena.alloc_slice_fill_copy(end + 384, 0) };
         bytes[..HEAD_BYTES].copy_from_slice(&short(count).to_le_bytes());
-        Self { arena, bytes, count, end, next: 0, is_ordered: true }
+        Self { arena, bytes, count: short(count), end, next: 0, is_ordered: true }
     }
 
     #[inline]
@@ -238,14 +237,17 @@ impl<'a> CellsWriter<'a> {
 
     #[inline(always)]
     fn begin(&mut self, index: usize) {
-        assert!(index < self.count, "a row has no cell beyond its count");
-        self.is_ordered &= index >= self.next;
+        assert!(index < (self.count as usize), "a row has no cell beyond its count");
+        if index < self.next {
+            self.is_ordered = false;
+        }
     }
 
     #[inline(always)]
     fn put(&mut self, index: usize, tag: u8, slot: u64) {
+        let start = HEAD_BYTES + self.count as usize + 8 * index;
+        self.bytes[start..start + 8].copy_from_slice(&slot.to_le_bytes());
         self.bytes[HEAD_BYTES + index] = tag;
-        self.bytes[HEAD_BYTES + self.count + 8 * index..][..8].copy_from_slice(&slot.to_le_bytes());
     }
 
     /// Returns the slot.
@@ -257,7 +259,7 @@ impl<'a> CellsWriter<'a> {
         }
         copy_short(&mut self.bytes[start..end], bytes);
         (self.end, self.next) = (end, index + 1);
-        u64::from(short(start)) | u64::from(short(bytes.len())) << 32
+        tail_slot(start, bytes.len())
     }
 
     /// Works like [`finish`](Self::finish), and copies the cells out of the arena.
@@ -279,7 +281,7 @@ impl<'a> CellsWriter<'a> {
 
 #[cold]
 fn grown<'a>(written: &[u8], least: usize, arena: &'a Bump) -> &'a mut [u8] {
-    let bytes = arena.alloc_slice_fill_copy(least + least / 2, 0);
+    let bytes = arena.alloc_slice_fill_copy(short(least).saturating_add(short(least / 2)) as usize, 0);
     bytes[..written.len()].copy_from_slice(written);
     bytes
 }
@@ -287,12 +289,20 @@ fn grown<'a>(written: &[u8], least: usize, arena: &'a Bump) -> &'a mut [u8] {
 /// Copies a short string by its two ends, which costs less than a call.
 #[inline(always)]
 fn copy_short(to: &mut [u8], from: &[u8]) {
-    if let length @ 8..=16 = from.len() {
-        to[..8].copy_from_slice(&from[..8]);
-        to[length - 8..length].copy_from_slice(&from[length - 8..]);
-    } else {
+    #[inline(always)]
+    fn copy_ends<const BYTES: usize>(to: &mut [u8], from: &[u8]) -> Option<()> {
+        *to.first_chunk_mut::<BYTES>()? = *from.first_chunk()?;
+        *to.last_chunk_mut::<BYTES>()? = *from.last_chunk()?;
+        Some(())
+    }
+    if from.len() > 16 || copy_ends::<8>(to, from).is_none() && copy_ends::<4>(to, from).is_none() {
         to.copy_from_slice(from);
     }
+}
+
+#[inline(always)]
+fn tail_slot(start: usize, length: usize) -> u64 {
+    start as u64 | (length as u64) << 32
 }
 
 #[inline(always)]
@@ -317,13 +327,15 @@ impl<'a> CellsRef<'a> {
         if index >= count {
             return (NULL, 0);
         }
-        let slot = self.0[HEAD_BYTES + count + 8 * index..].first_chunk().expect("a whole slot");
+        let start = HEAD_BYTES + count + 8 * index;
+        let slot = self.0[start..start + 8].first_chunk().expect("a whole slot");
         (self.0[HEAD_BYTES + index], u64::from_le_bytes(*slot))
     }
 
     #[inline(always)]
     fn tail(self, slot: u64) -> &'a [u8] {
-        &self.0[(slot & 0xffff_ffff) as usize..][..(slot >> 32) as usize]
+        let start = (slot & 0xffff_ffff) as usize;
+        &self.0[start..start + (slot >> 32) as usize]
     }
 
     /// Returns the parts of a nested cell. NULL has none, so each part reads as NULL.
@@ -338,6 +350,13 @@ impl<'a> CellsRef<'a> {
     pub fn int(self, index: usize) -> Option<i64> {
         let (tag, slot) = self.cell(index);
         (tag == INT).then_some(slot.cast_signed())
+    }
+
+    /// Returns `None` unless the cell is a [`Value::Bytes`].
+    #[inline(always)]
+    pub fn bytes(self, index: usize) -> Option<&'a [u8]> {
+        let (tag, slot) = self.cell(index);
+        (tag == BYTES).then(|| self.tail(slot))
     }
 
     #[inline(always)]
@@ -419,11 +438,6 @@ impl Cells {
         Self::from_values(&[value])
     }
 
-    /// Returns one value as a key.
-    pub fn single_key(value: Value<'_>) -> Self {
-        Self::write(1, |key| key.set(0, value.as_key(key.arena)))
-    }
-
     #[inline]
     pub fn view(&self) -> CellsRef<'_> {
         CellsRef(&self.0)
@@ -437,33 +451,6 @@ impl Cells {
     #[inline]
     pub fn values(&self) -> impl ExactSizeIterator<Item = Value<'_>> + Clone {
         self.view().values()
-    }
-
-    /// Returns some columns as a key.
-    #[inline]
-    pub fn key(&self, columns: &[usize]) -> Self {
-        if let [column] = columns
-            && let Some(number) = self.view().int(*column)
-        {
-            let mut bytes = [0; INLINE_BYTES];
-            let head = 1 | u128::from(INT) << (8 * HEAD_BYTES);
-            bytes[..16]
-                .copy_from_slice(&(head | u128::from(number.cast_unsigned()) << (8 * HEAD_BYTES + 8)).to_le_bytes());
-            return Self(SharedBytes::copy_padded(&bytes, ONE_NUMBER_BYTES));
-        }
-        self.any_key(columns)
-    }
-
-    fn any_key(&self, columns: &[usize]) -> Self {
-        let cells = self.view();
-        Self::write(columns.len(), |key| {
-            for (index, column) in columns.iter().enumerate() {
-                match cells.cell(*column) {
-                    (FLOAT | NESTED, _) => key.set(index, cells.get(*column).as_key(key.arena)),
-                    _ => key.copy(index, cells, *column),
-                }
-            }
-        })
     }
 
     #[must_use]
@@ -486,29 +473,6 @@ impl From<CellsRef<'_>> for Cells {
 impl Default for Cells {
     fn default() -> Self {
         Self::nulls(0)
-    }
-}
-
-impl Key for Cells {
-    #[inline]
-    fn write_canonical(&self, bytes: &mut KeyBytes) {
-        bytes.write_delimited(&self.0);
-    }
-
-    #[inline]
-    fn key_hash(&self) -> KeyHash {
-        let SharedBytes::Inline(length, inline) = &self.0 else {
-            return with_arena(|arena| {
-                let canonical = arena.alloc_slice_fill_copy(4 + self.0.len(), 0);
-                canonical[..4].copy_from_slice(&short(self.0.len()).to_le_bytes());
-                canonical[4..].copy_from_slice(&self.0);
-                KeyHash(xxh3_64(canonical))
-            });
-        };
-        let mut canonical = [0; 4 + INLINE_BYTES];
-        canonical[0] = *length;
-        canonical[4..].copy_from_slice(inline);
-        KeyHash(xxh3_64(&canonical[..4 + usize::from(*length)]))
     }
 }
 

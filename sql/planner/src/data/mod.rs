@@ -13,6 +13,7 @@ pub mod time;
 mod types;
 
 pub use self::arena::with_arena;
+pub use self::cells::pack::{pack_row, packed_rows};
 pub use self::cells::{Cells, CellsRef, CellsWriter, Value};
 pub use self::row::{Change, Row};
 pub use self::sort_key::{SortColumn, SortKey};

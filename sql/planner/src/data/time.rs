@@ -50,10 +50,13 @@ pub fn from_civil(time: DateTime) -> i64 {
 pub fn start_of_day(year: i64, month: i64, day: i64) -> Option<i64> {
     /// From the first of March of the year 0 to 1970.
     const DAYS_TO_EPOCH: i64 = 719_468;
-    Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    if !matches!((year, month, day), (0..=9999, 1..=12, 1..=28)) {
+        Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    }
     // A year that begins in March has its leap day last, and 153 days in each five months.
     let (year, months) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+    let centuries = year.div_euclid(100);
+    let leap_days = (year >> 2) - centuries + (centuries >> 2);
     Some((365 * year + leap_days + (153 * months + 2) / 5 + day - 1 - DAYS_TO_EPOCH) * DAY)
 }
 
@@ -78,7 +81,7 @@ pub fn add_months(micros: i64, months: i64) -> Result<i64> {
     checked(to_civil(micros)?.checked_add(span).ok().map(from_civil))
 }
 
-#[inline]
+#[inline(always)]
 pub fn truncate(micros: i64, digits: u8) -> i64 {
     // A constant divisor needs no division.
     match digits {
@@ -155,11 +158,14 @@ pub fn parse_time(text: &str) -> Option<i64> {
 /// [`parse_timestamp`].
 pub fn parse_plain_timestamp(text: &str) -> Option<i64> {
     let (head, fraction) = text.as_bytes().split_first_chunk::<19>()?;
-    let [_, _, _, _, b'-', _, _, b'-', _, _, b' ' | b'T', _, _, b':', _, _, b':', _, _] = head else { return None };
     let digit = |byte: u8| Some(i64::from(byte.wrapping_sub(b'0'))).filter(|digit| *digit < 10);
-    let pair = |at: usize| Some(10 * digit(head[at])? + digit(head[at + 1])?);
+    let century = 10 * digit(head[0])? + digit(head[1])?;
+    let [year, month, day] = digit_pairs(*head[2..].first_chunk()?, *b"00-00-00")?;
+    let [hour, minute, second] = digit_pairs(*head.last_chunk()?, *b"00:00:00")?;
     let micros = match fraction {
+        _ if !matches!(head[10], b' ' | b'T') => return None,
         [] => 0,
+        [b'.', first, middle, last] => (100 * digit(*first)? + 10 * digit(*middle)? + digit(*last)?) * MILLISECOND,
         [b'.', digits @ ..] if (1..=6).contains(&digits.len()) => {
             let mut micros = 0;
             for (byte, unit) in digits.iter().zip([100_000, 10_000, 1_000, 100, 10, 1]) {
@@ -169,8 +175,23 @@ pub fn parse_plain_timestamp(text: &str) -> Option<i64> {
         }
         _ => return None,
     };
-    let day = start_of_day(100 * pair(0)? + pair(2)?, pair(5)?, pair(8)?)?;
-    Some(day + time_of_day(pair(11)?, pair(14)?, pair(17)?)? + micros)
+    Some(start_of_day(100 * century + year, month, day)? + time_of_day(hour, minute, second)? + micros)
+}
+
+/// Reads three numbers of two digits, which have the separators of `zeros` between them.
+///
+/// The difference from `zeros` leaves each digit's value in its byte. Adding `SLACK` then sets the high bit of a byte
+/// that is above 9 at a digit, or above 0 at a separator.
+#[inline(always)]
+fn digit_pairs(text: [u8; 8], zeros: [u8; 8]) -> Option<[i64; 3]> {
+    const SLACK: u64 = 0x7676_7f76_767f_7676;
+    const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
+    let digits = u64::from_le_bytes(text) ^ u64::from_le_bytes(zeros);
+    if (digits.wrapping_add(SLACK) | digits) & HIGH_BITS != 0 {
+        return None;
+    }
+    let pairs = (10 * digits + (digits >> 8)).to_le_bytes();
+    Some([pairs[0].into(), pairs[3].into(), pairs[6].into()])
 }
 
 /// Reads a date with an optional time, in SQL's or ISO 8601's spelling. Returns the clock's time, and the offset from

@@ -2,7 +2,7 @@
 
 use ethnum::I256;
 
-use super::call::{Call, Definition, Function, Param, convert, strict, unify};
+use super::call::{Call, Definition, Function, IntegerBody, Param, convert, strict, unify};
 use crate::data::cast::{self, overflow};
 use crate::data::time::{self, DAY};
 use crate::data::{Type, Value, decimal};
@@ -59,18 +59,18 @@ fn division_by_zero() -> Error {
 }
 
 fn of_integers(ty: Type, operation: Operation) -> Result<Function> {
-    strict(ty.clone(), move |args, _| {
-        let (left, right) = (args[0].int(), args[1].int());
-        let result = match operation {
-            Operation::Add => left.checked_add(right),
-            Operation::Subtract => left.checked_sub(right),
-            Operation::Multiply => left.checked_mul(right),
-            _ if right == 0 => return Err(division_by_zero()),
-            Operation::Divide => left.checked_div(right),
-            Operation::Remainder => Some(left.wrapping_rem(right)),
-        };
-        result.and_then(|result| cast::integer(result.into(), &ty)).ok_or_else(|| overflow(&ty))
-    })
+    let compute: IntegerBody = match operation {
+        Operation::Add => i64::checked_add,
+        Operation::Subtract => i64::checked_sub,
+        Operation::Multiply => i64::checked_mul,
+        Operation::Divide => i64::checked_div,
+        Operation::Remainder => |left, right| (right != 0).then(|| left.wrapping_rem(right)),
+    };
+    let function = strict(ty.clone(), move |args, _| match compute(args[0].int(), args[1].int()) {
+        None if args[1].int() == 0 => Err(division_by_zero()),
+        result => result.and_then(|result| cast::integer(result.into(), &ty)).ok_or_else(|| overflow(&ty)),
+    })?;
+    Ok(Function { of_integers: Some(compute), ..function })
 }
 
 fn of_decimals(left: (u8, u8), right: (u8, u8), operation: Operation) -> Result<Function> {

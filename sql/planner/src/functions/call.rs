@@ -17,20 +17,25 @@ pub(crate) struct Function {
     pub(crate) body: Body,
     /// Whether the body sees NULL arguments. Otherwise they make the result NULL.
     pub(crate) takes_null: bool,
+    /// A cheaper form of the body, if that takes two integers and returns one.
+    pub(crate) of_integers: Option<IntegerBody>,
 }
+
+/// `None` leaves the result or the error to the [`Body`].
+pub(crate) type IntegerBody = fn(i64, i64) -> Option<i64>;
 
 pub(super) fn strict(
     ty: Type,
     body: impl for<'a> Fn(&[Value<'a>], &'a Bump) -> Result<Value<'a>> + Send + Sync + 'static,
 ) -> Result<Function> {
-    Ok(Function { ty, body: Box::new(body), takes_null: false })
+    Ok(Function { ty, body: Box::new(body), takes_null: false, of_integers: None })
 }
 
 pub(super) fn with_nulls(
     ty: Type,
     body: impl for<'a> Fn(&[Value<'a>], &'a Bump) -> Result<Value<'a>> + Send + Sync + 'static,
 ) -> Result<Function> {
-    Ok(Function { ty, body: Box::new(body), takes_null: true })
+    Ok(Function { ty, body: Box::new(body), takes_null: true, of_integers: None })
 }
 
 /// Moves a new string into the arena.

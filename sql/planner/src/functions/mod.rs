@@ -17,7 +17,7 @@ mod relational;
 mod text;
 mod time;
 
-pub(crate) use self::call::{Body, Function, convert, unify};
+pub(crate) use self::call::{Body, Function, IntegerBody, convert, unify};
 use self::call::{Call, Definition};
 pub(crate) use self::comparison::as_plain_comparison;
 pub(crate) use self::relational::COUNT_OR_ZERO;

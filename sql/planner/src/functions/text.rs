@@ -28,7 +28,10 @@ pub(super) const FUNCTIONS: &[(&str, Definition)] = &[
     ("INITCAP", |call| mapping(call, capitalize)),
     ("CHAR_LENGTH CHARACTER_LENGTH", |call| {
         call.takes(&[Text], 0)?;
-        strict(Type::Int, |args, _| Ok(count(args[0].text().chars().count())))
+        strict(Type::Int, |args, _| {
+            let bytes = args[0].bytes();
+            Ok(count(if bytes.is_ascii() { bytes.len() } else { args[0].text().chars().count() }))
+        })
     }),
     ("SUBSTRING SUBSTR", |call| {
         call.takes(&[Text, Integer, Integer], 1)?;

@@ -1,7 +1,7 @@
 //! Functions of dates and times. A unit, such as `HOUR`, is a string argument.
 
 use super::call::Param::{Integer, Number, Temporal, Text};
-use super::call::{Call, Definition, Function, strict};
+use super::call::{Call, Definition, Function, IntegerBody, strict};
 use crate::data::cast::{self, overflow};
 use crate::data::pattern::JavaClass::{DateTimeFormatter, SimpleDateFormat};
 use crate::data::pattern::TimePattern;
@@ -52,7 +52,10 @@ pub(super) const FUNCTIONS: &[(&str, Definition)] = &[
         }
         call.takes(&[Number, Integer], 1)?;
         let from = call.ty(0);
-        strict(Type::TimestampLtz(3), move |args, _| {
+        let of_millis: IntegerBody =
+            |millis, digits| (digits == 3).then(|| time::checked(millis.checked_mul(MILLISECOND)).ok())?;
+        let of_integers = (from.is_integer() && call.args.len() == 2).then_some(of_millis);
+        let function = strict(Type::TimestampLtz(3), move |args, _| {
             let digits = match args.get(1).map_or(3, |digits| digits.int()) {
                 0 => 3,
                 3 => 0,
@@ -63,7 +66,8 @@ pub(super) const FUNCTIONS: &[(&str, Definition)] = &[
             let millis = cast::convert_number(args[0], &from, &Type::Decimal(decimal::PRECISION_MAX, digits));
             let micros = millis.and_then(|millis| i64::try_from(millis.exact()).ok()?.checked_mul(MILLISECOND));
             Ok(time::checked(micros)?.into())
-        })
+        })?;
+        Ok(Function { of_integers, ..function })
     }),
     ("CONVERT_TZ", |call| {
         call.takes(&[Text; 3], 0)?;

@@ -9,10 +9,10 @@ use tidemill::{
     WatermarkStrategy,
 };
 use tidemill_sql_planner::data::time::MILLISECOND;
-use tidemill_sql_planner::data::{Cells, Field, Row, Value, Zone};
-use tidemill_sql_planner::evaluate::{Evaluator, Input};
+use tidemill_sql_planner::data::{Cells, Field, Row, Zone};
+use tidemill_sql_planner::evaluate::Evaluator;
 use tidemill_sql_planner::plan::Scan;
-use tidemill_sql_planner::{Bump, Error, Result, refuse};
+use tidemill_sql_planner::{Error, Result, refuse};
 
 use super::table::Table;
 use crate::operators::{BadRow, BadRows, Label, Runtime};
@@ -89,18 +89,19 @@ impl EventTimes {
         self.idle_timeout
     }
 
-    fn compute(&self, cells: &Cells) -> Result<i64> {
-        match self.time.value(&Input::of(cells), &Bump::new())? {
-            Value::Int(micros) => Ok(micros.div_euclid(MILLISECOND)),
-            _ => refuse!(
-                "cannot take the event time from {}, which is NULL; check the field, or use COALESCE",
-                self.column
-            ),
-        }
+    /// Tells why a row has no time.
+    #[cold]
+    fn failure(&self, cells: &Cells) -> Error {
+        let column = &self.column;
+        self.time.integer(cells).err().unwrap_or_else(|| {
+            Error::new(format!(
+                "cannot take the event time from {column}, which is NULL; check the field, or use COALESCE"
+            ))
+        })
     }
 
     pub(super) fn time(&self, cells: &Cells) -> i64 {
-        self.compute(cells).unwrap_or(UNKNOWN)
+        self.time.integer(cells).ok().flatten().map_or(UNKNOWN, |micros| micros.div_euclid(MILLISECOND))
     }
 
     pub(super) fn assigner(&self) -> impl FnMut(&Row) -> i64 + Clone + use<> {
@@ -130,7 +131,7 @@ impl ProcessFunction<Row> for EventTimes {
                 out.emit_at(row, i64::MIN);
                 return Ok(());
             }
-            let error = self.compute(&row.cells).err().unwrap_or_else(|| Error::new("cannot compute the event time"));
+            let error = self.failure(&row.cells);
             return self
                 .bad
                 .take(*BadRow::of(error, &row.cells, &self.columns, &self.zone), |tag, bad| context.output(tag, bad));

@@ -269,7 +269,7 @@ impl Reader {
                 cells.set(self.columns[0].position, number.map_err(|reason| BadLine { field: None, reason })?);
             }
             Style::Raw => cells.set(self.columns[0].position, text(bytes)?.into()),
-            _ if bytes.trim_ascii().is_empty()
+            _ if bytes.trim_ascii_start().is_empty()
                 && !matches!(&self.style, Style::Csv(style) if style.takes_blank(bytes, self.columns.len())) =>
             {
                 return Ok(None);
@@ -282,7 +282,9 @@ impl Reader {
                 let wanted = self.field_count;
                 if let Some(ignored) = ignored.filter(|_| fields.len() < wanted) {
                     ignored.add(1);
-                } else if fields.len() < wanted || (wanted..fields.len()).any(|at| fields.get(at) != Some("")) {
+                } else if fields.len() < wanted
+                    || fields.len() > wanted && (wanted..fields.len()).any(|at| fields.get(at) != Some(""))
+                {
                     let reason = format!(
                         "{} fields where {wanted} belong; check the columns and 'csv.field-delimiter'",
                         fields.len()

@@ -1,17 +1,37 @@
 //! The values that a group's calls with `DISTINCT` have seen.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use tidemill::{MapState, StateRegistry, UserError};
 use tidemill_sql_planner::aggregate::AggregateCall;
 use tidemill_sql_planner::data::{Cells, Value};
 
 use super::runtime::Context;
 
-/// A third of the size of [`Cells`], and compared without a call if it is an integer.
+/// Half the size of [`Cells`], and mostly compared without following a pointer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum DistinctValue {
     Int(i64),
-    Other(Box<Cells>),
+    Other(AbbreviatedKey),
+}
+
+/// Has the order and the stored form of its key alone.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(from = "Cells")]
+struct AbbreviatedKey {
+    abbreviation: [u64; 2],
+    key: Box<Cells>,
+}
+
+impl From<Cells> for AbbreviatedKey {
+    fn from(key: Cells) -> Self {
+        Self { abbreviation: key.abbreviation(), key: key.into() }
+    }
+}
+
+impl Serialize for AbbreviatedKey {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.key.serialize(serializer)
+    }
 }
 
 #[derive(Clone, Copy)]

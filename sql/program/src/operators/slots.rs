@@ -51,7 +51,7 @@ impl Slots {
     }
 
     /// Appends the accumulators that a stored list lacks.
-    #[inline]
+    #[inline(always)]
     pub(super) fn complete(&self, accumulators: &mut Accumulators) {
         for slot in accumulators.count()..self.calls.len() {
             accumulators.set(slot, self.empty.get(slot).expect("each call has a slot").into_owned());
@@ -81,6 +81,10 @@ impl Slots {
             let mut cells = CellsWriter::new(start + self.calls.len() + further.len(), arena);
             cells.copy_all(0, key.view());
             for (slot, call) in self.calls.iter().enumerate().filter(|(_, call)| call.filter != RETIRED) {
+                if let Some(number) = accumulators.stored_result(slot, call) {
+                    cells.set(start + slot, number.into());
+                    continue;
+                }
                 let holder = if slot < accumulators.count() { accumulators } else { &self.empty };
                 let result = holder.result(slot, call, arena).expect("each call has a slot");
                 cells.set(start + slot, result.map_err(permanent)?);

@@ -1,5 +1,7 @@
 //! Tests of the encoding of cells.
 
+use tidemill::{Key, KeyBytes};
+
 use super::*;
 
 #[test]
@@ -39,7 +41,7 @@ fn the_order_of_writing_leaves_no_trace() {
 
 #[test]
 fn keys_have_the_hash_of_their_canonical_bytes() {
-    let text = "k".repeat(80);
+    let text = "key".repeat(33);
     let texts = (0..text.len()).map(|length| Value::of_text(&text[..length]));
     for value in texts.chain([Value::Null, (-2).into(), i64::MAX.into()]) {
         let key = Cells::from_values(&[true.into(), value]).key(&[1]);
@@ -56,4 +58,28 @@ fn zeros_and_nans_make_one_key_each() {
     assert_eq!((key(-0.0), key(-f64::NAN)), (key(0.0), key(f64::NAN)));
     let key = |number| Cells::single(Value::nest(&[Value::Float(number)], &Bump::new())).key(&[0]);
     assert_eq!((key(-0.0), key(-f64::NAN)), (key(0.0), key(f64::NAN)));
+}
+
+#[test]
+fn keys_agree_with_their_hashes_and_abbreviations() {
+    let mut random = fastrand::Rng::with_seed(4);
+    let text: String = (0..400).map(|_| random.char('\0'..='\u{2}')).collect();
+    for _ in 0..5_000 {
+        let values: [Value<'_>; 4] = std::array::from_fn(|_| match random.u8(..7) {
+            0 => Value::Null,
+            1 => random.i64(-300..300).into(),
+            2 => Value::Decimal(random.i128(..) >> random.u8(..127)),
+            3 => Value::Float(random.choice([0.0, -0.0, 1.5, f64::NAN, -f64::NAN]).unwrap()),
+            4 => text[..random.usize(..400)].into(),
+            _ => text[random.usize(..9)..][..random.usize(..18)].into(),
+        });
+        let row = Cells::from_values(&values);
+        let columns: Vec<usize> = (0..random.usize(..4)).map(|_| random.usize(..5)).collect();
+        let key = row.key(&columns);
+        assert!(key == Cells::from_values(&Vec::from_iter(columns.iter().map(|at| row.get(*at).normalized()))));
+        assert_eq!(row.hash_of(&columns), key.hash_of(&Vec::from_iter(0..columns.len())));
+        let one = row.key(&[0]);
+        let other = row.key(&[1]);
+        assert_eq!(one.abbreviation().cmp(&other.abbreviation()).then(one.cmp(&other)), one.cmp(&other));
+    }
 }
