@@ -101,7 +101,7 @@ impl Job {
             diverted: self.errors.as_ref().map(|_| Vec::new()).into(),
         };
         let (nodes, mut results) = (&self.plan.nodes, None);
-        let waits = self.waiting_nodes();
+        let waits = self.waiting_nodes(streams.prefix.is_empty());
         // Each node's streams, in the order of its readers, until those have taken them.
         let mut outputs = Vec::<VecDeque<BoxedStream<Row>>>::new();
         for (index, node) in nodes.iter().enumerate() {
@@ -239,6 +239,7 @@ impl Job {
             Operator::SlicedAggregate(aggregate, windowing) => {
                 Ok(operators::sliced_aggregate(first, aggregate, windowing, runtime, label))
             }
+            Operator::Join(join) if waits => operators::final_join([first, input(1)], join, runtime, label),
             Operator::Join(join) => operators::join([first, input(1)], join, runtime, label),
             Operator::IntervalJoin(join, range) => {
                 operators::interval_join([first, input(1)], join, *range, runtime, label)

@@ -1,6 +1,6 @@
-//! Finds the aggregates that may wait for the end of input, because no reader would see their earlier results.
+//! Finds the aggregates and joins that may wait for the end of input, because no reader would see their earlier results.
 //!
-//! That concerns batch mode, and a query whose table is printed only at its end. Neither takes checkpoints. An aggregate
+//! That concerns batch mode, and a query whose table is printed only at its end. Neither takes checkpoints. A step
 //! that waits emits only inserts, so the next one may wait too.
 
 use tidemill_sql_planner::aggregate::AggregateCall;
@@ -13,13 +13,19 @@ fn ignores_time(calc: &Calc) -> bool {
     !calc.exprs().any(Expr::is_volatile) && calc.exprs().flat_map(Expr::parts).all(|part| part.op != Op::EventTime)
 }
 
+fn has_no_windows(until: Option<Deadline>) -> bool {
+    until.is_none_or(|deadline| deadline == Deadline::EndOfInput)
+}
+
 fn is_inner(join: &Join) -> bool {
     join.until.is_none() && join.is_outer == [false; 2]
 }
 
 impl Job {
     /// Returns for each node whether it waits.
-    pub(super) fn waiting_nodes(&self) -> Vec<bool> {
+    ///
+    /// Joins wait only in a script. A Rust job may use their rows' times, or choose a mode with checkpoints afterwards.
+    pub(super) fn waiting_nodes(&self, is_script: bool) -> Vec<bool> {
         let nodes = &self.plan.nodes;
         let mut waits = vec![false; nodes.len()];
         let shows_only_end = self.is_bounded && self.output.is_some_and(|output| output.is_final);
@@ -27,6 +33,9 @@ impl Job {
             return waits;
         }
         let may_wait = self.feed_only_final_rows();
+        let needs_order = self.feed_choice_by_arrival();
+        // A query that only inserts prints each row at once.
+        let prints_early = !self.plan.is_batch && nodes.last().is_some_and(|results| !results.updates);
         let mut only_inserts = Vec::new();
         for (index, node) in nodes.iter().enumerate() {
             let takes_inserts = node.inputs.iter().all(|input| only_inserts[*input]);
@@ -37,14 +46,31 @@ impl Job {
                     && takes_inserts
                     && (!reorders || aggregate.calls.iter().all(AggregateCall::is_order_free));
             }
+            if let Operator::Join(join) = &node.operator {
+                let is_final = has_no_windows(join.until) && may_wait[index] && !prints_early && !needs_order[index];
+                waits[index] = is_script && is_final && takes_inserts && !join.keys[0].is_empty();
+            }
             let passes_inserts = match &node.operator {
                 Operator::Calc(_) | Operator::Union => true,
-                Operator::Join(join) => is_inner(join),
+                Operator::Join(join) => is_inner(join) || waits[index],
                 _ => waits[index],
             };
             only_inserts.push(!node.updates || takes_inserts && passes_inserts);
         }
         waits
+    }
+
+    /// Returns for each node whether a later step may choose among its rows by their arrival, as deduplication does.
+    fn feed_choice_by_arrival(&self) -> Vec<bool> {
+        let mut feeds = vec![false; self.plan.nodes.len()];
+        for index in (0..feeds.len()).rev() {
+            feeds[index] = self.behind(index).any(|(at, reader)| match &reader.operator {
+                Operator::Top(top) => feeds[at] || top.newest_wins || top.order.is_empty() || !top.partition.is_empty(),
+                Operator::Aggregate(_) => false,
+                _ => feeds[at],
+            });
+        }
+        feeds
     }
 
     /// Returns for each node whether the query's last rows depend only on that node's last rows.
@@ -56,11 +82,13 @@ impl Job {
                     && match &reader.operator {
                         Operator::Calc(calc) => ignores_time(calc),
                         Operator::Aggregate(aggregate) => {
-                            aggregate.until.is_none() && !super::needs_order(&reader.operator)
+                            has_no_windows(aggregate.until) && !super::needs_order(&reader.operator)
                         }
-                        Operator::Join(join) | Operator::ExistenceJoin(join, _) => join.until.is_none(),
-                        Operator::Top(top) => top.until.is_none(),
+                        Operator::Join(join) | Operator::ExistenceJoin(join, _) => has_no_windows(join.until),
+                        Operator::Top(top) => has_no_windows(top.until),
                         Operator::Union | Operator::Results(_) => true,
+                        // Among the rows of a key, the last one stays.
+                        Operator::Sink(name) => self.tables[name].stored.key.is_empty(),
                         _ => false,
                     }
             });

@@ -19,7 +19,7 @@ use super::slots::{Slots, copy};
 use super::windows::{FiredWindow, in_windows};
 
 /// Lies before the calendar, so that its watermark ends no window of a later step.
-const TIME: i64 = -(1 << 50);
+pub(super) const TIME: i64 = -(1 << 50);
 
 /// The most calls that one step marks rows for.
 const MARKS_MAX: usize = u64::BITS as usize;
@@ -83,6 +83,12 @@ impl ProcessFunction<FiredWindow> for FinalResults {
     }
 }
 
+/// Gives all rows one time, which the watermark passes only at the end of input.
+pub(super) fn at_one_time(rows: BoxedStream<Row>, label: &Label) -> BoxedStream<Row> {
+    let times = WatermarkStrategy::monotonous(|_: &Row| TIME);
+    label.part("Whole input").finish(rows.assign_timestamps_and_watermarks(times))
+}
+
 pub(crate) fn final_aggregate(
     input: Input<'_>,
     aggregate: &Aggregate,
@@ -112,8 +118,7 @@ pub(crate) fn final_aggregate(
         rows = step.finish(rows.key_by(key_of(&key)).process(function));
     }
     let slots = Slots::of_windows(&aggregate);
-    let times = WatermarkStrategy::monotonous(|_: &Row| TIME);
-    let rows = label.part("Whole input").finish(rows.assign_timestamps_and_watermarks(times));
+    let rows = at_one_time(rows, label);
     let window = Windows::tumbling(Duration::from_secs(1));
     let groups = in_windows(rows, &aggregate.keys, window, slots.clone(), runtime, label);
     label.part("Results").finish(groups.process(FinalResults(slots)))

@@ -8,6 +8,7 @@ const CALLS: &str = "COUNT(*) AS a, SUM(v) AS b, AVG(price) AS c, MIN(s) AS d, M
 const WINDOWS: &str = "TABLE(HOP(TABLE t, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '2' SECOND))";
 const MINI_BATCHES: &str =
     "SET 'table.exec.mini-batch.enabled' = 'true'; SET 'table.exec.mini-batch.allow-latency' = '500 ms';";
+const BATCH: &str = "SET 'execution.runtime-mode' = 'batch';";
 const SPILLING: &str = "SET 'state.memory.fixed-per-slot' = '1 b';";
 
 fn table(rows_per_second: u32) -> String {
@@ -39,10 +40,50 @@ fn fast_paths_give_the_rows_of_the_plain_operators() {
     ];
     for query in queries {
         let expected = answer(query, "1");
-        for settings in ["", SPILLING, "SET 'execution.runtime-mode' = 'batch';"] {
+        for settings in ["", SPILLING, BATCH] {
             let script = format!("{FAST_PATHS} {settings} {query}");
             assert_same_rows(answer(&script, "2"), expected.clone(), &script);
         }
+    }
+}
+
+#[test]
+fn waiting_joins_give_the_rows_of_the_plain_join() {
+    // Each side is the larger one for some keys. The key 0 fills many packs.
+    let sides = "CREATE VIEW a AS SELECT n, k, IF(n > 900, 0, v * n) AS id FROM t WHERE n < 1200;
+                 CREATE VIEW b AS SELECT n, k, IF(n > 900, -4, v * n) AS id FROM t WHERE n < 1500 AND MOD(n, 3) = 1;";
+    let joins = [
+        "a FULL JOIN b ON a.id = b.id AND a.n <= b.n",
+        "a LEFT JOIN b ON a.id = b.id AND a.k IS NOT DISTINCT FROM b.k",
+        "a RIGHT JOIN b ON a.id * 1e0 = b.id * -1e0 JOIN t ON t.n = b.n + 1",
+    ];
+    for join in joins {
+        let query = format!("{sides} SELECT a.n, COUNT(*), COUNT(b.n), SUM(b.n) FROM {join} GROUP BY a.n");
+        let expected = answer(&query, "1");
+        for settings in ["", SPILLING, &format!("{SPILLING} {BATCH}")] {
+            let script = format!("{FAST_PATHS} {settings} {query}");
+            assert_same_rows(answer(&script, "2"), expected.clone(), &script);
+        }
+    }
+}
+
+#[test]
+fn waiting_join_pads_no_row_that_gets_a_partner() {
+    // The right side is idle between its rows, also after the left side has ended.
+    let query = "SET 'table.exec.source.idle-timeout' = '1 ms';
+        CREATE TABLE slow WITH ('rows-per-second' = '2', 'fields.n.end' = '3') LIKE t;
+        SELECT SUM(6 / COALESCE(slow.n, 0)) FROM t LEFT JOIN slow ON t.n = slow.n WHERE t.n <= 3";
+    assert_eq!(answer(&format!("{FAST_PATHS} {query}"), "1"), ["11"]);
+}
+
+#[test]
+fn join_before_a_deduplication_keeps_its_order() {
+    // Both sides ascend, so their pairs do.
+    let query = "CREATE TABLE stamped (arrival AS PROCTIME()) LIKE t;
+        SELECT n FROM (SELECT a.n, ROW_NUMBER() OVER (PARTITION BY MOD(a.n, 2) ORDER BY arrival DESC) AS place
+          FROM stamped a JOIN t ON a.n = t.n) WHERE place = 1 ORDER BY n LIMIT 2";
+    for mode in ["", BATCH] {
+        assert_eq!(answer(&format!("{FAST_PATHS} {mode} {query}"), "1"), ["2999", "3000"]);
     }
 }
 
