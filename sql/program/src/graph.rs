@@ -73,7 +73,12 @@ impl Job {
         streams: &mut Streams<'_>,
     ) -> Result<Option<Receiver<Row>>> {
         self.check_expiry()?;
-        env.set_runtime_mode(if self.plan.is_batch { RuntimeMode::Batch } else { RuntimeMode::Streaming });
+        let waits = self.waiting_nodes(streams.prefix.is_empty());
+        env.set_runtime_mode(if self.plan.is_batch || self.joins_as_batch(&waits) {
+            RuntimeMode::Batch
+        } else {
+            RuntimeMode::Streaming
+        });
         let runtime = Runtime {
             env: env.clone(),
             zone: Zone::named(&self.plan.zone)?,
@@ -101,7 +106,6 @@ impl Job {
             diverted: self.errors.as_ref().map(|_| Vec::new()).into(),
         };
         let (nodes, mut results) = (&self.plan.nodes, None);
-        let waits = self.waiting_nodes(streams.prefix.is_empty());
         // Each node's streams, in the order of its readers, until those have taken them.
         let mut outputs = Vec::<VecDeque<BoxedStream<Row>>>::new();
         for (index, node) in nodes.iter().enumerate() {

@@ -60,6 +60,18 @@ impl Job {
         waits
     }
 
+    /// Returns whether a streaming plan has a join that waits, and no step that minds time or order.
+    ///
+    /// Batch mode then gives the same rows. It writes a large join to disk once, where RocksDB would rewrite it often.
+    pub(super) fn joins_as_batch(&self, waits: &[bool]) -> bool {
+        let nodes = &self.plan.nodes;
+        nodes.iter().zip(waits).any(|(node, waits)| *waits && matches!(node.operator, Operator::Join(_)))
+            && !nodes.iter().any(|node| node.inputs.is_empty() && node.updates)
+            && self.mini_batch.is_none()
+            && !self.feed_only_final_rows().contains(&false)
+            && !self.feed_choice_by_arrival().contains(&true)
+    }
+
     /// Returns for each node whether a later step may choose among its rows by their arrival, as deduplication does.
     fn feed_choice_by_arrival(&self) -> Vec<bool> {
         let mut feeds = vec![false; self.plan.nodes.len()];

@@ -60,7 +60,8 @@ fn waiting_joins_give_the_rows_of_the_plain_join() {
     for join in joins {
         let query = format!("{sides} SELECT a.n, COUNT(*), COUNT(b.n), SUM(b.n) FROM {join} GROUP BY a.n");
         let expected = answer(&query, "1");
-        for settings in ["", SPILLING, &format!("{SPILLING} {BATCH}")] {
+        // Mini-batches keep the job in streaming mode, where the state moves to RocksDB.
+        for settings in [BATCH, SPILLING, &format!("{SPILLING} {MINI_BATCHES}")] {
             let script = format!("{FAST_PATHS} {settings} {query}");
             assert_same_rows(answer(&script, "2"), expected.clone(), &script);
         }
@@ -73,7 +74,9 @@ fn waiting_join_pads_no_row_that_gets_a_partner() {
     let query = "SET 'table.exec.source.idle-timeout' = '1 ms';
         CREATE TABLE slow WITH ('rows-per-second' = '2', 'fields.n.end' = '3') LIKE t;
         SELECT SUM(6 / COALESCE(slow.n, 0)) FROM t LEFT JOIN slow ON t.n = slow.n WHERE t.n <= 3";
-    assert_eq!(answer(&format!("{FAST_PATHS} {query}"), "1"), ["11"]);
+    for settings in ["", MINI_BATCHES] {
+        assert_eq!(answer(&format!("{FAST_PATHS} {settings} {query}"), "1"), ["11"]);
+    }
 }
 
 #[test]
@@ -85,6 +88,19 @@ fn join_before_a_deduplication_keeps_its_order() {
     for mode in ["", BATCH] {
         assert_eq!(answer(&format!("{FAST_PATHS} {mode} {query}"), "1"), ["2999", "3000"]);
     }
+}
+
+#[test]
+fn large_join_without_times_needs_no_rocksdb() {
+    let log = |settings: &str| {
+        let script =
+            format!("{SPILLING} {settings} {} SELECT COUNT(*) AS a FROM t JOIN t u USING (n)", table(1_000_000));
+        let ended = program("/").args(["--json", "-e", &script]).output().unwrap();
+        assert_eq!(ended.stdout, b"{\"a\":3000}\n");
+        String::from_utf8(ended.stderr).unwrap()
+    };
+    assert!(!log("").contains("RocksDB"));
+    assert!(log(MINI_BATCHES).contains("RocksDB"));
 }
 
 #[test]
