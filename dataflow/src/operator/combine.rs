@@ -165,12 +165,12 @@ impl<T: Data, S: KeySelector<T>, C: Combine<S::Key, T>> Combiner<T, S, C> {
     fn combines(scope: Scope, consumers: usize, context: &TaskContext) -> bool {
         match scope {
             Scope::Nothing => false,
-            Scope::InputOfBatch => context.mode() == RuntimeMode::Batch,
-            // That would only move the consumer's work to the producer.
+            Scope::InputOfBatch if context.mode() != RuntimeMode::Batch => false,
+            // Combining would only move the consumer's work to the producer.
             Scope::Pane(_) if Self::IS_SMALL && consumers == 1 && context.parallelism() == 1 => false,
-            // Such a barrier must not wait until a table has left.
+            // An unaligned barrier must not wait until a table has left.
             Scope::Burst | Scope::Pane(_) if context.takes_unaligned_checkpoints() => false,
-            Scope::Burst | Scope::Pane(_) => {
+            Scope::InputOfBatch | Scope::Burst | Scope::Pane(_) => {
                 !C::READS_FIELDS || context.plan().resets_skipped_fields || skipped_fields::<T>() == SkippedFields::None
             }
         }

@@ -107,20 +107,34 @@ fn reduced_records_keep_their_skipped_fields() {
     }
 }
 
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Counted {
+    account: u64,
+    cents: u32,
+    #[serde(skip, default = "one")]
+    count: u8,
+}
+
+fn one() -> u8 {
+    1
+}
+
+#[test]
+fn partial_sum_is_not_lost_in_a_skipped_field() {
+    let env = environment(&[BATCH]);
+    let keyed = || {
+        let nine = events(&env).filter(|event| event.1 < 9);
+        nine.map(|_| Counted { account: 0, cents: 0, count: 1 }).key_by(|it| it.account)
+    };
+    let rolling = keyed().sum(|it| &mut it.count).map(|sum| sum.count).collect();
+    let windowed = keyed().window(Windows::tumbling(SECOND)).sum(|it| &mut it.count).map(|sum| sum.count).collect();
+    let ended = env.execute("partial sums").unwrap();
+    assert_eq!(ended.collected(&rolling).unwrap(), [9]);
+    assert_eq!(ended.collected(&windowed).unwrap(), [9]);
+}
+
 #[test]
 fn sum_of_a_skipped_field_is_the_same_when_spilled() {
-    #[derive(Clone, serde::Serialize, serde::Deserialize)]
-    struct Counted {
-        account: u64,
-        cents: u32,
-        #[serde(skip, default = "one")]
-        count: u8,
-    }
-
-    fn one() -> u8 {
-        1
-    }
-
     check(&[STREAMING], |env| {
         let counted = events(env).map(|(_, number)| Counted { account: number / 3, cents: 0, count: 1 });
         let windows = counted.key_by(|it| it.account).window(Windows::tumbling(60 * SECOND));

@@ -138,27 +138,6 @@ fn sum_of_the_field_that_makes_the_key_keeps_its_groups() {
 }
 
 #[test]
-fn partial_sum_is_not_lost_in_a_skipped_field() {
-    #[derive(Clone, serde::Serialize, serde::Deserialize)]
-    struct Counted {
-        account: u64,
-        cents: u32,
-        #[serde(skip, default = "one")]
-        count: u8,
-    }
-
-    fn one() -> u8 {
-        1
-    }
-
-    let env = environment_in_mode(2, "batch");
-    let counted = timed(&env, &[event(0, 0, 0); 9]).map(|event| Counted { account: event.key, cents: 0, count: 1 });
-    let windows = counted.key_by(|it| it.account).window(Windows::tumbling(ms(10)));
-    let sums = windows.sum(|it| &mut it.count).map(|sum| sum.count).collect();
-    assert_eq!(env.execute("skipped").unwrap().collected(&sums).unwrap(), [9]);
-}
-
-#[test]
 fn reduce_that_changes_its_key_fails_in_batch_mode() {
     let env = environment_in_mode(1, "batch");
     env.generate_sequence(0..6, None).key_by(|number| number % 3).reduce(|sum, number| *sum += number).discard();
