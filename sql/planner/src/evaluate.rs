@@ -329,7 +329,8 @@ impl Node {
             Step::Case => return self.branch(input, arena)?.integer(input, arena),
             _ => self.computed(input, arena)?,
         };
-        Ok((!value.is_null()).then(|| value.int()))
+        // A source computes its event time while a missing value is still a placeholder of bytes.
+        Ok(if let Value::Int(number) = value { Some(number) } else { None })
     }
 
     /// Returns the branch that a `CASE` takes.
