@@ -131,7 +131,7 @@ impl<'a> JsonScanner<'a> {
 /// Returns a bit for each quote, backslash and control character.
 #[inline(always)]
 fn special_bits(block: [u8; 16]) -> u32 {
-    let block = u8x16::new(block);
+    let block = u8x16::from(block);
     let controls = block.min(u8x16::splat(b' ' - 1)).simd_eq(block);
     (block.simd_eq(u8x16::splat(b'"')) | block.simd_eq(u8x16::splat(b'\\')) | controls).to_bitmask()
 }

@@ -128,7 +128,7 @@ impl CsvFields {
         let delimiters = u8x16::splat(delimiter);
         // Takes a block whose first `known` bytes lie before `start`.
         let mut search = |block: [u8; 16], known: usize, start: usize| {
-            let block = u8x16::new(block);
+            let block = u8x16::from(block);
             let mut found = block.simd_eq(delimiters).to_bitmask() >> known;
             while found != 0 {
                 self.ends.push(start + found.trailing_zeros() as usize);
