@@ -53,7 +53,8 @@ impl Broker {
             config.create::<BaseProducer>().unwrap().init_transactions(TIME).unwrap();
             let mut list = TopicPartitionList::new();
             list.add_partition("first", 0);
-            config.create::<BaseConsumer>().unwrap().committed_offsets(list, TIME).unwrap();
+            let consumer: BaseConsumer = config.create().unwrap();
+            until("the broker coordinates groups", || consumer.committed_offsets(list.clone(), TIME).is_ok());
         }
         [first].into_iter().chain((2..=count).map(|id| Self::node(id, &controller, settings, None))).collect()
     }
