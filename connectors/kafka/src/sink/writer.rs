@@ -134,13 +134,16 @@ impl Writer {
     }
 
     /// Adapts the budget to a transaction's duration. A small transaction says little about the rate.
+    ///
+    /// A quota lets about 11 s worth of bytes pass at once, and then stalls the producer for the excess. The budget at
+    /// most doubles, so the transaction that meets the quota is about as large as all before it, and stalls that long.
     fn pace(&mut self, bytes: usize, took: Duration) {
         let share = self.target.as_millis().saturating_mul(bytes as u128) / took.as_millis().max(1);
         let share = usize::try_from(share).unwrap_or(usize::MAX);
         self.budget = if took > self.target {
             share.max(FIRST_BYTES / 8)
         } else {
-            self.budget.max(share.min(bytes.saturating_mul(3)))
+            self.budget.max(share.min(bytes.saturating_mul(2)))
         };
     }
 
