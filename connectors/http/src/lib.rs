@@ -163,6 +163,7 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
         let pause = response.headers().get(RETRY_AFTER).and_then(|value| pause(value.to_str().ok()?));
         let (status, text) = (response.status(), response.text().await.unwrap_or_default());
         let reason = format!("cannot {action}: {status} {:.200}", text.trim().escape_debug().to_string());
+        let reason = reason.trim_end().to_owned();
         match self.reaction(status.as_u16()) {
             Reaction::Done => Ok(()),
             Reaction::Refuse => Err(refused(&reason)),
