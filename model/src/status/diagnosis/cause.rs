@@ -4,6 +4,8 @@ use serde::Serialize;
 
 use crate::id::JobVertexId;
 
+pub(super) const AWAIT_CHANGE: &str = "wait for the change that is under way, which may have to write the whole state";
+
 /// A reason why a job is slow or silent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

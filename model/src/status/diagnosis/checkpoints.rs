@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::cause::{Cause, CauseKind};
+use super::cause::{AWAIT_CHANGE, Cause, CauseKind};
 use super::measured_job::{JobWithMetrics, Observation, place};
 use super::words::{millis, span};
 use crate::id::ExecutionVertexId;
@@ -76,11 +76,10 @@ pub(super) fn trouble(patient: &JobWithMetrics<'_>, is_explained: bool) -> Optio
     let pending = activity.pending.first().filter(|pending| pending.age >= SLOW.max(overview.interval))?;
     let holder = first_of(patient, &pending.missing);
     let awaited = holder.map_or_else(|| overview.directory.clone(), |holder| patient.subtask_name(holder));
-    let is_changing = job.reshapes.last().is_some_and(|reshape| !reshape.phase.has_ended());
     let remedy = if is_explained {
         behind_cause
-    } else if is_changing {
-        "wait for the change that is under way, which may have to write the whole state"
+    } else if patient.is_changing() {
+        AWAIT_CHANGE
     } else {
         "check the checkpoint storage, and the size of the state"
     };

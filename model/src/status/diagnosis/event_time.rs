@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::bad_records::is_much;
 use super::cause::{Cause, CauseKind};
 use super::measured_job::{JobWithMetrics, Observation, SubtaskWithMetrics};
-use super::words::{moment, span};
+use super::words::{millis, moment, span, span_up};
 use crate::id::JobVertexId;
-use crate::status::InputFigures;
 use crate::status::symptoms::LATENESS_MS;
+use crate::status::{InputFigures, ReshapeKind, ReshapePhase};
 
 /// Time after which a silent input or split counts as holding the others back.
 const SILENT_MS: u64 = 10_000;
@@ -95,12 +95,28 @@ fn explain(patient: &JobWithMetrics<'_>, input: &InputFigures) -> Option<Cause> 
         None if producer.figures.recent.records_out == 0 => (format!("{holder} sends no records"), idleness),
         None if input.unchanged_ms >= STANDING_MS => (
             format!("{holder} sends records, but no watermark after {}", reading(patient, input.watermark)),
-            "check that the records' times advance, and that none lay far in the future",
+            if stands_since_upgrade(patient, input) {
+                AWAIT_DELAY
+            } else {
+                "check that the records' times advance, and that none lay far in the future"
+            },
         ),
         None => return None,
     };
     let finding = format!("event time has stood still for {seconds} s, because {reason}");
     Some(Cause { kind: CauseKind::StuckWatermark, vertex: Some(source.0), finding, remedy: Some(remedy.to_owned()) })
+}
+
+const AWAIT_DELAY: &str = "the watermark has stood since the upgrade, and never goes back: if the upgrade has added to \
+    its delay, wait for that long, and otherwise check the records' times";
+
+fn stands_since_upgrade(patient: &JobWithMetrics<'_>, input: &InputFigures) -> bool {
+    let job = patient.job;
+    let upgrade =
+        job.reshapes.last().filter(|it| it.kind == ReshapeKind::Upgrade && it.phase == ReshapePhase::Completed);
+    let age_ms = upgrade.and_then(|upgrade| Some(millis(job.observed?.since(upgrade.ended?))));
+    input.unchanged_ms >= SILENT_MS
+        && age_ms.is_some_and(|age_ms| age_ms.saturating_sub(input.unchanged_ms) < SILENT_MS)
 }
 
 /// Returns how far a time is ahead of the cluster's clock, if that is known.
@@ -138,7 +154,8 @@ pub(super) fn observe(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> Obse
 pub(super) fn wrong_timestamps(patient: &JobWithMetrics<'_>) -> Option<Cause> {
     patient.vertices.keys().find_map(|vertex| {
         let recent = patient.recent(*vertex);
-        let watermark = lowest_input(patient, *vertex).and_then(|input| input.watermark);
+        let input = lowest_input(patient, *vertex);
+        let watermark = input.and_then(|input| input.watermark);
         let cause = |finding, remedy: &str| Some(Cause::at(*vertex, CauseKind::WrongTimestamps, finding, remedy));
         if recent.records_in == 0 {
             None
@@ -150,9 +167,10 @@ pub(super) fn wrong_timestamps(patient: &JobWithMetrics<'_>) -> Option<Cause> {
             let dropping = patient.subtasks(*vertex).iter().filter(|it| it.figures.recent.late_records > 0);
             let lateness_ms = dropping.map(|it| it.gauge(LATENESS_MS, "")).max().unwrap_or(0);
             if lateness_ms > 0 {
-                finding += &format!("; a recent one was {} behind the watermark", span(lateness_ms));
+                let lateness = if lateness_ms < TIME_ZONE_MS { span_up(lateness_ms) } else { span(lateness_ms) };
+                finding += &format!("; a recent one was {lateness} behind the watermark");
             }
-            cause(finding, &late_remedy(patient, watermark, lateness_ms).replace("JOB", &patient.job.id.to_string()))
+            cause(finding, &late_remedy(patient, input, lateness_ms).replace("JOB", &patient.job.id.to_string()))
         } else if patient.total(*vertex).records_out == 0 && watermark.is_some_and(|time| SECONDS.contains(&time)) {
             let remedy = seconds_remedy(patient);
             cause(format!("{} has no results, and its event time is in early 1970", patient.name(*vertex)), remedy)
@@ -165,11 +183,12 @@ pub(super) fn wrong_timestamps(patient: &JobWithMetrics<'_>) -> Option<Cause> {
 fn seconds_remedy(patient: &JobWithMetrics<'_>) -> &'static str {
     patient.advice(
         "if the timestamps are seconds, multiply them by 1000",
-        "if the column holds seconds, convert it with TO_TIMESTAMP_LTZ(column, 0)",
+        "if the column holds seconds, convert it with TO_TIMESTAMP_LTZ(column, 0), in a new job",
     )
 }
 
-fn late_remedy(patient: &JobWithMetrics<'_>, watermark: Option<i64>, lateness_ms: u64) -> &'static str {
+fn late_remedy(patient: &JobWithMetrics<'_>, input: Option<&InputFigures>, lateness_ms: u64) -> &'static str {
+    let watermark = input.and_then(|input| input.watermark);
     if watermark.and_then(|time| lead_ms(patient, time)).is_some_and(|lead| lead > FUTURE_MS) {
         return "if a wrong timestamp lay that far in the future, run `tidemill upgrade JOB -D \
                 pipeline.event-time.future-limit=1h`; otherwise delay the watermarks more";
@@ -179,6 +198,9 @@ fn late_remedy(patient: &JobWithMetrics<'_>, watermark: Option<i64>, lateness_ms
             return seconds_remedy(patient);
         }
         return "look for a producer with a wrong clock or time zone, or one that sends old records";
+    }
+    if input.is_some_and(|input| stands_since_upgrade(patient, input)) {
+        return AWAIT_DELAY;
     }
     patient.advice(
         "allow more out-of-orderness in the watermark strategy, or correct the records' times",

@@ -100,7 +100,8 @@ pub fn assess(job: &JobDetails) -> Health {
         if let Some((age_ms, failure)) = patient.recent_failure() {
             note(EvidenceSubject::Subtasks, Ok(format!("restarted {} ago, after: {failure}", span(age_ms))));
         }
-        if let Some(burst) = load::burst(&patient).filter(|_| causes.is_empty()) {
+        if let Some(burst) = load::burst(&patient).or_else(|| load::early_load(&patient)).filter(|_| causes.is_empty())
+        {
             note(EvidenceSubject::Subtasks, Err(burst));
         }
         for observation in input::observe(&patient) {
@@ -108,7 +109,7 @@ pub fn assess(job: &JobDetails) -> Health {
         }
         note(EvidenceSubject::Checkpoints, checkpoints::observe(&patient));
         let joins = partners::observe(&patient);
-        patient.has_cause |= !joins.is_empty();
+        patient.has_cause |= !joins.is_empty() || input::misses_a_field(&patient);
         for observation in joins.into_iter().chain(output::observe(&patient)) {
             note(EvidenceSubject::Output, observation);
         }

@@ -68,6 +68,10 @@ pub(super) fn observe(patient: &JobWithMetrics<'_>) -> Vec<Observation> {
     seen
 }
 
+pub(super) fn misses_a_field(patient: &JobWithMetrics<'_>) -> bool {
+    patient.vertices.keys().flat_map(|vertex| absent_fields(patient, *vertex)).any(|seen| seen.is_err())
+}
+
 fn absent_fields(patient: &JobWithMetrics<'_>, source: JobVertexId) -> Vec<Observation> {
     let subtasks = patient.subtasks(source);
     let name = patient.first_step(source);
@@ -112,7 +116,11 @@ fn of_source(patient: &JobWithMetrics<'_>, source: JobVertexId, any_reads: bool)
     let Some(quiet_ms) = quiet_ms(patient, source) else {
         let per_second = figures.records_in_per_second;
         let seen = format!("{name} has read {read}, lately {}{waiting}", rate(per_second));
-        let is_behind = backlog as f64 > (per_second + 1.0) * (QUIET_MS / 1000) as f64 && !patient.job.is_batch;
+        // Between two bursts, only the average tells how much the source reads in a minute.
+        let totals = patient.subtasks(source).iter().map(|it| it.figures.total);
+        let average: f64 = totals.map(|total| total.per_second(total.records_in)).sum();
+        let usual = if per_second > 0.0 || is_occupied(&figures) { per_second } else { average };
+        let is_behind = backlog as f64 > (usual + 1.0) * (QUIET_MS / 1000) as f64 && !patient.job.is_batch;
         let guess = "the source has time, so look for a quota on its system, or a producer's open transaction";
         let hint =
             if is_occupied(&figures) || is_aligned(patient, source) { String::new() } else { patient.hint(guess) };

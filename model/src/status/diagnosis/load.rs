@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::backlog;
-use super::cause::{Cause, CauseKind};
+use super::cause::{AWAIT_CHANGE, Cause, CauseKind};
 use super::measured_job::{JobWithMetrics, SubtaskWithMetrics, place};
 use super::words::{self, span};
 use crate::id::JobVertexId;
@@ -23,6 +23,9 @@ const OVERLOAD: f64 = 1.3;
 
 /// A shorter time under full load is a burst, which a job may well work off.
 const LASTING_MS: u64 = 30_000;
+
+/// Time after its start for which a subtask's recent figures may include the wait for its first records.
+const EARLY_MS: u64 = 20_000;
 
 /// Time after which one call of a function counts as hanging.
 const HANGING_MS: u64 = 10_000;
@@ -67,6 +70,17 @@ pub(super) fn burst(patient: &JobWithMetrics<'_>) -> Option<String> {
             None => format!("{finding}; that has not lasted {} yet", span(LASTING_MS)),
         })
     })
+}
+
+/// Describes a young vertex that may be under full load, since its figures include the idle time of its start.
+pub(super) fn early_load(patient: &JobWithMetrics<'_>) -> Option<String> {
+    let is_loaded = |subtask: &SubtaskWithMetrics<'_>| {
+        let total = subtask.figures.total;
+        total.period_ms() < EARLY_MS && total.per_second(total.busy_ms).min(busy(subtask)) >= RELAXED_MS
+    };
+    let (vertex, _) = patient.vertices.iter().find(|(_, subtasks)| subtasks.iter().any(is_loaded))?;
+    let name = patient.name(*vertex);
+    (!patient.job.is_batch).then(|| format!("{name} is mostly busy; it is too early to tell whether it keeps up"))
 }
 
 /// Returns the busiest vertices. A vertex that only waits for a later one is back-pressured, and so not among them.
@@ -135,18 +149,21 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
     let recent = busiest.figures.recent;
     if recent.waiting_ms > recent.busy_ms / 2 {
         let percent = recent.per_second(recent.waiting_ms) / 10.0;
+        // A sink that holds its output takes records in gulps, whose rate is not the system's.
+        let rate = if busiest.figures.unwritten_bytes.is_some() { "" } else { &rate };
         let finding = format!("{operator} waits for another system {percent:.0} % of the time{rate}");
-        return cause(
-            CauseKind::SlowSystem,
-            finding,
-            "check that system, or allow larger batches or more requests at a time",
+        let guess = patient.advice(
+            "check that system; if it has capacity to spare, allow larger batches or more requests at a time",
+            "check that system; if it has capacity to spare, raise the parallelism with `tidemill rescale`",
         );
+        return cause(CauseKind::SlowSystem, finding, patient.system_remedy(vertex, guess));
     }
+    let has_dominant_key = keys.first().is_some_and(|(_, share)| *share >= DOMINANT_SHARE);
     if let Some(ms) = firing_ms(busiest).filter(|_| !patient.job.is_batch) {
         let finding = format!(
             "{operator} is busy {percent:.0} % of the time, and has taken no record for {}{}",
             span(ms),
-            describe(&keys)
+            describe(if has_dominant_key { &keys } else { &[] })
         );
         let remedy = patient.advice(
             "either its function is very slow, or it fires timers; check that on_timer sets no timer that is \
@@ -160,7 +177,7 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
             return None;
         }
         let finding = format!("{operator} is busy {percent:.0} % of the time{rate}");
-        if keys.first().is_some_and(|(_, share)| *share >= DOMINANT_SHARE) {
+        if has_dominant_key {
             return cause(CauseKind::Skewed, finding + &describe(&keys), split_keys);
         }
         return cause(CauseKind::Busy, finding, busy_remedy(patient, busiest, &operator));
@@ -183,7 +200,7 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
         others / 10.0,
         share * 100.0
     );
-    if share * (all.len() as f64) < OVERLOAD && keys.first().is_none_or(|(_, share)| *share < DOMINANT_SHARE) {
+    if share * (all.len() as f64) < OVERLOAD && !has_dominant_key {
         return cause(CauseKind::Skewed, finding, "check its machine, and whether some records take much longer");
     }
     if is_slow_lookup(patient, busiest, &operator) {
@@ -210,8 +227,8 @@ fn fan_out(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> Option<String> 
     Some(format!("; each record that comes in gives {factor} results"))
 }
 
-const FASTER_LOOKUP: &str = "check the database, index the lookup's key there, or, if rows may be 10 s old, set \
-    'lookup.cache.max-rows' = '10000'";
+const FASTER_LOOKUP: &str = "check the database, index the lookup's key there, or cache rows for as long as they may \
+    be stale, for example with 'lookup.cache.max-rows' = '10000' and 'lookup.cache.ttl' = '10 min'";
 
 fn is_slow_lookup(patient: &JobWithMetrics<'_>, subtask: &SubtaskWithMetrics<'_>, step: &str) -> bool {
     let is_lookup = ["\"Lookup on ", "\"Left lookup on "].iter().any(|start| step.starts_with(start));
@@ -223,6 +240,8 @@ fn busy_remedy(patient: &JobWithMetrics<'_>, busiest: &SubtaskWithMetrics<'_>, s
     let is_on_disk = recent.state_misses > recent.records_in / 2;
     if busiest.figures.waits.is_none() && recent.records_in + recent.records_out == 0 {
         "its function may hang: give its calls a timeout"
+    } else if patient.is_changing() {
+        AWAIT_CHANGE
     } else if is_slow_lookup(patient, busiest, step) {
         FASTER_LOOKUP
     } else if is_on_disk && busiest.figures.waits.is_some_and(|waits| waits.for_watermark) {

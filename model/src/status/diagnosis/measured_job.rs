@@ -152,6 +152,19 @@ impl<'a> JobWithMetrics<'a> {
         restart.cause.as_ref().filter(|_| (is_opening || is_unmeasured) && !is_handing_over)
     }
 
+    /// Tells whether a rescale, an upgrade or a move is under way.
+    pub(super) fn is_changing(&self) -> bool {
+        self.job.reshapes.last().is_some_and(|reshape| !reshape.phase.has_ended())
+    }
+
+    /// Returns the remedy for a vertex that waits for another system. An error of that system takes a guess's place.
+    pub(super) fn system_remedy(&self, vertex: JobVertexId, guess: &'static str) -> &'static str {
+        let reason = self.job.waiting_reason.as_deref().unwrap_or_default();
+        let mut operators = self.job.graph.vertex(vertex).into_iter().flat_map(|vertex| &vertex.operators);
+        let has_error = operators.any(|operator| reason.starts_with(&format!("{}: ", operator.name)));
+        if has_error { "mend the error that is named above" } else { guess }
+    }
+
     /// Returns a guess to append to an observation, or nothing if the cause is known.
     pub(super) fn hint(&self, guess: &str) -> String {
         if self.has_cause { String::new() } else { format!("; {guess}") }

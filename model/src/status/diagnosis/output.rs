@@ -21,7 +21,7 @@ pub(super) fn stalled_writes(patient: &JobWithMetrics<'_>) -> Vec<Cause> {
         let sink = patient.last_step(*vertex);
         let finding = format!("{sink} has waited {} for its destination to take a write", span(waited_ms));
         let remedy = "check whether that system answers, and in a database, whether another client holds a lock";
-        Some(Cause::at(*vertex, CauseKind::SlowSystem, finding, remedy))
+        Some(Cause::at(*vertex, CauseKind::SlowSystem, finding, patient.system_remedy(*vertex, remedy)))
     });
     stalled.collect()
 }
@@ -106,13 +106,16 @@ fn committed(patient: &JobWithMetrics<'_>, vertex: JobVertexId, seen: &str, quie
         return Err(format!("{seen}, and committed none yet{reason}"));
     };
     let seen = format!("{seen}, and last committed {} ago", span(age_ms));
+    let bytes: u64 = patient.subtasks(vertex).iter().filter_map(|it| it.figures.unwritten_bytes).sum();
+    let unwritten =
+        if bytes > 0 { format!(", but has {} KiB left to write", bytes.div_ceil(1024)) } else { String::new() };
     if let Some(waited_ms) = commits.iter().map(|it| it.writing_ms).max().filter(|ms| *ms >= STALLED_MS / 2) {
-        return Err(format!("{seen}; a write has been waiting for {}", span(waited_ms)));
+        return Err(format!("{seen}{unwritten}; a write has been waiting for {}", span(waited_ms)));
     }
     let recent = patient.recent(vertex);
     if recent.waiting_ms > recent.period_ms() / 4 {
         let percent = recent.per_second(recent.waiting_ms) / 10.0;
-        return Err(format!("{seen}; its vertex waits for another system {percent:.0} % of the time"));
+        return Err(format!("{seen}{unwritten}; its vertex waits for another system {percent:.0} % of the time"));
     }
     let allowed_ms = gathering_ms.saturating_add(interval_ms.saturating_mul(2)).saturating_add(STALLED_MS);
     if age_ms.saturating_sub(quiet_ms) > allowed_ms { Err(seen + &reason) } else { Ok(seen) }
@@ -142,7 +145,13 @@ fn dead_end(patient: &JobWithMetrics<'_>, sink: JobVertexId, quiet_ms: u64) -> O
     if patient.waits(vertex).any(|it| it.for_clock) {
         return Ok(format!("{step} has taken {taken}, and has windows or timers that wait for the clock{matching}"));
     }
-    let suspect = if has_two_inputs { "the inputs' keys never match" } else { "a condition excludes them all" };
+    let suspect = if has_two_inputs {
+        "the inputs' keys never match"
+    } else if patient.job.is_sql && step.starts_with("\"First ") {
+        "the rows only repeat earlier keys, or a condition excludes them all"
+    } else {
+        "a condition excludes them all"
+    };
     let hint = patient.hint(&format!("the cause is unknown, so check whether {suspect}"));
     Err(format!("{} has taken {taken}, and passes none on{hint}", patient.name(vertex)))
 }

@@ -163,7 +163,7 @@ fn slow_external_system_is_not_diagnosed_as_a_hang() {
     check(
         &job,
         expect![[r#"
-        SlowSystem: "Out" waits for another system 95 % of the time, at 10 records/s; check that system, or allow larger batches or more requests at a time
+        SlowSystem: "Out" waits for another system 95 % of the time, at 10 records/s; check that system; if it has capacity to spare, allow larger batches or more requests at a time
     "#]],
     );
     edit(&mut job, 3, &[0, 1], |it| it.recent = work(0, 10_000, 0));

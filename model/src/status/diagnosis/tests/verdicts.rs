@@ -1,5 +1,7 @@
 //! A job is healthy only with evidence, and each missing piece is explained.
 
+mod remedies;
+
 use super::*;
 use crate::id::CheckpointId;
 use crate::status::symptoms::{
@@ -61,6 +63,21 @@ fn set_waits(job: &mut JobDetails, vertex: usize, waits: WaitFigures) {
 
 fn gauge(prefix: &str, subject: &str, value: u64) -> UserMetric {
     UserMetric { name: format!("{prefix}{subject}"), value: MetricValue::Gauge(Number(value as f64)) }
+}
+
+fn upgrade() -> Reshape {
+    Reshape {
+        number: 1,
+        request: None,
+        kind: ReshapeKind::Upgrade,
+        description: String::new(),
+        phase: ReshapePhase::Switching,
+        began: Timestamp(0),
+        ended: None,
+        pause: None,
+        cold_reason: None,
+        reason: None,
+    }
 }
 
 /// Lets the newest checkpoint be a minute old.
@@ -132,18 +149,7 @@ fn slow_checkpoint_names_the_first_missing_subtask() {
     edit(&mut job, 3, &[0], |it| it.recent = work(0, 10_000, 0));
     assert_verdict(&job, Verdict::Troubled, "for subtask 0 of \"Out");
     assert_eq!(TrendPoint::of(&job, None).unwrap().checkpoint_ms, Some(59_000.0));
-    job.reshapes.push(Reshape {
-        number: 1,
-        request: None,
-        kind: ReshapeKind::Upgrade,
-        description: String::new(),
-        phase: ReshapePhase::Switching,
-        began: Timestamp(0),
-        ended: None,
-        pause: None,
-        cold_reason: None,
-        reason: None,
-    });
+    job.reshapes.push(upgrade());
     assert_verdict(&job, Verdict::Troubled, "wait for the change");
 }
 
@@ -396,9 +402,11 @@ fn absent_field_is_shown_and_doubted_only_if_expected() {
 #[test]
 fn lateness_points_to_a_time_zone_or_to_seconds() {
     let mut job = working();
-    for (lateness_ms, text) in
-        [(7000, "7 s behind the watermark; allow more"), (3_600_000, "time zone"), (1_798_200_000_000, "are seconds")]
-    {
+    for (lateness_ms, text) in [
+        (597_866, "10 min behind the watermark; allow more"),
+        (3_600_000, "time zone"),
+        (1_798_200_000_000, "are seconds"),
+    ] {
         edit(&mut job, 2, &[0, 1], |it| {
             it.recent.late_records = 300;
             it.metrics = vec![gauge(LATENESS_MS, "", lateness_ms)];
@@ -492,7 +500,7 @@ fn gulp_of_a_slow_sink_is_neither_health_nor_catching_up() {
         (9000, -1400, 0, Verdict::Troubled, "check that system"),
         (9000, -5000, 17_000, Verdict::Troubled, "check that system"),
         (9000, -5000, 0, Verdict::Unconfirmed, "catches up"),
-        (4500, -1400, 0, Verdict::Unconfirmed, "waits for another system 45 %"),
+        (4500, -1400, 0, Verdict::Unconfirmed, "45 KiB left to write; its vertex waits for another system 45 %"),
     ] {
         set_waits(&mut job, 0, WaitFigures { backlog_age_ms, ..WaitFigures::default() });
         edit(&mut job, 0, &[0, 1], |it| {
@@ -531,6 +539,32 @@ fn first_call_may_take_longer() {
         edit(&mut job, 2, &[0, 1], |it| {
             it.recent = work(0, 10_000, 0);
             it.total = Work { records_in: 1, busy_ms: call_ms, ..Work::default() };
+        });
+        assert_verdict(&job, verdict, text);
+    }
+}
+
+#[test]
+fn young_and_mostly_busy_job_is_not_yet_healthy() {
+    let mut job = working();
+    let recent = work(22, 8300, 0);
+    for (total, verdict, text) in [(recent, Verdict::Unconfirmed, "too early"), (recent + recent, Verdict::Healthy, "")]
+    {
+        edit(&mut job, 2, &[0], |it| {
+            it.recent = recent;
+            it.total = total;
+        });
+        assert_verdict(&job, verdict, text);
+    }
+}
+
+#[test]
+fn backlog_between_bursts_is_compared_with_the_average() {
+    let mut job = working();
+    for (backlog, verdict, text) in [(163, Verdict::Healthy, ""), (7000, Verdict::Unconfirmed, "in a minute")] {
+        edit(&mut job, 0, &[0, 1], |it| {
+            it.recent = work(0, 0, 0);
+            it.backlog_records = Some(backlog);
         });
         assert_verdict(&job, verdict, text);
     }
