@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
@@ -78,15 +79,12 @@ pub(super) fn run<E>(worker: &mut CaptureWorker<E>) -> Result<(), UserError> {
     loop {
         stream.worker.check_if_due()?;
         stream.confirm(false)?;
-        match stream.connection.receive()? {
-            Some(bytes) => {
-                let message = pgoutput::parse(&bytes, |oid| stream.relations.contains_key(&oid));
-                stream.handle(message.ok_or(MALFORMED)?)?;
-            }
-            None if stream.connection.silence() > SILENCE_REPORTED => {
-                stream.worker.report(Some("the replication stream is silent".to_owned()))?;
-            }
-            None => {}
+        let received = stream.connection.receive()?;
+        let is_silent = stream.connection.silence() > SILENCE_REPORTED;
+        stream.worker.link()?.is_silent.store(is_silent, Ordering::Relaxed);
+        if let Some(bytes) = received {
+            let message = pgoutput::parse(&bytes, |oid| stream.relations.contains_key(&oid));
+            stream.handle(message.ok_or(MALFORMED)?)?;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What the phases of a capture share on its thread.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -40,6 +40,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CAUGHT_UP_TIME: Duration = Duration::from_secs(5);
 
 const ENDED: &str = "the task has ended";
+const SILENT: &str = "the replication stream is silent; check the network, and the slot's sender in pg_stat_activity";
 
 #[derive(Clone)]
 pub(super) struct CaptureOptions<E> {
@@ -77,6 +78,8 @@ pub(super) struct SharedWorkerState {
     pub(super) queued_bytes: AtomicUsize,
     /// When the stream last reached a recent end of the log.
     pub(super) caught_up_at: Mutex<Option<Instant>>,
+    /// Whether the stream has sent nothing for long. Unlike `wait`, this outlasts a check of the premises.
+    pub(super) is_silent: AtomicBool,
     /// What the thread waits for.
     wait: Mutex<Option<String>>,
 }
@@ -86,6 +89,7 @@ impl SharedWorkerState {
         let caught_up_at = *self.caught_up_at.lock().unwrap_or_else(PoisonError::into_inner);
         match self.wait.lock().unwrap_or_else(PoisonError::into_inner).clone() {
             Some(reason) => SplitStatus::Unavailable(reason),
+            None if self.is_silent.load(Ordering::Relaxed) => SplitStatus::Unavailable(SILENT.to_owned()),
             None if caught_up_at.is_some_and(|at| at.elapsed() < CAUGHT_UP_TIME) => SplitStatus::CaughtUp,
             None => SplitStatus::Behind,
         }

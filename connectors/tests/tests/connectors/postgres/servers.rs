@@ -1,13 +1,16 @@
 //! Versions, settings, addresses, shutdowns and backups of the server.
 
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
 use serde_json::{Value, json};
-use tidemill::{MarkedSink, Source, SplitReader};
-use tidemill_contract::take;
+use tidemill::{MarkedSink, Source, SplitReader, SplitStatus};
+use tidemill_contract::{take, wait_for_status};
 use tidemill_postgres::{Change, Database, PostgresSink, PostgresSource};
-use tidemill_test_servers::{Postgres, free_port, until};
+use tidemill_test_servers::{Postgres, Process, free_port, until};
 
 use super::{SERVER, await_stream, database, new_table};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, signal};
 use crate::sink_contract::staged;
 use crate::{assert_fails, embedded, open, write};
 
@@ -137,4 +140,24 @@ fn snapshot_emits_only_durable_commits() {
     server.kill_and_restart();
     assert!(last == Some(Change::Insert(serde_json::json!({ "id": 100, "note": "new" }))));
     assert_eq!(server.sql("SELECT length(note) FROM hasty WHERE id = 100"), "3");
+}
+
+#[test]
+fn frozen_sender_is_reported_until_it_speaks() {
+    let server = Postgres::start();
+    let mut reader = open(&new_table::<Value>(&server, "mute", "id int PRIMARY KEY"));
+    wait_for_status(&mut reader, |status| *status == SplitStatus::CaughtUp).unwrap();
+    let sender = server.sql("SELECT active_pid FROM pg_replication_slots WHERE slot_name = 'mute'");
+    let thaw = Process::finally(&["sh", "-c", &format!("kill -s CONT {sender}")]);
+    signal(sender.parse().unwrap(), Signal::STOP);
+    let is_silent = |status: &SplitStatus| matches!(status, SplitStatus::Unavailable(why) if why.contains("silent"));
+    wait_for_status(&mut reader, is_silent).unwrap();
+    // Meanwhile, the premises are checked over another connection.
+    let reported = Instant::now();
+    while reported.elapsed() < Duration::from_secs(3) {
+        assert!(is_silent(&reader.status()), "{:?}", reader.status());
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    drop(thaw);
+    wait_for_status(&mut reader, |status| *status == SplitStatus::CaughtUp).unwrap();
 }
