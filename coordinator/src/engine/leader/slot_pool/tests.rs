@@ -251,6 +251,24 @@ fn lost_task_managers_slots_disappear() {
 }
 
 #[test]
+fn waiting_job_gets_only_remedies_that_can_help() {
+    for (total, needed, remedies) in [
+        (0, 2, ": add task managers"),
+        (1, 1, ": add task managers, or wait for other jobs to end"),
+        (1, 2, ": add task managers, or submit with a lower parallelism"),
+        (2, 2, ": add task managers, or wait for other jobs to end, or submit with a lower parallelism"),
+    ] {
+        let mut pool = SlotPool::default();
+        pool.offer(tm(1), total);
+        pool.request(job(1), FIRST, slots(1), SlotWish::default());
+        pool.grant(|_| false);
+        pool.request(job(2), FIRST, slots(needed), SlotWish::default());
+        let shortage = pool.wait_of(job(2)).unwrap().shortage;
+        assert!(shortage.ends_with(remedies), "{shortage}");
+    }
+}
+
+#[test]
 fn job_gets_all_its_slots_or_none() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 2);
@@ -259,7 +277,7 @@ fn job_gets_all_its_slots_or_none() {
     assert_eq!(pool.grant(|_| false), vec![]);
     assert_eq!((pool.free_of(tm(1)), pool.free_of(tm(2))), (2, 2));
     expect![[r#"
-        needs 5 slots (2 for "default", 3 for "wide"); 4 of 4 are free on 2 task managers: add task managers, wait for other jobs to end, or submit with a lower parallelism or fewer slot sharing groups
+        needs 5 slots (2 for "default", 3 for "wide"); 4 of 4 are free on 2 task managers: add task managers, or submit with a lower parallelism or fewer slot sharing groups
     "#]]
     .assert_eq(&(shortages(&pool)[0].1.clone() + "\n"));
     pool.offer(tm(3), 1);

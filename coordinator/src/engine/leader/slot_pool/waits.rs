@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use tidemill_model::id::JobId;
+use tidemill_model::job_graph::SlotRequirements;
 
 use super::SlotPool;
 
@@ -24,26 +25,25 @@ pub struct SlotWait {
 impl SlotPool {
     /// Returns `None` unless the job has a pending request.
     pub fn wait_of(&self, job: JobId) -> Option<SlotWait> {
-        let requirements = &self.waiting.get(&job)?.requirements;
+        let waiting = self.waiting.get(&job)?;
+        let requirements = &waiting.requirements;
+        let least = waiting.at_least.unwrap_or(waiting.count());
         let precedence = self.precedence();
         let free = precedence.free.len();
         let offers = || self.offers.iter().filter(|(id, _)| !self.draining.contains(*id));
         let task_managers = offers().count();
         let total: u32 = offers().map(|(_, slots)| slots).sum();
-        let fewer_groups = if requirements.0.len() > 1 { " or fewer slot sharing groups" } else { "" };
-        let shortage = format!(
-            "needs {requirements}; {free} of {total} are free on {task_managers} task managers: add task managers, wait for \
-             other jobs to end, or submit with a lower parallelism{fewer_groups}"
-        );
+        let remedies = remedies(requirements, least, total);
+        let shortage =
+            format!("needs {requirements}; {free} of {total} are free on {task_managers} task managers: {remedies}");
         let first = self.ahead_of(job, &precedence).next().map(|(first, _)| match self.priority(first) {
             priority if priority > self.priority(job) => {
                 format!("; {} has the priority {priority}, and comes first", self.title(first))
             }
             _ => format!("; {} has lost slots, and comes first", self.title(first)),
         });
-        let waiting = &self.waiting[&job];
         let higher = self.allocations().filter(|(_, holder)| self.priority(*holder) > self.priority(job)).count();
-        let is_outranked = higher > 0 && free + higher >= waiting.at_least.unwrap_or(waiting.count());
+        let is_outranked = higher > 0 && free + higher >= least;
         let advice = if is_outranked { "; `tidemill job priority` changes the order" } else { "" };
         Some(SlotWait { shortage, others: first.unwrap_or_default() + &self.holders(job) + advice, is_outranked })
     }
@@ -77,4 +77,19 @@ impl SlotPool {
         let name = self.standings.get(&job).map(|standing| format!(" ({:?})", standing.name));
         format!("job {job}{}", name.unwrap_or_default())
     }
+}
+
+/// Lists the remedies that can help a job that accepts `least` slots, in a cluster that has `total`.
+fn remedies(requirements: &SlotRequirements, least: usize, total: u32) -> String {
+    let mut remedies = "add task managers".to_owned();
+    if least <= total as usize {
+        remedies += ", or wait for other jobs to end";
+    }
+    if total > 0 && requirements.total() > 1 {
+        remedies += ", or submit with a lower parallelism";
+        if requirements.0.len() > 1 {
+            remedies += " or fewer slot sharing groups";
+        }
+    }
+    remedies
 }
