@@ -305,7 +305,9 @@ fn recorded(state: &JobState) -> Vec<AttemptObservation> {
 
 #[cfg(test)]
 mod tests {
+    use tidemill_model::checkpoint::CheckpointSettings;
     use tidemill_model::job::StopMode;
+    use tidemill_model::job_graph::ROLLING_NOTE;
     use tidemill_model::time::Timestamp;
 
     use super::*;
@@ -319,5 +321,21 @@ mod tests {
         assert_eq!(reason(&job), "needs 2 slots");
         job.stop = Some(StopMode::Suspend);
         assert!(reason(&job).starts_with("needs 2 slots; the job cannot stop until"), "{}", reason(&job));
+    }
+
+    #[test]
+    fn rolling_files_draw_a_warning_after_a_restart_without_checkpoints() {
+        let warns = |note: &str, restarts, checkpointing| {
+            let mut spec = spec(1);
+            spec.graph.vertices[1].record_types.push(note.to_owned());
+            spec.settings.checkpointing = checkpointing;
+            let mut job = JobState::new(spec, Timestamp(1));
+            job.restarts = restarts;
+            repeated_parts(&job).is_some()
+        };
+        assert!(warns(ROLLING_NOTE, 1, None));
+        assert!(!warns(ROLLING_NOTE, 0, None));
+        assert!(!warns(ROLLING_NOTE, 1, Some(CheckpointSettings::default())));
+        assert!(!warns("u64", 1, None));
     }
 }
