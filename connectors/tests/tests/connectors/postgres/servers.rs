@@ -154,10 +154,10 @@ fn frozen_sender_is_reported_until_it_speaks() {
     wait_for_status(&mut reader, is_silent).unwrap();
     // Meanwhile, the premises are checked over another connection.
     let reported = Instant::now();
-    while reported.elapsed() < Duration::from_secs(3) {
+    until("the report has lasted", || {
         assert!(is_silent(&reader.status()), "{:?}", reader.status());
-        std::thread::sleep(Duration::from_millis(10));
-    }
+        reported.elapsed() > Duration::from_secs(3)
+    });
     drop(thaw);
     wait_for_status(&mut reader, |status| *status == SplitStatus::CaughtUp).unwrap();
 }
