@@ -69,7 +69,7 @@ fn commit_marker_topic_needs_the_outputs_replication_factor() {
     placed(&brokers[0], "one", &[&[1]]);
     placed(&brokers[0], "two", &[&[1, 2]]);
     write(KafkaSink::new(&brokers[0].address, "one", Text), vec![1]).unwrap();
-    assert_fails(write(KafkaSink::new(&brokers[0].address, "two", Text), vec![1]), &["it has 1 replicas"]);
+    assert_fails(write(KafkaSink::new(&brokers[0].address, "two", Text), vec![1]), &["has 1 replicas"]);
 }
 
 #[test]
