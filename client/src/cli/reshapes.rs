@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use tidemill_model::config::PARALLELISM_DEFAULT;
+use tidemill_model::job_request::SQL_PROGRAM;
 use tidemill_model::variables::JOB_VARIABLE_PREFIX;
 
 use super::connect::client;
@@ -93,7 +94,9 @@ fn differences(command: &UpgradeCommand) -> Result<ProgramChange, Error> {
     variables.retain(|name, _| name.starts_with(JOB_VARIABLE_PREFIX));
     variables.extend(named_variables(&command.variables)?);
     let shipped: Vec<String> = variables.keys().cloned().collect();
-    let unshipped = command.program.as_ref().map(|program| variables::unshipped(program, &shipped)).unwrap_or_default();
+    // SQL reads no variables, and its keywords look like their names.
+    let program = command.program.as_ref().filter(|program| !program.ends_with(SQL_PROGRAM));
+    let unshipped = program.map(|program| variables::unshipped(program, &shipped)).unwrap_or_default();
     let remedy = "unless the job has its value already, add `--env NAME`";
     let warnings = [
         variables::credential_warning(&command.arguments, &variables),

@@ -48,10 +48,12 @@ fn upgrade_changes_options_but_no_key() {
     );
     cluster.job = output(&mut submission(&cluster, &script, &["-p", "1"]));
     until("the first row is written", || lines(&folder, "out").len() == 1);
-    let upgrade =
-        |script: String| ended(&mut cluster.command(&["upgrade", &cluster.job, &folder.write("job.sql", script)]));
+    let upgrade = |script: String| {
+        ended(cluster.command(&["upgrade", &cluster.job, &folder.write("job.sql", script)]).env("CURRENT_USER", "ann"))
+    };
     let refusal = upgrade(script.replace("DISTINCT n", "DISTINCT n + 1")).unwrap_err();
     assert!(refusal.contains("the group key has changed"), "{refusal}");
+    assert!(!refusal.contains("CURRENT_USER"), "a keyword was taken for a variable: {refusal}");
     upgrade(format!("SET 'tidemill.errors-table' = 'errors'; SET 'parallelism.default' = '2'; {script}")).unwrap();
     std::fs::rename(folder.write("new", "{\"n\":1}\nbad\n{\"n\":2}"), folder.path("in/2")).unwrap();
     until("the new row is written", || lines(&folder, "out").len() > 1);
