@@ -81,18 +81,32 @@ async fn start(slowdown: u32) -> (Cluster, Vec<(PartitionProxy, PartitionProxy)>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_that_was_refused_does_not_depose_the_leader() {
+    let is_deposed = eventually("a leader that outlasts the cut", is_deposed_after_a_cut).await;
+    assert!(!is_deposed);
+}
+
+/// Returns `None` if the leader changes during the cut. That is right if the other follower misses a heartbeat too.
+async fn is_deposed_after_a_cut() -> Option<bool> {
     let (cluster, mut gates) = start(4).await;
     cluster.submit().await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let term = cluster.log(leader).status().term;
+    let is_deposed = || (0..3).any(|index| cluster.log(index).status().term != term);
     gates[leader].0.accepting = None;
     gates[follower].0.cut();
-    cluster.alarms(leader).await;
+    eventually("an alarm or an election", async || {
+        (is_deposed() || !cluster.status(leader).await.ok()?.alarms.is_empty()).then_some(())
+    })
+    .await;
+    if is_deposed() {
+        return None;
+    }
+    let _accepting = PartitionProxy::before(&cluster.places[leader].raft_address()).await;
     gates[follower].0.heal();
     let job = cluster.submit().await;
     eventually("the follower has the job", async || cluster.has_job(follower, job).then_some(())).await;
-    assert_eq!(cluster.log(follower).status().term, term);
+    Some(is_deposed())
 }
 
 #[tokio::test(flavor = "multi_thread")]

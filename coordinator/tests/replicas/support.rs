@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,17 +21,36 @@ use tidemill_proto::convert;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::membership_change::Change;
 use tidemill_proto::pb::{self, ErrorKind};
-use tidemill_test_servers::{eventually, http};
+use tidemill_test_servers::{WAIT_LIMIT, eventually, http};
 use tokio::net::TcpSocket;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
 
+/// A temporary folder that is removed even while its coordinator still writes to it.
+pub(crate) struct DataDir(TempDir);
+
+impl DataDir {
+    fn new() -> Self {
+        Self(tempfile::tempdir().expect("a temporary folder"))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
+
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        while fs::remove_dir_all(self.path()).is_err_and(|error| error.kind() == io::ErrorKind::DirectoryNotEmpty) {}
+    }
+}
+
 /// One coordinator's directory and ports, stable across restarts.
 pub(crate) struct NodeFixture {
     pub(crate) name: String,
     pub(crate) host: &'static str,
-    pub(crate) dir: TempDir,
+    pub(crate) dir: DataDir,
     /// Sockets that are bound but never listen. They reserve the ports while the coordinator is stopped.
     reserved: Arc<[TcpSocket; 2]>,
 }
@@ -55,12 +75,7 @@ fn reserve() -> TcpSocket {
 impl NodeFixture {
     pub(crate) fn new(name: &str) -> Self {
         let reserved = Arc::new([reserve(), reserve()]);
-        Self {
-            name: name.to_owned(),
-            host: "127.0.0.1",
-            dir: tempfile::tempdir().expect("a temporary folder"),
-            reserved,
-        }
+        Self { name: name.to_owned(), host: "127.0.0.1", dir: DataDir::new(), reserved }
     }
 
     /// Returns the client port for 0, and the Raft port for 1.
@@ -78,18 +93,18 @@ impl NodeFixture {
 
     /// Returns a place with the same addresses and an empty directory.
     pub(crate) fn with_other_dir(&self) -> Self {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = DataDir::new();
         Self { name: self.name.clone(), host: self.host, dir, reserved: self.reserved.clone() }
     }
 
     /// Returns a place with the same name, new addresses and the directory `dir`.
-    pub(crate) fn moved(&self, dir: TempDir) -> Self {
+    pub(crate) fn moved(&self, dir: DataDir) -> Self {
         Self { dir, ..Self::new(&self.name) }
     }
 
     /// Copies a stopped coordinator's data directory.
-    pub(crate) fn copy(&self) -> TempDir {
-        let copy = tempfile::tempdir().expect("a temporary folder");
+    pub(crate) fn copy(&self) -> DataDir {
+        let copy = DataDir::new();
         copy_into(self.dir.path(), copy.path());
         copy
     }
@@ -179,12 +194,13 @@ impl Cluster {
 
     /// Stops a coordinator without transferring leadership.
     pub(crate) async fn stop(&mut self, index: usize) {
-        self.running.remove(&index).expect("it runs").stop().await;
+        let coordinator = self.running.remove(&index).expect("it runs");
+        tokio::time::timeout(WAIT_LIMIT, coordinator.stop()).await.expect("it stops");
     }
 
     pub(crate) async fn stop_all(&mut self) {
-        for (_, coordinator) in std::mem::take(&mut self.running) {
-            coordinator.stop().await;
+        while let Some(&index) = self.running.keys().next() {
+            self.stop(index).await;
         }
     }
 
@@ -330,7 +346,7 @@ fn copy_into(from: &Path, to: &Path) {
 }
 
 pub(crate) fn channel(address: &str) -> Channel {
-    Endpoint::from_shared(format!("http://{address}")).expect("an address").connect_lazy()
+    Endpoint::from_shared(format!("http://{address}")).expect("an address").timeout(WAIT_LIMIT).connect_lazy()
 }
 
 /// Returns a job without an artifact, which waits for slots.
