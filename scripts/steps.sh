@@ -41,10 +41,13 @@ report_unfinished() {
   cat "$steps/times"
 }
 
-# Prints failed tests, chaos findings and errors. `finish` repeats them, since a long log may be truncated.
+# Prints failed and hanging tests, chaos findings and errors. `finish` repeats them, since a long log may be truncated.
 excerpt() {
   awk '/^(---- .* stdout ----$|invalid |error: the tests passed)/ { on = 1 } /^(failures:|test result:|valid |== |FAILED)/ { on = 0 }
-    (on || /^suite .* seed |^error|^FAILED/) && (size += length) < 8000' "$1"
+    (on || /^suite .* seed |^error|^FAILED/) && (size += length) < 8000
+    /^test / { delete running[$2] }
+    /^test .* has been running for over / { running[$2] }
+    END { for (name in running) print "error: the test " name " did not end" }' "$1"
 }
 
 finish() {

@@ -33,6 +33,13 @@ fn failed_ci_step_fails_the_run_but_lets_other_steps_finish() {
 }
 
 #[test]
+fn summary_names_a_hanging_test() {
+    let log = "printf 'test %s has been running for over 60 seconds\\n' slow stuck; echo 'test slow ... ok'";
+    let (_, summary) = bash(&format!("source scripts/steps.sh; excerpt <({log})"));
+    assert_eq!(summary, "error: the test stuck did not end\n");
+}
+
+#[test]
 fn each_test_belongs_to_its_first_matching_rule() {
     let select = |suite: &str, tests: &str| {
         let rules = "core: a description\\nrepeats a slow::\\ncore a\\nextended *\\n";
