@@ -11,7 +11,7 @@ use crate::program::output::PartialLinePolicy;
 use crate::record::FaultEvidence;
 use crate::{clock, nemesis};
 
-/// Share of an endless job's undisturbed output after which a fault could hit lines that are not compared.
+/// Share of the undisturbed output after which a fault could miss all lines that are compared.
 const LAST_FAULT_PER_CENT: usize = 80;
 
 impl Runner<'_> {
@@ -27,8 +27,7 @@ impl Runner<'_> {
         let (mut going, count) = (Ok(()), faults.len());
         while let Some(&fault) = faults.front().filter(|_| going.is_ok()) {
             going = self.pace(&mut run, first, (!hurry).then_some(count))?;
-            let is_late = || run.outcome.lines.shared(&first.lines) * 100 > first.lines.total() * LAST_FAULT_PER_CENT;
-            if going.is_err() || (!first.is_finite() && first.lines.has_grown() && is_late()) {
+            if going.is_err() || is_too_late(first, &run.outcome) {
                 break;
             }
             let handled = |run: &ProgramRun| run.outcome.fired.len() + run.outcome.left_out.len();
@@ -105,4 +104,11 @@ impl Runner<'_> {
         }
         Ok(going)
     }
+}
+
+/// Tells whether the next fault should wait for another run, since too little output is left to show its effect.
+fn is_too_late(first: &Outcome, run: &Outcome) -> bool {
+    // A finite job cannot be made longer, so each of its runs takes at least one fault.
+    let may_wait = if first.is_finite() { !run.fired.is_empty() } else { first.lines.has_grown() };
+    may_wait && run.lines.shared(&first.lines) * 100 > first.lines.total() * LAST_FAULT_PER_CENT
 }
