@@ -152,6 +152,7 @@ fn unescaped(field: &str) -> PathBuf {
     OsString::from_vec(bytes).into()
 }
 
+#[derive(Default)]
 struct Mount {
     device: String,
     /// The device's folder that appears at `point`.
@@ -178,7 +179,12 @@ impl MountTable {
             let server = server.unwrap_or_default().to_owned();
             Some(Mount { device: device.to_owned(), root: unescaped(root), point: unescaped(point), kind, server })
         };
-        Self(mountinfo.lines().filter_map(mount).collect())
+        let mut mounts: Vec<Mount> = mountinfo.lines().filter_map(mount).collect();
+        if !mounts.is_empty() {
+            // In a chroot, the table omits the disk that holds the root folder. Elsewhere, its entry hides this one.
+            mounts.insert(0, Mount { point: "/".into(), ..Mount::default() });
+        }
+        Self(mounts)
     }
 
     /// Tells whether a folder simply continues its parent. An entry in the table would prove nothing: systemd's
@@ -244,6 +250,15 @@ mod tests {
         );
         let folders = ["/", "/mnt/bare", "/mnt/absent", "/mnt/day out/", "/mnt/export"];
         assert_eq!(folders.map(|folder| table.is_bare(Path::new(folder))), [false, true, true, false, false]);
+    }
+
+    #[test]
+    fn missing_mount_is_found_in_a_chroot() {
+        let table = MountTable::parse("23 20 0:50 / /mnt/out rw - nfs4 files:/out rw\n");
+        assert!(table.is_bare(Path::new("/mnt/absent")));
+        assert!(table.is_on_own_disk(Path::new("/mnt/absent")));
+        assert!(!table.is_bare(Path::new("/mnt/out")));
+        assert!(!MountTable::parse("").is_bare(Path::new("/mnt/absent")));
     }
 
     #[test]
