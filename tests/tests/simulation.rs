@@ -79,6 +79,12 @@ fn random_simulations_keep_invariants_and_recover() {
 }
 
 #[test]
+fn late_writes_of_an_ended_job_are_noticed() {
+    let totals = play(Scenario::JobEndedMeanwhile, TraceMode::Silent).totals;
+    assert!(totals.applied("RecordStraggler") > 0, "{totals}");
+}
+
+#[test]
 fn two_runs_of_a_seed_are_equal() {
     for seed in [3, 17, 58] {
         let [first, second] = [(); 2].map(|()| simulate(seed, TraceMode::Silent));

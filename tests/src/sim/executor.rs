@@ -313,7 +313,8 @@ impl World {
         let spec = Arc::clone(&process.spec);
         self.note(&ObservedEvent::Finalizing { spec: &spec });
         let step = FinalizationKind::of(&finalization);
-        let failure = if self.nemesis.active && self.plan.profile == FaultScope::Everything && self.random.chance(60) {
+        let may_fail = self.plan.profile == FaultScope::Everything && !self.plan.forces_late_writes();
+        let failure = if self.nemesis.active && may_fail && self.random.chance(60) {
             Some(io_failure("the disk is full"))
         } else if self.now < self.storage.away_until {
             Some(io_failure("the destination is away"))

@@ -132,8 +132,8 @@ impl fmt::Display for Scenario {
 }
 
 impl SimulationPlan {
-    /// Tells whether a resumed executor must write a file before it is killed. Executors then obey at once, and no
-    /// snapshot is inline.
+    /// Tells whether a resumed executor must write a file before it is killed. Executors then obey at once, no
+    /// snapshot is inline, and no finalization fails, which would retain the job's folder.
     pub(crate) fn forces_late_writes(&self) -> bool {
         self.scenario == Some(Scenario::JobEndedMeanwhile)
     }
