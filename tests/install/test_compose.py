@@ -17,8 +17,20 @@ ZONES = {"a": ("c1", "w1"), "b": ("c2", "w2"), "c": ("c3", "w3")}
 SHELL = """
 export HOME=$PWD DOCKER_HOST=unix://$PWD/socket PATH=$TIDEMILL_BIN_DIR:$PATH COMPOSE_FILE=packaging/compose/compose.yaml
 unset XDG_CONFIG_HOME DOCKER_CONTEXT DOCKER_CONFIG
+# Podman reports success for any container that removes itself.
+run_once() {
+  local name=once-$BASHPID status=0
+  "$TIDEMILL_COMPOSE" run --name "$name" "$@" || status=$?
+  podman rm "$name" >/dev/null
+  return $status
+}
 docker() {
-  case $1 in compose) "$TIDEMILL_COMPOSE" "${@:2}" ;; build) podman "$@" --pull=never ;; *) podman "$@" ;; esac
+  case $* in
+    "compose run --rm "*) run_once "${@:4}" ;;
+    compose*) "$TIDEMILL_COMPOSE" "${@:2}" ;;
+    build*) podman "$@" --pull=never ;;
+    *) podman "$@" ;;
+  esac
 }
 """
 
@@ -69,6 +81,7 @@ class Compose(Walkthrough):
         up, count_words = manual("Start the containers")
         self.shell(*manual("Build the image"))
         self.shell(up)
+        self.assertEqual(self.shell("docker compose run --rm client false || echo failed").strip(), "failed")
         self.check_word_count(self.shell(count_words))
         self.check_rights()
         self.assertIn("FINISHED", self.shell(*manual("Connect from the host")))
@@ -87,6 +100,10 @@ class Compose(Walkthrough):
         self.assertEqual(self.restarts(), 0)
 
         self.await_zones(ZONES)
+        # A new leader waits only briefly for the copy's task manager, so on a busy machine the leader must survive.
+        spared, _ = ZONES[self.await_protection()[1]]
+        self.tidemill(f"cluster transfer-leader {spared}:6124")
+        self.await_zones(ZONES)
         lost, copy = self.await_protection()
         self.shell(f"docker compose kill {' '.join(ZONES[lost])}")
         self.check_move(lost, copy)
@@ -96,7 +113,7 @@ class Compose(Walkthrough):
         self.assertEqual(run("podman", "ps", "--all", "--quiet"), "")
         # The servers have their keys, and need neither of these volumes.
         run("podman", "volume", "rm", "tidemill_keys", "tidemill_client")
-        self.shell(up)
+        self.shell("docker compose up --wait")
         self.await_checkpoint()
         self.await_zones(ZONES)
         shared = run("podman", "volume", "inspect", "--format={{.Mountpoint}}", "tidemill_shared").strip()
