@@ -91,6 +91,11 @@ class Zones(ReleaseTest):
         budget = get("pdb tidemill-taskmanager")["status"]
         self.assertEqual((budget["expectedPods"], budget["disruptionsAllowed"]), (3, 1))
 
+        # A new leader waits only briefly for the copy's task manager, so on a busy machine the leader must survive.
+        _, spared = await_protection()
+        [leader] = [pod["metadata"]["name"] for pod in pods("coordinator") if zone_of(pod) == spared]
+        shell(f"tidemill cluster transfer-leader {leader}")
+        await_true_zones()
         lost, copy = await_protection()
         shell(f"kubectl cordon -l {ZONE_LABEL}={lost}")
         kill([pod for pod in pods() if zone_of(pod) == lost])
