@@ -215,5 +215,6 @@ fn state_that_may_hide_a_field_moves_only_if_allowed() {
     let little = "-Dstate.memory.fixed-per-slot=200kb";
     let expected = run(&[]);
     assert!(run(&[little]) == expected);
-    assert!(run(&[little, "-Dstate.reset-skipped-fields=true"]) != expected);
+    let has_moved = run(&[little, "-Dstate.reset-skipped-fields=true"]) != expected;
+    assert_eq!(has_moved, cfg!(feature = "rocksdb"));
 }
