@@ -127,4 +127,5 @@ pub(super) fn in_background(future: impl Future<Output = ()> + Send + 'static) {
 }
 
 #[cfg(test)]
+#[cfg(feature = "s3-tests")]
 mod tests;
