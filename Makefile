@@ -26,6 +26,8 @@ CORE := $(addprefix -p tidemill-,model proto $(notdir $(wildcard lib/*)) dataflo
   -p tidemill --features tidemill-tests/failpoints
 EVERYTHING := --workspace --features tidemill-tests/failpoints
 BENCHMARKS := $(addprefix -p tidemill-,coordinator taskmanager tests benchmarks workloads) -p tidemill
+# This compiles only Tidemill's own crates again.
+MUTANTS := $(EVERYTHING) $(patsubst %,--features tidemill-%/mutants,coordinator taskmanager jepsen tests)
 
 # With BUILD=all, `make test` and `make demo` use the build of `make test-all`.
 CORE_PROGRAMS := $(addprefix --test ,cluster simulation parsers tidy)
@@ -175,9 +177,9 @@ bench-kafka: ## Compare the Kafka connector's throughput and delay with plain rd
 	scripts/connector_servers.sh kafka
 	cargo run --release -p tidemill-kafka --example kafka_bench
 
-verify-unsafe: setup servers ## Run the tests of unsafe code under valgrind.
-	$(ENVIRONMENT)
-	scripts/verify_unsafe.sh
+verify-unsafe: servers build ## Run the tests of unsafe code under valgrind.
+	$(TEST_ENVIRONMENT)
+	exec scripts/contain.sh scripts/verify_unsafe.sh $(EVERYTHING)
 
 SUITES ?= smoke workers reshape sick zones
 NET ?= auto
@@ -215,18 +217,14 @@ sim-soak: setup ## Simulate 20,000 seeds in a release build; FIRST=n sets the fi
 mutants: setup ## Inject known bugs one at a time and report the invariant or test that detects each.
 	scripts/requirements.sh connectors
 	$(TEST_ENVIRONMENT)
-	exec scripts/contain.sh scripts/mutants.sh $(EVERYTHING)
+	exec scripts/contain.sh scripts/mutants.sh $(MUTANTS)
 
 chaos-mutants: setup ## Inject known bugs into real processes and verify that the expected checker detects each.
-	$(ENVIRONMENT)
-	servers="-p tidemill-coordinator -p tidemill-taskmanager --bins --features tidemill-coordinator/raft"
-	cargo build $$servers --features tidemill-coordinator/mutants,tidemill-taskmanager/mutants
-	mkdir -p "$(CARGO_TARGET_DIR)/mutants"
-	cargo build -p tidemill-jepsen --bins --features tidemill-jepsen/mutants
-	cargo build -p tidemill --bin tidemill --features tidemill/cli
+	scripts/requirements.sh connectors
+	$(TEST_ENVIRONMENT)
+	cargo build $(MUTANTS) --profile test --example word_count --bin tidemill --bin=tidemill-{coordinator,taskmanager,jepsen,jepsen-job}
 	cargo build -p tidemill-chaos
-	cp "$(CARGO_TARGET_DIR)"/debug/{tidemill,tidemill-{coordinator,taskmanager,jepsen,jepsen-job},libtidemill_chaos.so} "$(CARGO_TARGET_DIR)/mutants/"
-	"$(CARGO_TARGET_DIR)/mutants/tidemill-jepsen" mutants
+	"$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" mutants
 
 fix: setup ## Apply Clippy's fixes and format the code.
 	scripts/requirements.sh connectors

@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-servers=("$@" --features "tidemill-tests/mutants,tidemill-coordinator/mutants" --test cluster --test replicas)
+servers=("$@" --test cluster --test replicas)
 # A build failure must not count as a found bug.
 cargo build -q "${servers[@]}" --profile test --bin tidemill --bin=tidemill-{coordinator,taskmanager,sim}
 "$CARGO_TARGET_DIR/debug/tidemill-sim" --matrix --count 1000
@@ -35,12 +35,10 @@ is_found_by backups-pile-up scheduled_backups_are_retained
 is_found_by cut-snapshot-installed snapshot_that_is_cut_off
 is_found_by returned-leader-deposed follower_that_was_refused
 
+tests=(-p tidemill-coordinator -p tidemill-dataflow --features mutants --lib)
 # Engine code cannot read the environment, so this test activates its bug itself.
-cargo test -q -p tidemill-coordinator --features mutants --lib unchecked_quota_is_found
+cargo test -q "${tests[@]}" unchecked_quota_is_found
 echo "quota-unchecked is found by the test no_order_of_requests_exceeds_a_quota"
-
-tests=(-p tidemill-dataflow --features mutants --lib)
-cargo test -q "${tests[@]}" --no-run
 is_found_by sink-commits-at-barrier heap_state_resumes_exactly_at_the_checkpoint
 is_found_by sink-aborts-on-checkpoint-abort heap_state_resumes_exactly_at_the_checkpoint
 is_found_by rename-without-sync no_part_is_renamed_before_it_is_on_the_disk
