@@ -11,6 +11,8 @@ MAKEFLAGS += --no-print-directory
 # Build output folder. Set it to share one folder between checkouts.
 override CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export CARGO_TARGET_DIR
+# In a shell with the tests' environment, this would make benchmarks start debug servers.
+unexport TIDEMILL_BIN_DIR
 
 # Build environment written by scripts/setup.sh.
 ENVIRONMENT := source "$(CARGO_TARGET_DIR)/tidemill-env.sh"
