@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use crate::support::{Cluster, channel};
 use tidemill_coordinator::runtime::spawn::{AbortOnDropTask, spawn};
 use tidemill_model::id::NodeId;
 use tidemill_proto::pb;
-use tidemill_test_servers::eventually;
+use tidemill_test_servers::{eventually, pace};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -89,6 +90,7 @@ async fn follower_that_was_refused_does_not_depose_the_leader() {
 async fn is_deposed_after_a_cut() -> Option<bool> {
     let (cluster, mut gates) = start(4).await;
     cluster.submit().await;
+    cluster.assert_reached_by_all().await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let term = cluster.log(leader).status().term;
@@ -96,7 +98,8 @@ async fn is_deposed_after_a_cut() -> Option<bool> {
     gates[leader].0.accepting = None;
     gates[follower].0.cut();
     eventually("an alarm or an election", async || {
-        (is_deposed() || !cluster.status(leader).await.ok()?.alarms.is_empty()).then_some(())
+        let alarms = cluster.status(leader).await.ok()?.alarms.concat();
+        (is_deposed() || alarms.contains("has not answered the leader")).then_some(())
     })
     .await;
     if is_deposed() {
@@ -106,6 +109,8 @@ async fn is_deposed_after_a_cut() -> Option<bool> {
     gates[follower].0.heal();
     let job = cluster.submit().await;
     eventually("the follower has the job", async || cluster.has_job(follower, job).then_some(())).await;
+    // A wrong campaign would begin at the follower's next look at its leader.
+    pace(Duration::from_millis(700)).await;
     Some(is_deposed())
 }
 
