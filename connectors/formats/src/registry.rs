@@ -146,7 +146,7 @@ impl Registry {
         !self.references.is_empty()
     }
 
-    fn client(&self) -> Result<Client, UserError> {
+    fn client(&self, url: &Url) -> Result<Client, UserError> {
         let mut shared = self.client.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(client) = &*shared {
             return Ok(client.clone());
@@ -160,6 +160,17 @@ impl Registry {
             builder = builder.tls_certs_merge(read().map_err(|error| {
                 format!("cannot read certificates in {}: {error}; put a PEM file on every task manager", path.display())
             })?);
+        } else if rustls_native_certs::load_native_certs().certs.is_empty() {
+            if url.scheme() == "https" {
+                return Err(format!(
+                    "cannot query the schema registry at {}: HTTPS needs CA certificates, and this machine has none; \
+                     install the package ca-certificates, or set SSL_CERT_FILE",
+                    url.origin().ascii_serialization()
+                )
+                .into());
+            }
+            // Otherwise the client demands certificates even for plain connections.
+            builder = builder.tls_certs_only([]);
         }
         Ok(shared.insert(builder.build()?).clone())
     }
@@ -176,13 +187,12 @@ impl Registry {
             let cause = std::iter::successors(error.source(), |&cause| cause.source()).last().unwrap_or(&error);
             format!("{action}: {cause}; check the registry and its URL")
         };
+        let client = self.client(&url)?;
         let request = match body {
-            Some(body) => self
-                .client()?
-                .post(url)
-                .header("Content-Type", "application/vnd.schemaregistry.v1+json")
-                .body(body.to_string()),
-            None => self.client()?.get(url),
+            Some(body) => {
+                client.post(url).header("Content-Type", "application/vnd.schemaregistry.v1+json").body(body.to_string())
+            }
+            None => client.get(url),
         };
         let request = match &self.login {
             Some(Login::Basic(login)) => {

@@ -157,8 +157,8 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
         } else {
             [&records.join(&b'\n')[..], b"\n"].concat()
         };
-        let (headers, client) =
-            (self.headers(items)?, self.client.take().map_or_else(|| connect(self.roots.as_deref()), Ok)?);
+        let headers = self.headers(items)?;
+        let client = self.client.take().map_or_else(|| connect(&url, self.roots.as_deref()), Ok)?;
         let response = self.client.insert(client).post(url).headers(headers).body(body).send().await.map_err(failed)?;
         let pause = response.headers().get(RETRY_AFTER).and_then(|value| pause(value.to_str().ok()?));
         let (status, text) = (response.status(), response.text().await.unwrap_or_default());
@@ -181,7 +181,7 @@ fn pause(text: &str) -> Option<Duration> {
     text.trim().parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
-fn connect(roots: Option<&Path>) -> Result<Client, UserError> {
+fn connect(url: &Url, roots: Option<&Path>) -> Result<Client, UserError> {
     // Fails only if the program has chosen a provider already.
     #[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -192,6 +192,17 @@ fn connect(roots: Option<&Path>) -> Result<Client, UserError> {
         builder = builder.tls_certs_merge(read().map_err(|error| {
             format!("cannot read certificates in {}: {error}; put a PEM file on every task manager", path.display())
         })?);
+    } else if rustls_native_certs::load_native_certs().certs.is_empty() {
+        if url.scheme() == "https" {
+            return Err(format!(
+                "cannot post to {}: HTTPS needs CA certificates, and this machine has none; \
+                 install the package ca-certificates, or use HttpSink::root_certificate",
+                url.origin().ascii_serialization()
+            )
+            .into());
+        }
+        // Otherwise the client demands certificates even for plain connections.
+        builder = builder.tls_certs_only([]);
     }
     Ok(builder.build()?)
 }

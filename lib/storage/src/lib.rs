@@ -32,7 +32,5 @@ pub use local_copy::LocalCopy;
 pub use location::CheckpointStorage;
 pub use retry_budget::RetryBudget;
 #[cfg(feature = "s3")]
-pub use s3::install_tls_provider;
-#[cfg(feature = "s3")]
-pub use s3::open_bucket;
+pub use s3::{install_tls_provider, lacks_ca_certificates, open_bucket};
 pub use writer::StateWriter;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::client::SpawnedReqwestConnector;
-use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig};
 use tokio::runtime::{Builder, Runtime};
 
 use super::RetryBudget;
@@ -116,7 +116,28 @@ fn build(
             retry_timeout,
         })
         .with_http_connector(SpawnedReqwestConnector::new(runtime.handle().clone()));
-    builder.build().map(|store| Arc::new(store) as Arc<dyn ObjectStore>).map_err(|error| error.to_string())
+    let store = match builder.clone().build() {
+        Err(_) if lacks_ca_certificates() => without_https(builder)?.build(),
+        built => built,
+    };
+    Ok(Arc::new(store.map_err(|error| error.to_string())?))
+}
+
+/// Tells whether this machine has no CA certificates. The HTTP client demands some even for plain connections.
+pub fn lacks_ca_certificates() -> bool {
+    rustls_native_certs::load_native_certs().certs.is_empty()
+}
+
+/// Lets a client for a plain endpoint do without CA certificates.
+fn without_https(builder: AmazonS3Builder) -> Result<AmazonS3Builder, String> {
+    let for_s3 = builder.get_config_value(&AmazonS3ConfigKey::S3Endpoint);
+    let endpoint = for_s3.or_else(|| builder.get_config_value(&AmazonS3ConfigKey::Endpoint));
+    if !endpoint.is_some_and(|endpoint| endpoint.to_ascii_lowercase().starts_with("http://")) {
+        return Err("HTTPS needs CA certificates, and this machine has none; \
+            install the package ca-certificates, or set SSL_CERT_FILE"
+            .to_owned());
+    }
+    Ok(builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates), "true"))
 }
 
 /// Spawns a detached task on the transfer runtime.

@@ -19,14 +19,18 @@ use crate::sink_contract::{assert_each_at_least_once, survive};
 use crate::{JOB, assert_fails, embedded, sorted};
 
 /// Sends texts, and returns how many were refused.
-fn send(sink: impl BatchSink<String>, options: BatchOptions, texts: &[&str]) -> Result<i64, tidemill::Error> {
+pub(crate) fn send(
+    sink: impl BatchSink<String>,
+    options: BatchOptions,
+    texts: &[&str],
+) -> Result<i64, tidemill::Error> {
     let env = embedded(1);
     let texts = env.from_collection(texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>());
     texts.sink_in_batches(sink, options.lanes(1).linger(Duration::MAX).skip_refused(env.counter("refused")));
     Ok(env.execute("send")?.counter("refused").unwrap_or(0))
 }
 
-fn once() -> BatchOptions {
+pub(crate) fn once() -> BatchOptions {
     BatchOptions::default().retry_for(Duration::ZERO)
 }
 

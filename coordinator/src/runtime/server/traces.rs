@@ -30,6 +30,12 @@ pub(super) async fn export_traces(name: String, replica: Replica) {
     tidemill_storage::install_tls_provider();
     let exporter = match SpanExporter::builder().with_http().build() {
         Ok(exporter) => exporter,
+        Err(_) if tidemill_storage::lacks_ca_certificates() => {
+            return tracing::error!(
+                "cannot export traces: the exporter needs CA certificates, and this machine has none; \
+                 install the package ca-certificates, or set SSL_CERT_FILE, and restart this coordinator"
+            );
+        }
         Err(error) => return tracing::error!("cannot export traces: {error}; check OTEL_EXPORTER_OTLP_*"),
     };
     let batches = BatchConfigBuilder::default().with_scheduled_delay(EXPORT_INTERVAL).build();
