@@ -65,6 +65,7 @@ pages! {
     client: "docs/client.md",
     rest: "docs/rest.md",
     operating: "docs/operating.md",
+    servers: "docs/servers.md",
     deploying: "docs/deploying.md",
     maintenance: "docs/maintenance.md",
     membership: "docs/membership.md",
