@@ -50,9 +50,7 @@ impl CheckpointStorage {
     pub fn at(url: &str, retries: RetryBudget) -> Result<Self, Error> {
         match StorageUrl::parse(url)? {
             StorageUrl::Folder(path) => Ok(Self::open_folder(url, path)),
-            StorageUrl::Bucket { bucket, folder } => {
-                Self::open_bucket(url, bucket, folder, retries).map_err(|reason| refuse(url, reason))
-            }
+            StorageUrl::Bucket { bucket, folder } => Self::open_bucket(url, bucket, folder, retries),
         }
     }
 
@@ -125,9 +123,16 @@ impl CheckpointStorage {
     }
 
     #[cfg(feature = "s3")]
-    fn open_bucket(url: &str, bucket: &str, folder: &str, retries: RetryBudget) -> Result<Self, String> {
-        let root = object_store::path::Path::parse(folder.trim_matches('/')).map_err(|error| error.to_string())?;
-        Ok(Self::of_store(FolderOrBucket::Bucket(Bucket::new(super::s3::open(bucket, retries)?, root)), url))
+    fn open_bucket(url: &str, bucket: &str, folder: &str, retries: RetryBudget) -> Result<Self, Error> {
+        let root = object_store::path::Path::parse(folder.trim_matches('/'));
+        let root = root.map_err(|error| refuse(url, error.to_string()))?;
+        let objects = super::s3::open(bucket, retries).map_err(|reason| Error::Store {
+            action: "use folder",
+            file: url.to_owned(),
+            source: reason.into(),
+            lasting: true,
+        })?;
+        Ok(Self::of_store(FolderOrBucket::Bucket(Bucket::new(objects, root)), url))
     }
 
     pub(super) fn of_store(store: FolderOrBucket, url: &str) -> Self {
@@ -135,8 +140,8 @@ impl CheckpointStorage {
     }
 
     #[cfg(not(feature = "s3"))]
-    fn open_bucket(_: &str, _: &str, _: &str, _: RetryBudget) -> Result<Self, String> {
-        Err(WITHOUT_S3.to_owned())
+    fn open_bucket(url: &str, _: &str, _: &str, _: RetryBudget) -> Result<Self, Error> {
+        Err(refuse(url, WITHOUT_S3.to_owned()))
     }
 
     /// Writes, reads and deletes a probe file. Call this before a job relies on the folder.
