@@ -252,15 +252,16 @@ fn lost_task_managers_slots_disappear() {
 
 #[test]
 fn waiting_job_gets_only_remedies_that_can_help() {
-    for (total, needed, remedies) in [
-        (0, 2, ": add task managers"),
-        (1, 1, ": add task managers, or wait for other jobs to end"),
-        (1, 2, ": add task managers, or submit with a lower parallelism"),
-        (2, 2, ": add task managers, or wait for other jobs to end, or submit with a lower parallelism"),
+    for (total, held, needed, remedies) in [
+        (0, 1, 2, ": add task managers"),
+        (1, 1, 1, ": add task managers, or wait for other jobs to end"),
+        (1, 1, 2, ": add task managers, or submit with a lower parallelism"),
+        (2, 1, 2, ": add task managers, or wait for other jobs to end, or submit with a lower parallelism"),
+        (2, 2, 2, ": add task managers, or wait for other jobs to end"),
     ] {
         let mut pool = SlotPool::default();
         pool.offer(tm(1), total);
-        pool.request(job(1), FIRST, slots(1), SlotWish::default());
+        pool.request(job(1), FIRST, slots(held), SlotWish::default());
         pool.grant(|_| false);
         pool.request(job(2), FIRST, slots(needed), SlotWish::default());
         let shortage = pool.wait_of(job(2)).unwrap().shortage;

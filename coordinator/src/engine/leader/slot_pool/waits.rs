@@ -33,7 +33,7 @@ impl SlotPool {
         let offers = || self.offers.iter().filter(|(id, _)| !self.draining.contains(*id));
         let task_managers = offers().count();
         let total: u32 = offers().map(|(_, slots)| slots).sum();
-        let remedies = remedies(requirements, least, total);
+        let remedies = remedies(requirements, least, free, total);
         let shortage =
             format!("needs {requirements}; {free} of {total} are free on {task_managers} task managers: {remedies}");
         let first = self.ahead_of(job, &precedence).next().map(|(first, _)| match self.priority(first) {
@@ -79,13 +79,15 @@ impl SlotPool {
     }
 }
 
-/// Lists the remedies that can help a job that accepts `least` slots, in a cluster that has `total`.
-fn remedies(requirements: &SlotRequirements, least: usize, total: u32) -> String {
+/// Lists the remedies that can help a job that accepts `least` slots, in a cluster with `free` of `total` slots.
+fn remedies(requirements: &SlotRequirements, least: usize, free: usize, total: u32) -> String {
     let mut remedies = "add task managers".to_owned();
-    if least <= total as usize {
+    let fits = least <= total as usize;
+    if fits {
         remedies += ", or wait for other jobs to end";
     }
-    if total > 0 && requirements.total() > 1 {
+    let fewer_would_help = if fits { free > 0 } else { total > 0 };
+    if fewer_would_help && requirements.total() > 1 {
         remedies += ", or submit with a lower parallelism";
         if requirements.0.len() > 1 {
             remedies += " or fewer slot sharing groups";
