@@ -38,7 +38,10 @@ impl JobMaster {
             let schedule = self.reshape.standby.as_ref().and_then(|standby| standby.schedule.clone());
             self.hand_over(id, schedule, actions);
         } else if is_complete && now.since(*current.saved.get_or_insert(now)) >= COMMIT_TIMEOUT {
-            current.obstacle = Some(format!("the sinks did not commit checkpoint {id} within {COMMIT_TIMEOUT:?}"));
+            current.obstacle = Some(format!(
+                "the sinks did not commit checkpoint {id} within {COMMIT_TIMEOUT:?}; try again once their \
+                 destinations keep up"
+            ));
         }
     }
 
