@@ -8,7 +8,9 @@ use crate::execution::{ExecutionState, Failure, FailureKind};
 use crate::id::JobVertexId;
 use crate::job::JobStatus;
 use crate::job_graph::JobVertex;
-use crate::status::{AttemptDetails, ExecutorDetails, JobDetails, MetricValue, SubtaskFigures, WaitFigures, Work};
+use crate::status::{
+    AttemptDetails, ExecutorDetails, JobDetails, MetricValue, ReshapePhase, SubtaskFigures, WaitFigures, Work,
+};
 
 /// Shorter periods mostly show a subtask's start.
 const PERIOD_MIN_MS: u64 = 4000;
@@ -148,7 +150,9 @@ impl<'a> JobWithMetrics<'a> {
             .iter()
             .any(|it| matches!(it.report.state, ExecutionState::Deploying | ExecutionState::Initializing));
         let is_unmeasured = !self.is_complete() && self.status_age_ms().is_some_and(|age| age < FIRST_FIGURES_MS);
-        let is_handing_over = job.reshapes.last().is_some_and(|reshape| reshape.began > restart.at);
+        let later_change = job.reshapes.last().filter(|reshape| reshape.began > restart.at);
+        let is_handing_over = later_change
+            .is_some_and(|reshape| matches!(reshape.phase, ReshapePhase::Starting | ReshapePhase::Completed));
         restart.cause.as_ref().filter(|_| (is_opening || is_unmeasured) && !is_handing_over)
     }
 

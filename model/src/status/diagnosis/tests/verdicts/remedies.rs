@@ -57,3 +57,19 @@ fn silence_is_traced_to_deduplication_or_an_absent_field() {
     edit(&mut job, 0, &[0], |it| it.metrics = vec![gauge(MESSAGES_WITHOUT, "id", 850), gauge(FIELD_EXPECTED, "id", 1)]);
     assert!(assess(&job).evidence.last().unwrap().finding.ends_with("passes none on"));
 }
+
+#[test]
+fn failure_stays_named_while_an_upgrade_waits_for_the_restart() {
+    let mut job = working();
+    let cause = Failure { kind: FailureKind::Io, vertex: None, operator: None, message: "no answer".to_owned() };
+    let entry = |status: JobStatus, cause| HistoryEntry { at: Timestamp(0), status: status.name().to_owned(), cause };
+    job.history = vec![entry(JobStatus::Restarting, Some(cause)), entry(JobStatus::Running, None)];
+    job.attempts[7].report.state = ExecutionState::Initializing;
+    for (phase, verdict, text) in [
+        (ReshapePhase::Checking, Verdict::Troubled, "no answer"),
+        (ReshapePhase::Starting, Verdict::Unconfirmed, "is INITIALIZING"),
+    ] {
+        job.reshapes = vec![Reshape { phase, began: Timestamp(1000), ..upgrade() }];
+        assert_verdict(&job, verdict, text);
+    }
+}
