@@ -112,6 +112,8 @@ pub struct CommitFigures {
     pub age_ms: Option<u64>,
     /// Time for which the destination has not answered the current write.
     pub writing_ms: u64,
+    /// Time that the last completed write took.
+    pub previous_write_ms: u64,
     /// The longest time for which the sink gathers output; `None` if it commits only at the job's end.
     pub gathering_ms: Option<u64>,
     /// Whether the job has a source without an end.

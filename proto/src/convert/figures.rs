@@ -36,7 +36,7 @@ alike! {
         state_misses, records_written, bad_records
     }
     WaitFigures { input_ms, output_ms, call_ms, loaded_ms, backlog_age_ms, for_watermark, for_clock, for_side_output }
-    CommitFigures { age_ms, writing_ms, gathering_ms, is_endless }
+    CommitFigures { age_ms, writing_ms, previous_write_ms, gathering_ms, is_endless }
     TrendPoint {
         at_ms, read_per_second, written_per_second, backlog_records, backlog_splits, watermark_lag_ms, checkpoint_ms,
         checkpoint_bytes, checkpoints_failed, records_read, records_written

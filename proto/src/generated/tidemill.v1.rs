@@ -1023,6 +1023,8 @@ pub struct CommitFigures {
     pub gathering_ms: ::core::option::Option<u64>,
     #[prost(bool, tag = "4")]
     pub is_endless: bool,
+    #[prost(uint64, tag = "5")]
+    pub previous_write_ms: u64,
 }
 /// `model/src/status/trend.rs` explains each field.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]

@@ -43,6 +43,10 @@ fn busy(subtask: &SubtaskWithMetrics<'_>) -> f64 {
     subtask.figures.recent.per_second(subtask.figures.recent.busy_ms)
 }
 
+fn back_pressure(subtask: &SubtaskWithMetrics<'_>) -> f64 {
+    subtask.figures.recent.per_second(subtask.figures.recent.back_pressured_ms)
+}
+
 fn input_rate(subtask: &SubtaskWithMetrics<'_>) -> f64 {
     subtask.figures.recent.per_second(subtask.figures.recent.records_in)
 }
@@ -88,9 +92,25 @@ fn busiest<'a>(patient: &JobWithMetrics<'a>) -> Vec<(JobVertexId, SubtaskWithMet
     let busiest = patient.vertices.iter().filter_map(|(vertex, subtasks)| {
         Some((*vertex, *subtasks.iter().max_by(|one, other| busy(one).total_cmp(&busy(other)))?))
     });
-    let mut busiest: Vec<_> = busiest.filter(|(_, subtask)| busy(subtask) >= BUSY_MS).collect();
+    let mut busiest: Vec<_> = busiest.collect();
+    if busiest.iter().any(|(_, subtask)| busy(subtask) >= BUSY_MS) {
+        busiest.retain(|(_, subtask)| busy(subtask) >= BUSY_MS);
+    } else {
+        busiest.retain(|(vertex, subtask)| holds_up_producers(patient, *vertex, subtask));
+    }
     busiest.sort_by(|one, other| busy(&other.1).total_cmp(&busy(&one.1)));
     busiest
+}
+
+/// Tells whether a subtask explains the back pressure before it, although it works in bursts and rests in between.
+fn holds_up_producers(patient: &JobWithMetrics<'_>, vertex: JobVertexId, subtask: &SubtaskWithMetrics<'_>) -> bool {
+    const MOSTLY_BUSY_MS: f64 = 600.0;
+    const UNHINDERED_MS: f64 = 100.0;
+    let mut producers = patient.producers(vertex).iter().flat_map(|producer| patient.subtasks(*producer));
+    !patient.job.is_batch
+        && busy(subtask) >= MOSTLY_BUSY_MS
+        && back_pressure(subtask) < UNHINDERED_MS
+        && producers.any(|producer| back_pressure(producer) >= CONGESTED_MS)
 }
 
 /// Finds a subtask in which one call does not return.
@@ -156,6 +176,8 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
             "check that system; if it has capacity to spare, allow larger batches or more requests at a time",
             "check that system; if it has capacity to spare, raise the parallelism with `tidemill rescale`",
         );
+        let guess =
+            if patient.is_changing() { "check that system; the change that is under way waits for it" } else { guess };
         return cause(CauseKind::SlowSystem, finding, patient.system_remedy(vertex, guess));
     }
     let has_dominant_key = keys.first().is_some_and(|(_, share)| *share >= DOMINANT_SHARE);
@@ -321,8 +343,7 @@ pub(super) fn congestion(patient: &JobWithMetrics<'_>) -> Option<Cause> {
         return None;
     }
     let pressure = |vertex: JobVertexId| {
-        let recent = patient.subtasks(vertex).iter().filter(|it| is_lasting(it)).map(|it| it.figures.recent);
-        recent.map(|work| work.per_second(work.back_pressured_ms)).fold(0.0, f64::max)
+        patient.subtasks(vertex).iter().filter(|it| is_lasting(it)).map(back_pressure).fold(0.0, f64::max)
     };
     let consumers = |vertex| patient.job.graph.edges.iter().filter(move |edge| edge.source == vertex);
     let is_last = |vertex| consumers(vertex).all(|edge| pressure(edge.target) < CONGESTED_MS);

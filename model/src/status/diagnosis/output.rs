@@ -10,20 +10,45 @@ use crate::status::CommitFigures;
 /// Time after which a destination should have taken a write.
 const STALLED_MS: u64 = 20_000;
 
+/// A shorter write raises no doubt, even if the sink is meant to write more often.
+const SLOW_WRITE_MS: u64 = 3000;
+
+/// A pause between two writes, from which the second has not waited for the first.
+const REST_MS: u64 = 1000;
+
 fn commits(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> Vec<CommitFigures> {
     patient.subtasks(vertex).iter().filter_map(|it| it.figures.commits).collect()
 }
 
+/// Returns the duration of the write that the current write had to wait for, or 0 if the sink has rested since.
+///
+/// A sink that writes in the background holds up its subtask only now and then, and each new write looks young. That one
+/// slow write follows another is the steady sign of a destination that does not keep up.
+fn awaited_write_ms(commits: &CommitFigures) -> u64 {
+    let rest_ms = commits.age_ms.map(|age_ms| age_ms.saturating_sub(commits.writing_ms));
+    let has_rested = commits.writing_ms == 0 || rest_ms.is_none_or(|ms| ms >= REST_MS);
+    if has_rested { 0 } else { commits.previous_write_ms }
+}
+
 pub(super) fn stalled_writes(patient: &JobWithMetrics<'_>) -> Vec<Cause> {
-    let stalled = patient.vertices.keys().filter_map(|vertex| {
-        let waited_ms =
-            commits(patient, *vertex).iter().map(|it| it.writing_ms).max().filter(|ms| *ms >= STALLED_MS)?;
-        let sink = patient.last_step(*vertex);
-        let finding = format!("{sink} has waited {} for its destination to take a write", span(waited_ms));
-        let remedy = "check whether that system answers, and in a database, whether another client holds a lock";
-        Some(Cause::at(*vertex, CauseKind::SlowSystem, finding, patient.system_remedy(*vertex, remedy)))
-    });
-    stalled.collect()
+    patient.vertices.keys().filter_map(|vertex| stalled_write(patient, *vertex)).collect()
+}
+
+fn stalled_write(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> Option<Cause> {
+    let commits = commits(patient, vertex);
+    let writing_ms = commits.iter().map(|it| it.writing_ms).max()?;
+    let awaited_ms = commits.iter().map(awaited_write_ms).max()?;
+    let sink = patient.last_step(vertex);
+    let finding = if writing_ms >= STALLED_MS {
+        format!("{sink} has waited {} for its destination to take a write", span(writing_ms))
+    } else if awaited_ms >= STALLED_MS {
+        format!("{sink} waited {} for its destination to take a write, and is waiting for the next", span(awaited_ms))
+    } else {
+        return None;
+    };
+    let remedy =
+        "check whether that system answers and keeps up, and in a database, whether another client holds a lock";
+    Some(Cause::at(vertex, CauseKind::SlowSystem, finding, patient.system_remedy(vertex, remedy)))
 }
 
 pub(super) fn unpublished(patient: &JobWithMetrics<'_>) -> Option<Cause> {
@@ -109,8 +134,13 @@ fn committed(patient: &JobWithMetrics<'_>, vertex: JobVertexId, seen: &str, quie
     let bytes: u64 = patient.subtasks(vertex).iter().filter_map(|it| it.figures.unwritten_bytes).sum();
     let unwritten =
         if bytes > 0 { format!(", but has {} KiB left to write", bytes.div_ceil(1024)) } else { String::new() };
-    if let Some(waited_ms) = commits.iter().map(|it| it.writing_ms).max().filter(|ms| *ms >= STALLED_MS / 2) {
+    // A write that outlasts the time between two writes lets the next one grow.
+    let slow_ms = interval_ms.max(gathering_ms).clamp(SLOW_WRITE_MS, STALLED_MS / 2);
+    if let Some(waited_ms) = commits.iter().map(|it| it.writing_ms).max().filter(|ms| *ms >= slow_ms) {
         return Err(format!("{seen}{unwritten}; a write has been waiting for {}", span(waited_ms)));
+    }
+    if let Some(awaited_ms) = commits.iter().map(awaited_write_ms).max().filter(|ms| *ms >= slow_ms) {
+        return Err(format!("{seen}{unwritten}; a write took {}, and the next had to wait for it", span(awaited_ms)));
     }
     let recent = patient.recent(vertex);
     if recent.waiting_ms > recent.period_ms() / 4 {

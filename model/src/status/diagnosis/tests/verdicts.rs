@@ -1,6 +1,7 @@
 //! A job is healthy only with evidence, and each missing piece is explained.
 
 mod remedies;
+mod slow_sinks;
 
 use super::*;
 use crate::id::CheckpointId;
@@ -50,7 +51,7 @@ fn working() -> JobDetails {
 }
 
 fn committing() -> CommitFigures {
-    CommitFigures { age_ms: Some(1000), writing_ms: 0, gathering_ms: Some(0), is_endless: true }
+    CommitFigures { age_ms: Some(1000), writing_ms: 0, previous_write_ms: 0, gathering_ms: Some(0), is_endless: true }
 }
 
 fn set_commits(job: &mut JobDetails, commits: CommitFigures) {
