@@ -164,7 +164,9 @@ impl JobCheckpointState {
     }
 
     pub(super) fn check_invariants(&self) -> Result<(), String> {
-        if self.latest().is_some_and(|latest| latest > self.reserved) {
+        // A panic here would hide this bug from the checkers that must find it.
+        let reserves = !mutant::active(Mutant::CheckpointCounterInMemory);
+        if reserves && self.latest().is_some_and(|latest| latest > self.reserved) {
             return Err(format!("checkpoint {:?} was completed but not reserved", self.latest()));
         }
         if self.folder_is_garbage && !(self.completed.is_empty() && self.garbage.is_empty()) {
