@@ -22,8 +22,8 @@ fn commits(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> Vec<CommitFigur
 
 /// Returns the duration of the write that the current write had to wait for, or 0 if the sink has rested since.
 ///
-/// A sink that writes in the background holds up its subtask only now and then, and each new write looks young. That one
-/// slow write follows another is the steady sign of a destination that does not keep up.
+/// A sink that writes in the background holds up its subtask only now and then, and each new write looks young. If the
+/// destination does not keep up, the steady sign is that each write begins as soon as a slow one ends.
 fn awaited_write_ms(commits: &CommitFigures) -> u64 {
     let rest_ms = commits.age_ms.map(|age_ms| age_ms.saturating_sub(commits.writing_ms));
     let has_rested = commits.writing_ms == 0 || rest_ms.is_none_or(|ms| ms >= REST_MS);
