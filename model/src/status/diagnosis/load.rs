@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::backlog;
 use super::cause::{AWAIT_CHANGE, Cause, CauseKind};
 use super::measured_job::{JobWithMetrics, SubtaskWithMetrics, place};
 use super::words::{self, span};
+use super::{backlog, output};
 use crate::id::JobVertexId;
 use crate::job_graph::Partitioning;
 use crate::status::{Spread, VertexFigures};
@@ -172,13 +172,12 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
         // A sink that holds its output takes records in gulps, whose rate is not the system's.
         let rate = if busiest.figures.unwritten_bytes.is_some() { "" } else { &rate };
         let finding = format!("{operator} waits for another system {percent:.0} % of the time{rate}");
-        let guess = patient.advice(
-            "check that system; if it has capacity to spare, allow larger batches or more requests at a time",
-            "check that system; if it has capacity to spare, raise the parallelism with `tidemill rescale`",
-        );
-        let guess =
-            if patient.is_changing() { "check that system; the change that is under way waits for it" } else { guess };
-        return cause(CauseKind::SlowSystem, finding, patient.system_remedy(vertex, guess));
+        return cause(CauseKind::SlowSystem, finding, slow_system_remedy(patient, vertex));
+    }
+    let is_in_sink = operator.starts_with(&patient.last_step(vertex));
+    if let Some(write) = output::slow_write(patient, vertex).filter(|_| is_in_sink) {
+        let finding = format!("{operator} is busy {percent:.0} % of the time, and writes to a slow system: {write}");
+        return cause(CauseKind::SlowSystem, finding, slow_system_remedy(patient, vertex));
     }
     let has_dominant_key = keys.first().is_some_and(|(_, share)| *share >= DOMINANT_SHARE);
     if let Some(ms) = firing_ms(busiest).filter(|_| !patient.job.is_batch) {
@@ -235,6 +234,18 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
     cause(CauseKind::Skewed, finding + &describe(&keys), if keys.is_empty() { spread } else { split_keys })
 }
 
+fn slow_system_remedy(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> &'static str {
+    let guess = if patient.is_changing() {
+        "check that system; the change that is under way waits for it"
+    } else {
+        patient.advice(
+            "check that system; if it has capacity to spare, allow larger batches or more requests at a time",
+            "check that system; if it has capacity to spare, raise the parallelism with `tidemill rescale`",
+        )
+    };
+    patient.system_remedy(vertex, guess)
+}
+
 /// Returns for how long a subtask with windows or timers has taken no record, if that is long.
 fn firing_ms(subtask: &SubtaskWithMetrics<'_>) -> Option<u64> {
     let waits = subtask.figures.waits.filter(|waits| waits.for_watermark || waits.for_clock)?;
@@ -279,6 +290,8 @@ fn busy_remedy(patient: &JobWithMetrics<'_>, busiest: &SubtaskWithMetrics<'_>, s
              time, so the function waits, or the machine is overloaded",
             "its process gets little processor time, so check the machine's load, and any system that this step uses",
         )
+    } else if patient.job.is_sql && ["\"Source ", "\"Sink "].iter().any(|start| step.starts_with(start)) {
+        "raise the parallelism with `tidemill rescale`"
     } else {
         patient.advice(
             "make it faster, make its calls asynchronous, or raise its parallelism",

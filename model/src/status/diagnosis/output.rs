@@ -30,6 +30,22 @@ fn awaited_write_ms(commits: &CommitFigures) -> u64 {
     if has_rested { 0 } else { commits.previous_write_ms }
 }
 
+fn checkpoint_interval_ms(patient: &JobWithMetrics<'_>) -> u64 {
+    patient.job.checkpoints.as_ref().map_or(0, |overview| millis(overview.interval))
+}
+
+/// Describes a write that outlasts the time between two writes, and so lets the next one grow.
+pub(super) fn slow_write(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> Option<String> {
+    let commits = commits(patient, vertex);
+    let gathering_ms = commits.first()?.gathering_ms?;
+    let slow_ms = checkpoint_interval_ms(patient).max(gathering_ms).clamp(SLOW_WRITE_MS, STALLED_MS / 2);
+    if let Some(waited_ms) = commits.iter().map(|it| it.writing_ms).max().filter(|ms| *ms >= slow_ms) {
+        return Some(format!("a write has been waiting for {}", span(waited_ms)));
+    }
+    let awaited_ms = commits.iter().map(awaited_write_ms).max().filter(|ms| *ms >= slow_ms)?;
+    Some(format!("a write took {}, and the next had to wait for it", span(awaited_ms)))
+}
+
 pub(super) fn stalled_writes(patient: &JobWithMetrics<'_>) -> Vec<Cause> {
     patient.vertices.keys().filter_map(|vertex| stalled_write(patient, *vertex)).collect()
 }
@@ -115,7 +131,7 @@ fn committed(patient: &JobWithMetrics<'_>, vertex: JobVertexId, seen: &str, quie
         let seen = format!("{seen}, and commits them at the job's end");
         return if first.is_endless { Err(seen) } else { Ok(seen) };
     };
-    let interval_ms = patient.job.checkpoints.as_ref().map_or(0, |overview| millis(overview.interval));
+    let interval_ms = checkpoint_interval_ms(patient);
     let reason = if gathering_ms > interval_ms {
         let setting = patient.advice("its rolling interval", "'sink.rolling-policy.rollover-interval'");
         format!("; the sink gathers output for up to {}, which {setting} sets", span(gathering_ms))
@@ -134,13 +150,8 @@ fn committed(patient: &JobWithMetrics<'_>, vertex: JobVertexId, seen: &str, quie
     let bytes: u64 = patient.subtasks(vertex).iter().filter_map(|it| it.figures.unwritten_bytes).sum();
     let unwritten =
         if bytes > 0 { format!(", but has {} KiB left to write", bytes.div_ceil(1024)) } else { String::new() };
-    // A write that outlasts the time between two writes lets the next one grow.
-    let slow_ms = interval_ms.max(gathering_ms).clamp(SLOW_WRITE_MS, STALLED_MS / 2);
-    if let Some(waited_ms) = commits.iter().map(|it| it.writing_ms).max().filter(|ms| *ms >= slow_ms) {
-        return Err(format!("{seen}{unwritten}; a write has been waiting for {}", span(waited_ms)));
-    }
-    if let Some(awaited_ms) = commits.iter().map(awaited_write_ms).max().filter(|ms| *ms >= slow_ms) {
-        return Err(format!("{seen}{unwritten}; a write took {}, and the next had to wait for it", span(awaited_ms)));
+    if let Some(write) = slow_write(patient, vertex) {
+        return Err(format!("{seen}{unwritten}; {write}"));
     }
     let recent = patient.recent(vertex);
     if recent.waiting_ms > recent.period_ms() / 4 {

@@ -52,3 +52,31 @@ fn slow_sink_is_not_told_to_rescale_during_a_change() {
     job.reshapes.push(upgrade());
     assert_verdict(&job, Verdict::Troubled, "the change that is under way waits for it");
 }
+
+#[test]
+fn busy_sink_is_explained_by_its_slow_writes() {
+    let mut job = held_up();
+    job.is_sql = true;
+    job.graph.vertices[3].operators[0].name = "Sink out".into();
+    edit(&mut job, 3, &[0, 1], |it| it.recent.waiting_ms = 3000);
+    check(
+        &job,
+        expect![[r#"
+            Busy: "Sink out" is busy 83 % of the time, at 200 records/s; raise the parallelism with `tidemill rescale`
+        "#]],
+    );
+    set_commits(&mut job, CommitFigures { previous_write_ms: 4000, writing_ms: 900, ..committing() });
+    assert_eq!(diagnose(&job)[0].kind, CauseKind::SlowSystem);
+    assert_verdict(&job, Verdict::Troubled, "writes to a slow system: a write took 4 s");
+}
+
+#[test]
+fn slow_writes_do_not_explain_another_busy_step() {
+    let mut job = held_up();
+    let function = OperatorDescriptor { name: "Score".into(), uid: String::new() };
+    job.graph.vertices[3].operators.insert(0, function);
+    set_commits(&mut job, CommitFigures { writing_ms: 4000, ..committing() });
+    edit(&mut job, 3, &[0, 1], |it| it.recent.waiting_ms = 0);
+    edit(&mut job, 3, &[0, 1], |it| it.operators = vec![OperatorTime { position: 0, busy_ms: 8000 }]);
+    assert_eq!(diagnose(&job)[0].kind, CauseKind::Busy);
+}
