@@ -25,7 +25,7 @@ pub use self::cause::{Cause, CauseKind};
 pub use self::evidence::{Evidence, EvidenceSubject, Health, Verdict, assess};
 use self::measured_job::{FIGURES_AGE_MAX, JobWithMetrics};
 use self::words::span;
-use super::JobDetails;
+use super::{JobDetails, ReshapeKind, ReshapePhase};
 use crate::execution::{ExecutionState, FailureKind};
 use crate::job::JobStatus;
 
@@ -106,12 +106,16 @@ fn slow_start(patient: &JobWithMetrics<'_>) -> Option<Cause> {
     (waited_ms >= START_MS).then(|| Cause::at(vertex, CauseKind::SlowStart, finding, remedy))
 }
 
-/// Names repeated failures of a job that has only just started again.
+/// Names repeated failures of a job that has only just started again, unless an upgrade has succeeded since.
 fn restart_loop(patient: &JobWithMetrics<'_>) -> Option<Cause> {
     let job = patient.job;
     let failures = job.history.iter().rev().filter_map(|entry| Some((entry.at, entry.cause.as_ref()?)));
     let mut failures = failures.filter(|(_, failure)| failure.kind != FailureKind::Drained).peekable();
     let (last, failure) = *failures.peek()?;
+    let mut later_changes = job.reshapes.iter().filter(|reshape| reshape.ended > Some(last));
+    if later_changes.any(|reshape| reshape.kind == ReshapeKind::Upgrade && reshape.phase == ReshapePhase::Completed) {
+        return None;
+    }
     let count = failures.take_while(|(at, _)| last.since(*at) <= LOOP_PERIOD).count().min(job.restarts as usize);
     let running = job.attempts.iter().filter(|attempt| attempt.report.state == ExecutionState::Running);
     let age_ms = running.filter_map(|attempt| Some(attempt.figures.as_ref()?.total.period_ms())).min();

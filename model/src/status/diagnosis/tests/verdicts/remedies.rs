@@ -73,3 +73,21 @@ fn failure_stays_named_while_an_upgrade_waits_for_the_restart() {
         assert_verdict(&job, verdict, text);
     }
 }
+
+#[test]
+fn restart_loop_ends_with_a_successful_upgrade() {
+    let mut job = working();
+    let cause = Failure { kind: FailureKind::Io, vertex: None, operator: None, message: "no answer".to_owned() };
+    let status = JobStatus::Restarting.name().to_owned();
+    let failure = |ms| HistoryEntry { at: Timestamp(ms), status: status.clone(), cause: Some(cause.clone()) };
+    job.history = [1000, 2000, 3000].map(failure).to_vec();
+    job.restarts = 3;
+    for (phase, ended_ms, verdict, text) in [
+        (ReshapePhase::Completed, 4000, Verdict::Healthy, ""),
+        (ReshapePhase::Completed, 2500, Verdict::Troubled, "restarted 3 times"),
+        (ReshapePhase::RolledBack, 4000, Verdict::Troubled, "restarted 3 times"),
+    ] {
+        job.reshapes = vec![Reshape { phase, ended: Some(Timestamp(ended_ms)), ..upgrade() }];
+        assert_verdict(&job, verdict, text);
+    }
+}
