@@ -164,7 +164,7 @@ impl JobMaster {
         let detail = match self.observe_reshape() {
             Some(ReshapeObservation { reason: Some(reason), .. }) => reason,
             Some(ReshapeObservation { phase, .. }) => format!(
-                "the phase {} had not ended; `tidemill checkpoints` shows whether checkpoints complete",
+                "the phase {} had not ended; look in `tidemill status` for what slows the job, or raise the timeout",
                 phase.name()
             ),
             None => "the successor completed no checkpoint".to_owned(),
