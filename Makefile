@@ -306,7 +306,7 @@ golden: ## Rewrite generated code, golden files and expected texts; review the d
 record-snapshots: requirements servers build
 	$(if $(COMMIT),,$(error cannot name the snapshots: set COMMIT))
 	scripts/contain.sh "$(CARGO_TARGET_DIR)/debug/tidemill-matrix" --record tests/matrix/golden/$(COMMIT).tar.xz
-	TIDEMILL_RECORD_DIR=$$PWD/connectors/tests/golden/$(COMMIT) TIDEMILL_RECORD_FILE=$$PWD/sql/program/tests/stored/$(COMMIT).tar.xz \
+	TIDEMILL_RECORD_DIR=$$PWD/connectors/tests/golden/$(COMMIT) TIDEMILL_RECORD_COMMIT=$(COMMIT) \
 	  $(MAKE) test-all SUITE='extended repeats' FILTER=stored::record
 	$(MAKE) test-all SUITE=extended FILTER=stored
 

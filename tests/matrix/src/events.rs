@@ -20,6 +20,9 @@ pub(crate) const DISORDER_MS: i64 = 310;
 /// Events of a split between two recorded snapshots. Some keys then change, and others do not.
 const STEP_EVENTS: usize = 2;
 
+/// The first event after the midpoint that follows a gap in time.
+const AFTER_GAP: u64 = 128;
+
 /// Polling interval of a paused source.
 const POLL: Duration = Duration::from_millis(1);
 
@@ -156,7 +159,8 @@ pub(crate) struct EventSplitReader {
 impl EventSplitReader {
     fn is_in_the_middle(&self) -> bool {
         let middle = pauses(self.events.len())[0];
-        self.part.next == middle || (self.halt.middle == MidInputAction::Steps && self.part.next > middle)
+        let goes_on = matches!(self.halt.middle, MidInputAction::Steps | MidInputAction::Jump);
+        self.part.next == middle || (goes_on && self.part.next > middle)
     }
 
     fn is_paused(&self) -> Result<bool, UserError> {
@@ -167,6 +171,10 @@ impl EventSplitReader {
         if self.halt.middle == MidInputAction::Steps {
             let limit = pauses(self.events.len())[0] + STEP_EVENTS * self.barriers.get() as usize;
             return Ok(self.part.next >= limit.min(self.events.len()) && self.halt.holds(self.part.index, 0)?);
+        }
+        if self.halt.middle == MidInputAction::Jump && self.is_in_the_middle() {
+            let has_jumped = self.events[self.part.next - 1].number >= AFTER_GAP;
+            return Ok(has_jumped || self.halt.holds(self.part.index, 0)?);
         }
         let barriers = self.barriers.get().saturating_sub(self.ignored_barriers);
         Ok(self.is_in_the_middle() && !self.part.has_waited && self.halt.holds(self.part.index, barriers)?)

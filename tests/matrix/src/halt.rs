@@ -19,6 +19,9 @@ pub(crate) const RESTORED: &str = "restored";
 /// Marker files that the runner creates after each hand-over.
 pub(crate) const HANDED_OVER: [&str; 2] = ["rescaled", "upgraded"];
 
+/// Marker file with which the runner lets the sources read up to the jump in event time.
+pub(crate) const JUMP: &str = "jump";
+
 /// File that grows by one byte with each injected failure.
 const FAILURES: &str = "failures";
 
@@ -36,6 +39,8 @@ pub(crate) enum MidInputAction {
     HandOvers,
     /// The job reads a few more events after each barrier, so that each snapshot has changes. It never ends.
     Steps,
+    /// The job waits for [`JUMP`], and then reads up to a jump in event time, whose results are slow. It never ends.
+    Jump,
 }
 
 impl MidInputAction {
@@ -47,11 +52,12 @@ impl MidInputAction {
             Self::Suspension => "suspension",
             Self::HandOvers => "hand-overs",
             Self::Steps => "steps",
+            Self::Jump => "jump",
         }
     }
 
     pub(crate) fn of_name(name: &str) -> Option<Self> {
-        [Self::Nothing, Self::Failure, Self::Suspension, Self::HandOvers, Self::Steps]
+        [Self::Nothing, Self::Failure, Self::Suspension, Self::HandOvers, Self::Steps, Self::Jump]
             .into_iter()
             .find(|middle| middle.name() == name)
     }
@@ -78,6 +84,7 @@ impl MidInputPause {
             }
             MidInputAction::Failure => Ok(true),
             MidInputAction::Suspension | MidInputAction::Steps => self.report_pause(0, part).map(|()| true),
+            MidInputAction::Jump => self.report_pause(0, part).map(|()| !self.folder.join(JUMP).exists()),
             MidInputAction::HandOvers => Ok(self.awaits_hand_over(0, part)? || self.awaits_hand_over(1, part)?),
         }
     }

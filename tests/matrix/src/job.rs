@@ -13,6 +13,7 @@ use crate::events::{DISORDER_MS, Event, Events, LaggingWatermarks};
 use crate::halt::{MidInputAction, MidInputPause};
 use crate::held_lines::HeldLines;
 use crate::rows::row;
+use crate::slow_result::SlowResult;
 use crate::valve::MidInputThrottle;
 
 /// First argument that selects the job role.
@@ -90,7 +91,8 @@ impl Job {
 
     /// Writes records as lines, and runs the job.
     pub(crate) fn write<P: Pipe<Out: Debug>>(&self, results: DataStream<P>) -> Result<()> {
-        self.write_lines(results.map(|record| format!("{record:?}")).boxed())
+        let mut slow = SlowResult::of(self);
+        self.write_lines(results.map(move |record| slow.text(&record)).boxed())
     }
 
     fn write_lines(&self, mut lines: BoxedStream<String>) -> Result<()> {

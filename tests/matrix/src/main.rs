@@ -15,6 +15,7 @@ mod report;
 mod row;
 mod rows;
 mod setting;
+mod slow_result;
 mod stored;
 mod valve;
 

@@ -1,6 +1,6 @@
-//! The snapshots that releases took of `stored/job.sql` still restore.
+//! The snapshots that releases took of the scripts in `stored` still restore.
 //!
-//! `stored/COMMIT.tar.xz` has a folder for each of [`SETTINGS`], with a savepoint and the job's last checkpoint.
+//! Beside a script, `COMMIT.tar.xz` has a folder for each of [`SETTINGS`], with a savepoint and the job's last checkpoint.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,8 +19,21 @@ const SETTINGS: [(&str, &[&str]); 3] = [
     ("rocksdb", &["-Dstate.backend.type=rocksdb"]),
 ];
 
-fn script(rows_per_second: u32) -> String {
-    include_str!("../stored/job.sql").replace("$RATE", &rows_per_second.to_string())
+/// A folder with `job.sql` and its archives. A recorded script never changes, so new operators get a further one.
+#[derive(Clone, Copy)]
+struct StoredJob {
+    folder: &'static str,
+    inserts: usize,
+}
+
+const FIRST: StoredJob = StoredJob { folder: "", inserts: 10 };
+const JOBS: [StoredJob; 2] = [FIRST, StoredJob { folder: "later", inserts: 13 }];
+
+impl StoredJob {
+    fn script(self, rows_per_second: u32) -> String {
+        let text = fs::read_to_string(Path::new(STORED).join(self.folder).join("job.sql")).unwrap();
+        text.replace("$RATE", &rows_per_second.to_string())
+    }
 }
 
 /// Runs the job to its end. Returns the number of updates of the count `first`, and the last checksum of each `INSERT`.
@@ -34,11 +47,12 @@ fn checksums(script: &str, arguments: &[&str]) -> (usize, BTreeMap<String, Strin
 }
 
 /// Expects that the job continues from each snapshot, with its options, to the checksums of an undisturbed run.
-fn assert_continues(snapshots: &[(PathBuf, &[&str])]) {
-    let (all_updates, expected) = checksums(&script(100_000), &[]);
-    assert_eq!(expected.len(), 10);
+fn assert_continues(job: StoredJob, snapshots: &[(PathBuf, &[&str])]) {
+    let script = job.script(100_000);
+    let (all_updates, expected) = checksums(&script, &[]);
+    assert_eq!(expected.len(), job.inserts);
     for (snapshot, options) in snapshots {
-        let (updates, sums) = checksums(&script(100_000), &[&["-s", snapshot.to_str().unwrap()], *options].concat());
+        let (updates, sums) = checksums(&script, &[&["-s", snapshot.to_str().unwrap()], *options].concat());
         assert_eq!(sums, expected, "{snapshot:?}");
         assert!(updates < all_updates, "the job has begun anew instead of at {snapshot:?}");
     }
@@ -50,7 +64,7 @@ fn unpacked(archive: &Path) -> Folder {
     folder
 }
 
-fn assert_archive_continues(archive: &Path) {
+fn assert_archive_continues(job: StoredJob, archive: &Path) {
     let folder = unpacked(archive);
     let mut snapshots = Vec::new();
     for (name, options) in SETTINGS {
@@ -58,21 +72,23 @@ fn assert_archive_continues(archive: &Path) {
             snapshots.push((fs::canonicalize(folder.path(&format!("{name}/{kind}"))).unwrap(), options));
         }
     }
-    assert_continues(&snapshots);
+    assert_continues(job, &snapshots);
 }
 
 #[test]
 fn first_savepoint_continues_with_each_backend() {
-    assert_continues(&SETTINGS.map(|(_, options)| (PathBuf::from("version-1"), options)));
+    assert_continues(FIRST, &SETTINGS.map(|(_, options)| (PathBuf::from("version-1"), options)));
 }
 
 #[test]
 fn snapshots_of_each_release_continue() {
-    let files = fs::read_dir(STORED).unwrap().map(|entry| entry.unwrap().path());
-    let archives: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|end| end == "xz")).collect();
-    assert!(!archives.is_empty());
-    for archive in archives {
-        assert_archive_continues(&archive);
+    for job in JOBS {
+        let files = fs::read_dir(Path::new(STORED).join(job.folder)).unwrap().map(|entry| entry.unwrap().path());
+        let archives: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|end| end == "xz")).collect();
+        assert!(!archives.is_empty());
+        for archive in archives {
+            assert_archive_continues(job, &archive);
+        }
     }
 }
 
@@ -84,7 +100,7 @@ fn edit_continues_the_snapshots_of_an_earlier_planner() {
         ("FROM numbers GROUP BY k;", "FROM numbers WHERE n < 500 GROUP BY k;"),
         ("k, window_start, window_end", "k, window_start, window_end HAVING COUNT(*) FILTER (WHERE n > 500) < 9"),
     ];
-    let edited = edits.iter().fold(script(100_000), |script, (old, new)| script.replace(old, new));
+    let edited = edits.iter().fold(FIRST.script(100_000), |script, (old, new)| script.replace(old, new));
     let (all_updates, expected) = checksums(&edited, &[]);
     for (name, options) in SETTINGS {
         let snapshot = fs::canonicalize(folder.path(&format!("{name}/checkpoint"))).unwrap();
@@ -94,7 +110,7 @@ fn edit_continues_the_snapshots_of_an_earlier_planner() {
         assert!(updates < all_updates, "{name}");
     }
     let explained =
-        script(1).replace("EXECUTE", "EXPLAIN UPGRADE FROM 'heap/savepoint'").replace("'cumulated'", "'sliced'");
+        FIRST.script(1).replace("EXECUTE", "EXPLAIN UPGRADE FROM 'heap/savepoint'").replace("'cumulated'", "'sliced'");
     let answer = ended(program(&folder.path("")).args(["-e", &explained])).unwrap();
     assert!(answer.contains("the edit plans slices") && answer.ends_with("The edit is refused.\n"), "{answer}");
 }
@@ -103,30 +119,36 @@ fn edit_continues_the_snapshots_of_an_earlier_planner() {
 fn upgrade_runs_the_plan_of_an_earlier_planner() {
     let mut cluster = LocalCluster::start(1);
     let zone = "-Dtable.local-time-zone=UTC";
-    cluster.job = output(&mut submission(&cluster, &script(1), &["-p1", zone, "-s", &format!("{STORED}/version-1")]));
+    cluster.job =
+        output(&mut submission(&cluster, &FIRST.script(1), &["-p1", zone, "-s", &format!("{STORED}/version-1")]));
     cluster.await_checkpoint();
-    let file = cluster.folder.write("job.sql", script(2));
+    let file = cluster.folder.write("job.sql", FIRST.script(2));
     let outcome = output(&mut cluster.command(&["upgrade", &cluster.job, &file, zone]));
     assert!(!outcome.contains("no trial"), "{outcome}");
 }
 
-/// `TIDEMILL_RECORD_FILE` names a new archive that retains the snapshots.
+/// `TIDEMILL_RECORD_COMMIT` names new archives that retain the snapshots.
 #[test]
 fn recorded_snapshots_continue() {
     let mut cluster = LocalCluster::start(1);
-    let archive = std::env::var("TIDEMILL_RECORD_FILE").unwrap_or_else(|_| cluster.folder.path("new.tar.xz"));
-    assert!(!fs::exists(&archive).unwrap(), "{archive} exists; a release's golden files never change");
-    let folder = Folder::default();
-    for (name, options) in SETTINGS {
-        record(&mut cluster, options, Path::new(&folder.path(name)));
+    for job in JOBS {
+        let archive = match std::env::var("TIDEMILL_RECORD_COMMIT") {
+            Ok(commit) => format!("{STORED}/{}/{commit}.tar.xz", job.folder),
+            Err(_) => cluster.folder.path(&format!("new-{}.tar.xz", job.folder)),
+        };
+        assert!(!fs::exists(&archive).unwrap(), "{archive} exists; a release's golden files never change");
+        let folder = Folder::default();
+        for (name, options) in SETTINGS {
+            record(&mut cluster, job, options, Path::new(&folder.path(name)));
+        }
+        output(Command::new("tar").args(["-cJf", &archive, "--numeric-owner", "-C", &folder.path(""), "."]));
+        assert_archive_continues(job, Path::new(&archive));
     }
-    output(Command::new("tar").args(["-cJf", &archive, "--numeric-owner", "-C", &folder.path(""), "."]));
-    assert_archive_continues(Path::new(&archive));
 }
 
-fn record(cluster: &mut LocalCluster, options: &[&str], to: &Path) {
+fn record(cluster: &mut LocalCluster, job: StoredJob, options: &[&str], to: &Path) {
     let retention = "-Dexecution.checkpointing.externalized-checkpoint-retention=RETAIN_ON_CANCELLATION";
-    let mut command = submission(cluster, &script(10), options);
+    let mut command = submission(cluster, &job.script(10), options);
     cluster.job = output(command.args([retention, "-Dtable.local-time-zone=UTC", "-p", "1"]));
     until("the first windows have fired", || cluster.status()["records_in"].as_u64() > Some(130));
     output(cluster.command(&["savepoint", &cluster.job]).arg(to.join("savepoint")));

@@ -32,6 +32,10 @@ const STATEFUL: [&[Row]; 8] = [
 const UNRECORDED: &[&str] =
     &["from_iter", "an ordered file in windows", "branches", "try_map", "connect, map", "connect, flat_map"];
 
+/// The rows whose snapshots are also recorded while their windows or timers fire.
+pub(crate) const RECORDED_WHILE_FIRING: &[&str] =
+    &["tumbling windows", "sliding windows", "session windows", "keyed process, timers", "join in tumbling windows"];
+
 /// Returns all rows in report order.
 pub(crate) fn all() -> impl Iterator<Item = &'static Row> {
     let connectors = [sources::ROWS, files::ROWS, sinks::ROWS];

@@ -9,6 +9,7 @@ use super::keyed::{Mean, SOME, mean};
 use crate::events::Event;
 use crate::reference::{Window, counted, lines, ms, regular, sessions, whole};
 use crate::row::{ROW, Row};
+use crate::slow_result::SlowResult;
 
 /// Applies every function that all kinds of windows support. Labels each line with the function's name.
 macro_rules! each_way {
@@ -19,9 +20,11 @@ macro_rules! each_way {
             $windowed
         };
         macro_rules! way {
-            ($name:literal, $results:expr) => {
-                $results.uid($name).map(|result| ($name.to_owned(), format!("{result:?}"))).uid(concat!($name, "-line"))
-            };
+            ($name:literal, $results:expr) => {{
+                let mut slow = SlowResult::of($job);
+                let line = move |result| ($name.to_owned(), slow.text(&result));
+                $results.uid($name).map(line).uid(concat!($name, "-line"))
+            }};
         }
         let by_window = |key: &u64, window: TimeWindow, mean| (*key, window.start, window.end, mean);
         let add = |sum: &mut u64, event: Event| *sum += event.number;

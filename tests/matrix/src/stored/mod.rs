@@ -1,7 +1,8 @@
 //! Records the snapshots of each stateful row in an archive, and restores the archives of earlier releases.
 //!
 //! An archive has a folder `ROW/BACKEND-MEMORY` for each job. That holds the job's checkpoints in `checkpoints`, and
-//! an entry for each of [`SNAPSHOTS`]. The job was a little past the middle of its input.
+//! an entry for each of [`SNAPSHOTS`]. The job was a little past the middle of its input. Some folders also have the
+//! [`FIRING_SNAPSHOTS`], each from a further job.
 
 mod record;
 mod restore;
@@ -23,6 +24,11 @@ const SAVEPOINT: &str = "savepoint";
 /// A link to the last checkpoint of a warm hand-over: a base, and layers of changes.
 const LAYERED: &str = "layered";
 const SNAPSHOTS: [&str; 3] = [CHECKPOINT, SAVEPOINT, LAYERED];
+
+/// Snapshots from the midst of a firing. The checkpoint is a link into `firing-checkpoints`.
+const FIRING_CHECKPOINT: &str = "firing-checkpoint";
+const FIRING_SAVEPOINT: &str = "firing-savepoint";
+const FIRING_SNAPSHOTS: [&str; 2] = [FIRING_CHECKPOINT, FIRING_SAVEPOINT];
 
 const RECORDED_PARALLELISM: u32 = 2;
 
@@ -50,6 +56,12 @@ struct StoredJob {
     row: &'static Row,
     setting: RunConfiguration,
     folder: PathBuf,
+}
+
+impl StoredJob {
+    fn firing_snapshots(&self) -> Vec<&'static str> {
+        FIRING_SNAPSHOTS.into_iter().filter(|snapshot| self.folder.join(snapshot).exists()).collect()
+    }
 }
 
 /// Returns the row's jobs whose names have all `words`.

@@ -18,7 +18,7 @@ use crate::rows;
 /// With the recorded parallelism, a subtask adopts whole files. With the other, it picks its key groups from them.
 const PARALLELISMS: [u32; 2] = [RECORDED_PARALLELISM, RECORDED_PARALLELISM + 1];
 
-/// Restores each snapshot with both parallelisms. A `sample` has one restore for each job.
+/// Restores each snapshot with both parallelisms. A `sample` has one restore for each job, and one from a firing.
 pub(crate) async fn restore(archive: &Path, words: &[&str], sample: bool) -> Result<ExitCode> {
     let unpacked = tempfile::tempdir()?;
     tar(&["--extract"], archive, unpacked.path())?;
@@ -31,11 +31,18 @@ pub(crate) async fn restore(archive: &Path, words: &[&str], sample: bool) -> Res
     for (row_number, row) in rows::all().enumerate() {
         let jobs = jobs_of(row, words, unpacked.path()).into_iter().filter(|job| job.folder.exists());
         for (turn, mut job) in (row_number..).zip(jobs) {
-            let turns = if sample { 1 } else { SNAPSHOTS.len() * PARALLELISMS.len() };
-            // The two lengths are coprime, so consecutive turns give each pair once.
-            for turn in turn..turn + turns {
-                job.setting.parallelism = PARALLELISMS[turn % PARALLELISMS.len()];
-                cases.push((job.clone(), SNAPSHOTS[turn % SNAPSHOTS.len()]));
+            for snapshots in [SNAPSHOTS.to_vec(), job.firing_snapshots()] {
+                let mut restores = Vec::new();
+                for snapshot in snapshots {
+                    for parallelism in PARALLELISMS {
+                        job.setting.parallelism = parallelism;
+                        restores.push((job.clone(), snapshot));
+                    }
+                }
+                if sample && !restores.is_empty() {
+                    restores = vec![restores.swap_remove(turn % restores.len())];
+                }
+                cases.extend(restores);
             }
         }
     }
