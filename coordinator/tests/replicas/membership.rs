@@ -17,6 +17,29 @@ use tidemill_proto::pb::{self, ErrorKind};
 use tidemill_test_servers::eventually;
 use uuid::Uuid;
 
+/// Removes a member. The member may be missing only after an attempt whose outcome is unknown.
+async fn remove_member(cluster: &Cluster, name: &str) {
+    let mut may_be_removed = false;
+    let mut repetitions = 0;
+    eventually("the member is removed", async || {
+        let request = pb::MembershipChange { change: Some(Change::Remove(name.to_owned())) };
+        let Err(error) = cluster.client(cluster.leader().await).change_membership(request).await else {
+            return Some(());
+        };
+        if may_be_removed && error.message().contains("no coordinator is called") {
+            return Some(());
+        }
+        if !lacks_leader(&error) {
+            // On a busy machine, the leader's hand-over can time out. Its error asks for a repetition.
+            assert!(repetitions < 5 && error.message().ends_with("then retry"), "the others have a quorum: {error}");
+            repetitions += 1;
+        }
+        may_be_removed = true;
+        None
+    })
+    .await;
+}
+
 /// Stores a blob through the current leader.
 async fn put_blob(cluster: &Cluster, text: &'static str) -> BlobId {
     let blob = BlobId(Sha256::digest(text).into());
@@ -100,15 +123,7 @@ async fn cluster_grows_to_five_and_shrinks_to_one_under_load() {
 
     // The removed members include the leader.
     for index in 0..4 {
-        // On a busy machine, the leader's hand-over can time out. Its error asks for a repetition.
-        for repetitions in 0.. {
-            let Err(error) = cluster.change(Change::Remove(format!("c{}", index + 1))).await else { break };
-            // An attempt with an unknown outcome may have removed the member.
-            if error.message().contains("no coordinator is called") {
-                break;
-            }
-            assert!(repetitions < 5 && error.message().ends_with("then retry"), "the others have a quorum: {error}");
-        }
+        remove_member(&cluster, &format!("c{}", index + 1)).await;
         cluster.stop(index).await;
     }
     stop.store(true, Ordering::Relaxed);

@@ -36,16 +36,21 @@ const BACKENDS: &[StateBackend] = &[
 ];
 
 /// Finishes a job, and compares its output with a run that has only ordinary checkpoints.
-fn assert_undisturbed(leader: &mut Leader, mut running: Generation) {
+fn assert_undisturbed(leader: &mut Leader, running: Generation) {
+    assert_same_results(leader, running, |output| output);
+}
+
+/// Works like [`assert_undisturbed`], for the part of each output that `results` returns.
+fn assert_same_results(leader: &mut Leader, mut running: Generation, results: fn(Vec<String>) -> Vec<String>) {
     (0..2).for_each(|_| leader.step(&mut running, TRIGGER));
-    let output = leader.finish(running);
+    let output = results(leader.finish(running));
     let seed = leader.surroundings.seed;
     let mut plain = Leader::new(leader.program, StateBackend::Heap, seed, leader.surroundings.records);
     plain.surroundings.single_key_steps = leader.surroundings.single_key_steps;
     plain.surroundings.is_punctual = leader.surroundings.is_punctual;
     let mut running = plain.start(1);
     (0..leader.checkpoint).for_each(|_| plain.step(&mut running, TRIGGER));
-    let expected = plain.finish(running);
+    let expected = results(plain.finish(running));
     assert!(expected.len() > 50);
     let difference = output.iter().zip(&expected).find(|(found, expected)| found != expected);
     assert_eq!(

@@ -47,8 +47,6 @@ fn savepoint_has_the_stored_timers_for_either_backend() {
 fn windows_rebuild_the_timers_that_they_had_on_disk() {
     for program in [Program::Sessions { lateness: 5_000 }, Program::EarlyFiring] {
         let mut leader = Leader::new(program, SMALL_STORE, 2, 6_000);
-        // So many results pause on a busy machine. A late record's early result then precedes the next watermark.
-        leader.surroundings.is_punctual = matches!(program, Program::EarlyFiring);
         let (mut running, mut standby) = (leader.start(1), leader.standby(2));
         [TRIGGER, TRIGGER, ROUND].into_iter().for_each(|action| leader.step(&mut running, action));
         assert_eq!(leader.load(&mut standby), None);
@@ -57,6 +55,22 @@ fn windows_rebuild_the_timers_that_they_had_on_disk() {
         leader.step(&mut running, TRIGGER);
         let restored = leader.standby(2);
         leader.switch(&mut running, restored);
-        assert_undisturbed(&mut leader, running);
+        if matches!(program, Program::EarlyFiring) {
+            // So many results pause on a busy machine. A late record's early result then precedes the next watermark.
+            assert_same_results(&mut leader, running, final_sums);
+        } else {
+            assert_undisturbed(&mut leader, running);
+        }
     }
+}
+
+/// Returns the last result of each key and window. Sums only grow.
+fn final_sums(output: Vec<String>) -> Vec<String> {
+    let mut sums = BTreeMap::<String, u64>::new();
+    for line in output {
+        let (window, sum) = line.trim_matches('"').rsplit_once(' ').unwrap();
+        let last = sums.entry(window.to_owned()).or_default();
+        *last = sum.parse::<u64>().unwrap().max(*last);
+    }
+    sums.into_iter().map(|(window, sum)| format!("{window} {sum}")).collect()
 }
