@@ -19,6 +19,7 @@ use crate::report::{self, figures};
 use crate::run::{self, RunSetup};
 use crate::rundir::{Environment, RunDir, Verdicts};
 use crate::schedule::{self, Schedule};
+use crate::shard::Shard;
 use crate::topo::Net;
 use crate::topo::proxy::ProxyNet;
 use crate::topo::veth::VethNet;
@@ -89,6 +90,9 @@ enum Command {
         /// Comma-separated bugs to inject. Defaults to all.
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
+        /// Part of these bugs to inject: 2/3 injects every third bug, from the second on.
+        #[arg(long, default_value = "1/1")]
+        shard: Shard,
         /// Random seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
@@ -110,6 +114,9 @@ struct RunArguments {
     /// Comma-separated names of the phases to run, or beginnings of names. Defaults to all.
     #[arg(long, value_delimiter = ',')]
     phases: Vec<String>,
+    /// Part of these phases to run: 2/3 runs every third phase, from the second on.
+    #[arg(long, default_value = "1/1")]
+    shard: Shard,
     /// Random seed. Defaults to the current time.
     #[arg(long)]
     seed: Option<u64>,
@@ -194,7 +201,7 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
                 Suite::Random => schedule::random(seed, Duration::from_secs(arguments.time), arguments.secured),
             };
             let schedule = Schedule { secured: arguments.secured, etcd: arguments.etcd, ..schedule };
-            let schedule = schedule.select(&arguments.phases)?;
+            let schedule = schedule.select(&arguments.phases)?.into_shard(arguments.shard);
             let ran = run_with_repetitions(&schedule, &arguments.placement, arguments.mutant)?;
             match arguments.suite {
                 Suite::Smoke if arguments.mutant.is_none() => {
@@ -228,7 +235,7 @@ pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
             println!("{}\n{}", run.join("history.edn").display(), run.join("history.jsonl").display());
             Ok(0)
         }
-        Command::Mutants { only, seed, placement } => mutants::hunt(only, *seed, placement),
+        Command::Mutants { only, shard, seed, placement } => mutants::hunt(only, *shard, *seed, placement),
         Command::Clean { run } => {
             for line in clean::dead_runs(run.as_deref())? {
                 println!("{line}");

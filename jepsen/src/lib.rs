@@ -32,6 +32,7 @@ pub mod schedule;
 pub mod seed;
 pub mod sequence;
 pub mod services;
+mod shard;
 pub mod shim;
 pub mod shrink;
 pub mod sick;

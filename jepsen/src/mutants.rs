@@ -7,6 +7,7 @@ use crate::bug::{InjectedBug, InjectedFsyncBug};
 use crate::check::verdict::{Finding, Verdict, VerdictCounts};
 use crate::commands::{RunLocationArguments, run_schedule};
 use crate::schedule::{self, Fault, Schedule, Target, sequence, sick};
+use crate::shard::Shard;
 
 /// Runs per bug before it counts as undetected, since detection depends on timing.
 const TRIES: u64 = 3;
@@ -84,7 +85,7 @@ const MATRIX: [MutantCase; 13] = [
 ];
 
 /// Injects the bugs one at a time. Returns exit code 0 if each is detected and its schedule passes without it.
-pub(crate) fn hunt(only: &[String], seed: u64, placement: &RunLocationArguments) -> anyhow::Result<u8> {
+pub(crate) fn hunt(only: &[String], shard: Shard, seed: u64, placement: &RunLocationArguments) -> anyhow::Result<u8> {
     let known = |name: &&String| MATRIX.iter().any(|row| row.bug.to_string() == **name);
     if let Some(unknown) = only.iter().find(|name| !known(name)) {
         let names: Vec<String> = MATRIX.iter().map(|row| row.bug.to_string()).collect();
@@ -94,7 +95,8 @@ pub(crate) fn hunt(only: &[String], seed: u64, placement: &RunLocationArguments)
     let mut passed = 0;
     let mut failed = 0;
     let mut skipped = 0;
-    for row in MATRIX.iter().filter(|row| only.is_empty() || only.contains(&row.bug.to_string())) {
+    let chosen = MATRIX.iter().filter(|row| only.is_empty() || only.contains(&row.bug.to_string()));
+    for (_, row) in chosen.enumerate().filter(|(index, _)| shard.has(*index)) {
         if let Some(missing) = row.bug.missing() {
             skipped += 1;
             lines.push(format!("{}: SKIPPED({missing})", row.bug));

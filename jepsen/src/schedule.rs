@@ -7,6 +7,7 @@ use tidemill_model::status::ReshapePhase;
 
 use crate::host::Host;
 use crate::seed::RandomStream;
+use crate::shard::Shard;
 
 mod fault;
 mod random;
@@ -34,6 +35,8 @@ pub enum Target {
     Worker,
     /// Two task managers that run parts of the job.
     TwoWorkers,
+    /// A task manager that sends the job's records, and another that receives some of them.
+    SenderAndReceiver,
     /// Every task manager that runs a part of the job.
     AllWorkers,
     AllTaskManagers,
@@ -242,6 +245,14 @@ impl Schedule {
         let is_selected = |name: &str| prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix));
         self.phases.retain(|phase| phase.name == "baseline" || is_selected(&phase.name));
         Ok(self)
+    }
+
+    /// Keeps the baseline and the shard's phases.
+    pub(crate) fn into_shard(mut self, shard: Shard) -> Self {
+        let phases = std::mem::take(&mut self.phases).into_iter().enumerate();
+        self.phases
+            .extend(phases.filter(|(index, phase)| phase.name == "baseline" || shard.has(*index)).map(|it| it.1));
+        self
     }
 
     pub fn time(&self) -> Duration {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use tidemill::job_client::{AttemptDetails, JobDetails};
+use tidemill::job_client::{AttemptDetails, JobDetails, Partitioning};
 use tidemill_model::id::JobId;
 
 use super::Cluster;
@@ -76,6 +76,11 @@ impl Cluster {
         })
     }
 
+    /// Returns the task managers whose subtasks have sent records by key, and thus to all other workers.
+    pub fn senders(&self) -> anyhow::Result<Vec<Host>> {
+        Ok(self.unended_job()?.map(|details| senders(&details)).unwrap_or_default())
+    }
+
     /// Waits for a host's executors, because a killed one may not have been replaced yet. If a reshape may have taken
     /// the job off that host, another host's will do. Returns their host too.
     pub fn executors(&mut self, wanted: Host) -> anyhow::Result<(Host, Vec<PidAndStartTime>)> {
@@ -101,6 +106,22 @@ impl Cluster {
 pub fn runs(details: &JobDetails) -> bool {
     let runs = |attempt: &AttemptDetails| matches!(attempt.report.state.name(), "RUNNING" | "FINISHED");
     !details.attempts.is_empty() && details.attempts.iter().all(runs)
+}
+
+fn senders(details: &JobDetails) -> Vec<Host> {
+    let mut hosts = Vec::new();
+    for attempt in details.attempts.iter().filter(|attempt| attempt.report.state.name() == "RUNNING") {
+        let vertex = attempt.report.attempt.vertex.vertex;
+        let mut edges = details.graph.edges.iter();
+        if edges.any(|edge| edge.source == vertex && edge.partitioning == Partitioning::Hash)
+            && attempt.figures.as_ref().is_some_and(|figures| figures.recent.records_out > 0)
+        {
+            hosts.extend(attempt.task_manager.as_ref().and_then(|name| name.0.parse::<Host>().ok()));
+        }
+    }
+    hosts.sort_unstable();
+    hosts.dedup();
+    hosts
 }
 
 /// Parses the job id from a line `job ID (...) has been submitted`.

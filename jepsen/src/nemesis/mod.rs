@@ -196,6 +196,7 @@ pub fn resolve(cluster: &mut Cluster, target: Target, chance: &mut RandomStream)
         Target::TaskManager => vec![task_manager(cluster, chance)?],
         Target::Worker => workers(cluster, 1, chance)?,
         Target::TwoWorkers => workers(cluster, 2, chance)?,
+        Target::SenderAndReceiver => sender_and_receiver(cluster, chance)?,
         Target::AllWorkers => cluster.workers()?,
         Target::AllTaskManagers => cluster.hosts(Role::TaskManager),
         Target::LeaderAndTaskManager => vec![cluster.leader()?, task_manager(cluster, chance)?],
@@ -232,6 +233,19 @@ fn leader_first(cluster: &Cluster, chance: &mut RandomStream) -> anyhow::Result<
 
 fn task_manager(cluster: &Cluster, chance: &mut RandomStream) -> anyhow::Result<Host> {
     chance.pick(&cluster.hosts(Role::TaskManager)).copied().context("find a task manager")
+}
+
+/// One reader may have all splits. A link between two other task managers is then idle, and its loss causes no alarm.
+fn sender_and_receiver(cluster: &mut Cluster, chance: &mut RandomStream) -> anyhow::Result<Vec<Host>> {
+    let pairs = cluster.until("records flow between two task managers", |cluster| {
+        let workers = cluster.workers()?;
+        let mut pairs = Vec::new();
+        for sender in cluster.senders()? {
+            pairs.extend(workers.iter().filter(|worker| **worker != sender).map(|receiver| [sender, *receiver]));
+        }
+        Ok((!pairs.is_empty()).then_some(pairs))
+    })?;
+    Ok(chance.pick(&pairs).context("find two task managers")?.to_vec())
 }
 
 fn workers(cluster: &mut Cluster, count: usize, chance: &mut RandomStream) -> anyhow::Result<Vec<Host>> {

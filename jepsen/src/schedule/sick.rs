@@ -24,7 +24,7 @@ const LINKS: [(&str, Target); 6] = [
     ("link-follower-follower", Target::TwoFollowers),
     ("link-leader-worker", Target::LeaderAndWorker),
     ("link-follower-worker", Target::FollowerAndWorker),
-    ("link-worker-worker", Target::TwoWorkers),
+    ("link-worker-worker", Target::SenderAndReceiver),
     ("link-client-leader", Target::LeaderAndOperator),
 ];
 
