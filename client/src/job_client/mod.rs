@@ -39,6 +39,7 @@ mod programs;
 mod reads;
 mod request;
 mod reshape;
+mod retries;
 mod savepoint;
 mod savepoint_copy;
 #[cfg(feature = "cli")]
@@ -50,7 +51,6 @@ mod task_managers;
 pub(crate) mod tests;
 mod watch;
 
-use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -91,14 +91,14 @@ pub use tidemill_model::status::{
     ZoneStatus, assess, diagnose,
 };
 pub use tidemill_model::time::Timestamp;
-use tidemill_proto::{convert, names, pb};
+use tidemill_proto::{convert, pb};
 #[cfg(feature = "tls")]
 pub use tidemill_security::Token;
 pub use tidemill_storage::{Error as StorageError, JobStorage};
 pub use uuid::Uuid;
 
 pub use self::backup::BackupSummary;
-use self::connections::{CallFailureKind, CallOptions, Connections, CoordinatorStub, is_unknown_call, judge};
+use self::connections::{CallOptions, Connections, CoordinatorStub, is_unknown_call};
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
 pub(crate) use self::from_env::COORDINATORS_VARIABLE;
@@ -107,7 +107,7 @@ pub(crate) use self::from_env::{TOKEN_VARIABLE, is_address};
 pub use self::job::Job;
 pub use self::job_error::JobError;
 pub use self::job_output::JobOutput;
-use self::leader_search::{CallRouting, LeaderSearch, RetryableFailure, SearchStep};
+use self::leader_search::CallRouting;
 pub use self::logs::{JobLogs, KeptLog, LogText};
 pub use self::membership::{MemberStatus, MembershipChanged};
 pub use self::once::{Answered, CallError, ChaosAnswer, ChaosOperation, OnceClient};
@@ -269,135 +269,6 @@ impl JobClient {
         let call = |mut stub: CoordinatorStub| async move { stub.cancel_job(job_request(job)).await };
         self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?;
         Ok(())
-    }
-
-    /// Retries `call` across coordinators until it succeeds, fails permanently or times out.
-    async fn ask<T, F, A>(&self, audience: CallRouting, answer_timeout: Option<Duration>, call: F) -> Result<T, Error>
-    where
-        F: Fn(CoordinatorStub) -> A,
-        A: Future<Output = Result<T, tonic::Status>>,
-    {
-        let start = fastrand::usize(0..self.coordinators.len().max(1));
-        let mut search = LeaderSearch::new(self.coordinators.clone(), self.remembered_leader(), start);
-        search.forwarded = self.is_forwarded();
-        self.search(search, audience, answer_timeout, call).await
-    }
-
-    async fn search<T, F, A>(
-        &self,
-        mut search: LeaderSearch,
-        audience: CallRouting,
-        answer_timeout: Option<Duration>,
-        call: F,
-    ) -> Result<T, Error>
-    where
-        F: Fn(CoordinatorStub) -> A,
-        A: Future<Output = Result<T, tonic::Status>>,
-    {
-        let deadline = clock::now() + self.timeout;
-        // One coordinator that hangs must not use up the whole time limit.
-        let share = Some(self.timeout / 2).filter(|share| !share.is_zero());
-        let first_timeout = answer_timeout.map(|limit| limit.min(share.unwrap_or(limit)));
-        let mut answer_timeout = first_timeout;
-        let was_forwarded = search.forwarded;
-        loop {
-            let address = match search.step() {
-                SearchStep::Try(address) => address,
-                SearchStep::Pause(_) if clock::now() >= deadline => return Err(search.give_up()),
-                SearchStep::Pause(pause_max) => {
-                    if search.has_first_round_reached_none() {
-                        self.before(deadline, http_port::refuse(&self.coordinators)).await.transpose()?;
-                    }
-                    self.before(deadline, pause(pause_max)).await;
-                    continue;
-                }
-            };
-            let tried = clock::now();
-            let answer = self.try_one(audience, (&address, search.forwarded), answer_timeout, &call);
-            let answer = match answer_timeout {
-                Some(_) => self.before(deadline, answer).await,
-                None => Some(answer.await),
-            };
-            let Some(answer) = answer else {
-                self.pass_over(&address);
-                search.ran_out(&address, self.timeout);
-                let may_take_effect = audience == CallRouting::Leader && answer_timeout > first_timeout;
-                return Err(if may_take_effect { search.give_up().with_unknown_outcome() } else { search.give_up() });
-            };
-            match answer {
-                Ok(value) => {
-                    if search.forwarded && !was_forwarded {
-                        self.forward_calls();
-                    }
-                    match audience {
-                        // Remembering a follower is harmless: it redirects leader-only calls.
-                        CallRouting::Leader | CallRouting::Upload | CallRouting::Reader => {
-                            self.remember_leader(Some(address))
-                        }
-                        CallRouting::Anyone | CallRouting::Itself => {}
-                    }
-                    return Ok(value);
-                }
-                Err(CallFailureKind::Final(error)) => return Err(error),
-                Err(CallFailureKind::Next(refusal)) => search.refused(&address, refusal)?,
-            }
-            if let Some(limit) = answer_timeout.filter(|limit| share.is_some() && clock::now() >= tried + *limit) {
-                answer_timeout = Some(limit * 2);
-            }
-        }
-    }
-
-    async fn try_one<T, F, A>(
-        &self,
-        audience: CallRouting,
-        (address, forwarded): (&str, bool),
-        answer_timeout: Option<Duration>,
-        call: &F,
-    ) -> Result<T, CallFailureKind>
-    where
-        F: Fn(CoordinatorStub) -> A,
-        A: Future<Output = Result<T, tonic::Status>>,
-    {
-        names::prefetch(&self.coordinators);
-        names::prepare(address).await;
-        let stub = self
-            .connections
-            .stub(
-                address,
-                CallOptions {
-                    forwarded,
-                    upload: audience == CallRouting::Upload,
-                    stays: audience == CallRouting::Itself,
-                },
-            )
-            .map_err(CallFailureKind::Next)?;
-        let answer = match answer_timeout {
-            None => call(stub).await,
-            Some(limit) => match tokio::time::timeout(limit, call(stub)).await {
-                Ok(answer) => answer,
-                Err(_) => Err(tonic::Status::deadline_exceeded(format!("no answer within {limit:?}"))),
-            },
-        };
-        let answer = answer.map_err(|status| judge(audience, address, &status));
-        if matches!(answer, Err(CallFailureKind::Next(RetryableFailure::Unreachable(_)))) {
-            self.connections.forget(address);
-        }
-        answer
-    }
-
-    /// Returns `None` if `work` has not ended at the deadline. Without a time limit, it always ends.
-    async fn before<T>(&self, deadline: Instant, work: impl Future<Output = T>) -> Option<T> {
-        if self.timeout.is_zero() {
-            return Some(work.await);
-        }
-        let left = deadline.checked_duration_since(clock::now())?;
-        tokio::time::timeout(left, work).await.ok()
-    }
-
-    /// Makes the next call begin behind a coordinator that has used up the time limit.
-    fn pass_over(&self, silent: &str) {
-        let mut behind = self.coordinators.iter().skip_while(|address| *address != silent).skip(1);
-        self.remember_leader(behind.next().or(self.coordinators.first()).cloned());
     }
 
     fn is_forwarded(&self) -> bool {

@@ -58,13 +58,13 @@ pub(crate) enum UserChange {
 }
 
 impl JobClient {
-    async fn ask_security<R: Clone, T, A>(
+    async fn ask_security<R: Clone + Sync, T: Send + 'static, A>(
         &self,
         request: R,
-        call: impl Fn(SecurityClient<Transport>, R) -> A,
+        call: impl Fn(SecurityClient<Transport>, R) -> A + Sync,
     ) -> Result<T, Error>
     where
-        A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        A: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
         let call = |stub: CoordinatorStub| call(SecurityClient::new(stub.transport), request.clone());
         Ok(self.ask(CallRouting::Leader, None, call).await?.into_inner())
