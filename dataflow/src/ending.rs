@@ -1,7 +1,7 @@
 //! A chain end with two alternatives.
 
 use crate::push::{Push, TaskStopped};
-use crate::record::{ControlElement, Timestamp};
+use crate::record::{Batch, ControlElement, Timestamp};
 
 /// One of two chain ends, chosen when a subtask opens. With one type for both, the preceding chain is compiled only
 /// once.
@@ -16,6 +16,17 @@ impl<T, A: Push<T>, B: Push<T>> Push<T> for EitherChainEnd<A, B> {
         match self {
             Self::Usual(end) => end.push(record, time),
             Self::Other(end) => end.push(record, time),
+        }
+    }
+
+    #[inline]
+    fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), TaskStopped>
+    where
+        T: Clone,
+    {
+        match self {
+            Self::Usual(end) => end.push_batch(batch),
+            Self::Other(end) => end.push_batch(batch),
         }
     }
 

@@ -6,9 +6,11 @@ use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 
 use super::columns::InferredColumns;
 use super::named::Writer;
-use super::structure::{StructureDigest, trace};
+use super::structure::{StructureDigest, ValueGenerator, trace};
 use super::texts::SampleStrings;
-use super::trial::{TypeRoundTripOutcome, attempt, catching, explore, invent};
+use super::trial::{TypeRoundTripOutcome, explore, trip};
+use super::typed::{AnyType, AnyValue};
+use crate::erased;
 use crate::record::{Data, Error};
 
 /// Maximum number of values sampled per list while the encoding is undecided.
@@ -48,6 +50,9 @@ struct ObservedValueSamples {
     lists: u32,
 }
 
+/// Returns one value after another.
+pub(crate) type ValueSamples<'a, 'v> = &'a mut dyn FnMut() -> Option<&'v dyn AnyValue>;
+
 static KINDS: RwLock<Option<HashMap<TypeId, &'static EncodingCacheEntry>>> = RwLock::new(None);
 
 fn kind(of: TypeId) -> &'static EncodingCacheEntry {
@@ -60,9 +65,9 @@ fn kind(of: TypeId) -> &'static EncodingCacheEntry {
 }
 
 impl EncodingCacheEntry {
-    fn find<T: Data>(&self, texts: &SampleStrings) -> Option<&Result<TypeEncoding, String>> {
+    fn find(&self, of: AnyType, texts: &SampleStrings) -> Option<&Result<TypeEncoding, String>> {
         let mut columns = InferredColumns::default();
-        let found = match explore(texts, &mut |from| attempt::<T>(from, &mut columns)) {
+        let found = match explore(texts, &mut |from| Ok(trip(&*(of.from_format)(from)?, of, &mut columns))) {
             TypeRoundTripOutcome::ByPosition => Ok(TypeEncoding::Position),
             TypeRoundTripOutcome::ByPositionOnly => Ok(TypeEncoding::PositionOnly),
             TypeRoundTripOutcome::ByPositionWithoutGaps => Ok(TypeEncoding::PositionWithoutGaps),
@@ -74,18 +79,18 @@ impl EncodingCacheEntry {
     }
 
     /// Probes the type without real values. Returns `None` if undecided.
-    fn begin<T: Data>(&self) -> Option<&Result<TypeEncoding, String>> {
+    fn begin(&self, of: AnyType) -> Option<&Result<TypeEncoding, String>> {
         self.is_begun.get_or_init(|| {
-            self.find::<T>(&SampleStrings::default());
+            self.find(of, &SampleStrings::default());
         });
         self.known.get()
     }
 
     /// Probes the type with samples from the first, second, fourth list, and so on.
     #[cold]
-    fn look<'a, T: Data>(&self, values: impl Iterator<Item = &'a T>) -> &Result<TypeEncoding, String> {
+    fn look(&self, of: AnyType, values: ValueSamples<'_, '_>) -> &Result<TypeEncoding, String> {
         static UNKNOWN: Result<TypeEncoding, String> = Ok(TypeEncoding::TriedPosition);
-        if let Some(known) = self.begin::<T>() {
+        if let Some(known) = self.begin(of) {
             return known;
         }
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
@@ -93,13 +98,13 @@ impl EncodingCacheEntry {
         if !seen.lists.is_power_of_two() {
             return &UNKNOWN;
         }
-        for value in values.take(LOOKED_AT) {
+        for value in std::iter::from_fn(values).take(LOOKED_AT) {
             let mut writer = Writer::new(Vec::new(), false);
-            if value.serialize(&mut writer).is_ok() {
+            if value.by_name(&mut writer).is_ok() {
                 seen.texts.see(&writer.into_bytes());
             }
         }
-        self.find::<T>(&seen.texts).unwrap_or(&UNKNOWN)
+        self.find(of, &seen.texts).unwrap_or(&UNKNOWN)
     }
 }
 
@@ -108,40 +113,64 @@ impl EncodingCacheEntry {
 /// # Errors
 /// No value round-trips.
 pub(crate) fn check<T: Data>() -> Result<(), Error> {
-    match kind(TypeId::of::<T>()).begin::<T>() {
-        Some(Err(reason)) => Err(lost::<T>(reason)),
-        Some(Ok(_)) | None => Ok(()),
-    }
+    AnyType::of::<T>().check()
 }
 
 /// Returns the digest of a type's structure, or `None` if generated values do not cover the type.
 pub(crate) fn digest<T: Data>() -> Option<StructureDigest> {
-    *kind(TypeId::of::<T>()).digest.get_or_init(|| trace(|from| catching(|| invent::<T>(from).map(drop))))
+    digest_of(TypeId::of::<T>(), &|from| {
+        erased::read::<T>(from)?;
+        Ok(())
+    })
+}
+
+fn digest_of(id: TypeId, generate: ValueGenerator<'_>) -> Option<StructureDigest> {
+    *kind(id).digest.get_or_init(|| trace(generate))
 }
 
 /// Returns the encoding of a type, sampling `values` if undecided.
-pub(crate) fn carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Result<TypeEncoding, Error> {
-    let kind = kind(TypeId::of::<T>());
-    let known = kind.known.get().unwrap_or_else(|| kind.look(values));
-    known.as_ref().copied().map_err(|reason| lost::<T>(reason))
+pub(crate) fn carrier<T: Data>(values: &[T]) -> Result<TypeEncoding, Error> {
+    let mut values = values.iter();
+    AnyType::of::<T>().carrier(&mut || Some(values.next()?))
 }
 
 /// Returns the encoding of values in a checkpoint, which another program may restore.
-///
-/// Only a digest proves that such a program has the same fields in the same positions. A type without one needs names.
-pub(crate) fn stored_carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Result<TypeEncoding, Error> {
-    let found = carrier(values)?;
-    if digest::<T>().is_some() {
-        return Ok(found);
-    }
-    if found == TypeEncoding::PositionOnly {
-        super::warn_of_positions(std::any::type_name::<T>());
-        return Ok(found);
-    }
-    Ok(found.max(TypeEncoding::TriedName))
+pub(crate) fn stored_carrier<T: Data>(values: &[T]) -> Result<TypeEncoding, Error> {
+    Ok(AnyType::of::<T>().for_checkpoint(carrier(values)?))
 }
 
-#[cold]
-fn lost<T>(reason: &str) -> Error {
-    Error::Lost { record_type: std::any::type_name::<T>(), reason: reason.to_owned() }
+impl AnyType {
+    fn check(self) -> Result<(), Error> {
+        match kind(self.id).begin(self) {
+            Some(Err(reason)) => Err(self.lost(reason)),
+            Some(Ok(_)) | None => Ok(()),
+        }
+    }
+
+    /// Works like [`carrier`].
+    pub(crate) fn carrier(self, values: ValueSamples<'_, '_>) -> Result<TypeEncoding, Error> {
+        let kind = kind(self.id);
+        let known = kind.known.get().unwrap_or_else(|| kind.look(self, values));
+        known.as_ref().copied().map_err(|reason| self.lost(reason))
+    }
+
+    /// Returns the encoding that a checkpoint needs in the place of `found`.
+    ///
+    /// Only a digest proves that another program has the same fields in the same positions. A type without one needs
+    /// names.
+    pub(crate) fn for_checkpoint(self, found: TypeEncoding) -> TypeEncoding {
+        if digest_of(self.id, &|from| (self.from_format)(from).map(drop)).is_some() {
+            return found;
+        }
+        if found == TypeEncoding::PositionOnly {
+            super::warn_of_positions(self.name);
+            return found;
+        }
+        found.max(TypeEncoding::TriedName)
+    }
+
+    #[cold]
+    fn lost(self, reason: &str) -> Error {
+        Error::Lost { record_type: self.name, reason: reason.to_owned() }
+    }
 }

@@ -20,18 +20,19 @@ mod skipped;
 mod structure;
 mod texts;
 mod trial;
+mod typed;
 
-use std::any::type_name;
 use std::sync::Once;
 
-use serde::Serialize;
-use serde::de::{DeserializeOwned, Error as _};
+use serde::de::DeserializeOwned;
 
 pub(crate) use self::heap_bytes::heap_bytes;
-pub(crate) use self::kind::{TypeEncoding, carrier, check, digest, stored_carrier};
+pub(crate) use self::kind::{TypeEncoding, ValueSamples, carrier, check, digest, stored_carrier};
 pub(crate) use self::skipped::{SkippedFieldSearch, SkippedFields, skipped_after_arrival, skipped_fields};
 pub use self::structure::StructureDigest;
 pub(crate) use self::trial::{example, leaves_out};
+use self::typed::refused;
+pub(crate) use self::typed::{AnyType, AnyValue, borrowed, decode_value};
 use crate::erased::{ErasedSeed, Error};
 
 /// Prefix of the named form.
@@ -45,19 +46,23 @@ pub(crate) enum EncodingPurpose {
     Kept,
 }
 
-/// Encodes a list that will be decoded as `B`.
+/// Encodes a list that will be decoded as the type `of`.
 ///
 /// # Errors
 /// A value cannot be serialized or does not round-trip.
-pub(crate) fn encode_list<B>(
-    list: &impl Serialize,
+pub(crate) fn encode_list(
+    list: &dyn AnyValue,
+    of: AnyType,
     carrier: TypeEncoding,
     purpose: EncodingPurpose,
-) -> Result<Vec<u8>, Error>
-where
-    B: Serialize + DeserializeOwned,
-{
-    by_position::<B>(list, carrier).map_or_else(|| encode_named::<B>(list, purpose), Ok)
+) -> Result<Vec<u8>, Error> {
+    if let Some(bytes) = encode_value(list, of, carrier) {
+        return Ok(bytes);
+    }
+    match purpose {
+        EncodingPurpose::Sent => encode_named(list),
+        EncodingPurpose::Kept => encode_named_checked(list, of),
+    }
 }
 
 /// Decodes the output of [`encode_list`].
@@ -68,15 +73,15 @@ pub(crate) fn decode_list<B: DeserializeOwned>(bytes: &[u8]) -> Result<B, Error>
 /// Encodes a value in the named form, with its prefix.
 ///
 /// # Errors
-/// The value cannot be serialized or does not round-trip.
-pub(crate) fn encode_named<B: DeserializeOwned>(
-    value: &impl Serialize,
-    purpose: EncodingPurpose,
-) -> Result<Vec<u8>, Error> {
-    let bytes = named::encode(value, vec![NAMED])?;
-    if purpose == EncodingPurpose::Kept {
-        named::decode::<B>(&bytes[1..])?;
-    }
+/// The value cannot be serialized.
+pub(crate) fn encode_named(value: &dyn AnyValue) -> Result<Vec<u8>, Error> {
+    named::encode(value, vec![NAMED])
+}
+
+/// Works like [`encode_named`], and fails unless the result decodes as the type `of`.
+pub(crate) fn encode_named_checked(value: &dyn AnyValue, of: AnyType) -> Result<Vec<u8>, Error> {
+    let bytes = encode_named(value)?;
+    named::decode_any(&bytes[1..], of)?;
     Ok(bytes)
 }
 
@@ -92,18 +97,14 @@ pub(crate) fn is_named(bytes: &[u8]) -> bool {
 }
 
 /// Encodes a value by field position. Returns `None` if it needs the named form.
-pub(crate) fn encode_value<T: Serialize + DeserializeOwned>(value: &T, carrier: TypeEncoding) -> Option<Vec<u8>> {
-    by_position::<T>(value, carrier)
-}
-
-fn by_position<B: Serialize + DeserializeOwned>(value: &impl Serialize, carrier: TypeEncoding) -> Option<Vec<u8>> {
+pub(crate) fn encode_value(value: &dyn AnyValue, of: AnyType, carrier: TypeEncoding) -> Option<Vec<u8>> {
     match carrier {
         TypeEncoding::Position | TypeEncoding::PositionOnly => trial::serialize(value),
         TypeEncoding::PositionWithoutGaps if trial::leaves_out(value) => None,
         TypeEncoding::PositionWithoutGaps => trial::serialize(value),
-        TypeEncoding::TriedPosition => trial::round_trip::<B>(value),
-        TypeEncoding::TriedName if trial::returns_by_name::<B>(value) => None,
-        TypeEncoding::TriedName => trial::round_trip::<B>(value).inspect(|_| warn_of_positions(type_name::<B>())),
+        TypeEncoding::TriedPosition => trial::round_trip(value, of),
+        TypeEncoding::TriedName if trial::returns_by_name(value, of) => None,
+        TypeEncoding::TriedName => trial::round_trip(value, of).inspect(|_| warn_of_positions(of.name)),
         TypeEncoding::Name => None,
     }
 }
@@ -121,14 +122,9 @@ fn warn_of_positions(r#type: &str) {
 }
 
 /// Appends a value by the position of its fields.
-pub(crate) fn encode_by_position(value: &impl Serialize, mut bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
-    bytes.extend(bitcode::serialize(value).map_err(Error::custom)?);
+pub(crate) fn encode_by_position(value: &dyn AnyValue, mut bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
+    bytes.extend(value.by_position().map_err(|error| refused(&error))?);
     Ok(bytes)
-}
-
-/// Decodes the output of [`encode_value`] or [`encode_by_position`].
-pub(crate) fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    bitcode::deserialize(bytes).map_err(Error::custom)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use serde::ser::{self, Serializer};
 
 use super::digest;
 use super::texts::SampleStrings;
-use super::trial::{SampleRoundTripOutcome, catching, explore, invent};
+use super::trial::{SampleRoundTripOutcome, explore};
 use crate::erased::Error;
 use crate::record::Data;
 
@@ -53,10 +53,8 @@ pub(crate) fn skipped_fields<T: Data>() -> SkippedFields {
     let mut found = digest::<T>().map_or(SkippedFields::Unproven(type_name::<T>()), |_| SkippedFields::None);
     let has_niche = size_of::<Option<T>>() == size_of::<T>();
     explore(&SampleStrings::default(), &mut |from| {
-        catching(|| {
-            found = found.max(search(&invent::<T>(from)?, has_niche));
-            Ok(SampleRoundTripOutcome::ByPosition)
-        })
+        found = found.max(search(&crate::erased::read::<T>(from)?, has_niche));
+        Ok(SampleRoundTripOutcome::ByPosition)
     });
     found
 }

@@ -8,7 +8,7 @@ use tidemill_model::key::KeyBytes;
 
 use super::inventor::{STYLES, SampleGenerator};
 use super::texts::SampleStrings;
-use super::trial::VALUES_MAX;
+use super::trial::{VALUES_MAX, catching};
 use crate::erased::{ErasedDeserializer, Error};
 
 /// A hash of the structure of one or more types. Snapshots store it, so its computation must not change.
@@ -30,17 +30,18 @@ impl StructureDigest {
     }
 }
 
+/// Reads a value of some type from a format, and drops it.
+pub(super) type ValueGenerator<'a> = &'a dyn Fn(&mut dyn ErasedDeserializer<'static>) -> Result<(), Error>;
+
 /// Traces the type whose values `generate` makes. Returns `None` unless all its parts were reached.
-pub(super) fn trace(
-    generate: fn(&mut dyn ErasedDeserializer<'static>) -> Result<(), Error>,
-) -> Option<StructureDigest> {
+pub(super) fn trace(generate: ValueGenerator<'_>) -> Option<StructureDigest> {
     let texts = SampleStrings::default();
     STYLES.into_iter().find_map(|style| {
         let (mut inventor, mut all) = (SampleGenerator::new(style, &texts), KeyBytes::default());
         for _ in 0..VALUES_MAX {
             inventor.begin();
             inventor.trace = Some(KeyBytes::default());
-            match generate(&mut inventor) {
+            match catching(|| generate(&mut inventor)) {
                 Ok(()) => {
                     all.write(&StructureDigest::of_bytes(inventor.trace.as_ref()?).0);
                     if !inventor.made() {

@@ -2,14 +2,14 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
 use super::columns::InferredColumns;
 use super::inventor::{EMPTY, STYLES, SampleGenerator};
 use super::named::{self, Writer};
 use super::texts::SampleStrings;
-use crate::erased::{ErasedDeserializer, ErasedSeed, Error, SeedWithResult};
+use super::typed::{AnyType, AnyValue};
+use crate::erased::{self, ErasedDeserializer, Error};
 
 /// Maximum number of values generated per style. A type that reaches the limit counts as covered.
 pub(super) const VALUES_MAX: usize = 2048;
@@ -45,43 +45,42 @@ pub(super) enum TypeRoundTripOutcome {
 }
 
 /// Returns whether a value skips fields or cannot be serialized.
-pub(crate) fn leaves_out(value: &impl Serialize) -> bool {
-    value.serialize(&mut Writer::looking(None)).is_err()
+pub(crate) fn leaves_out(value: &dyn AnyValue) -> bool {
+    value.by_name(&mut Writer::looking(None)).is_err()
 }
 
 /// Encodes a value by position. Returns `None` on failure.
-pub(super) fn serialize(value: &impl Serialize) -> Option<Vec<u8>> {
-    // bitcode panics if a type's layout differs between values.
-    catch_unwind(AssertUnwindSafe(|| bitcode::serialize(value).ok())).unwrap_or(None)
+pub(super) fn serialize(value: &dyn AnyValue) -> Option<Vec<u8>> {
+    catch_unwind(AssertUnwindSafe(|| value.by_position().ok())).unwrap_or(None)
 }
 
 /// Encodes a value by position. Returns `None` unless it round-trips.
-pub(super) fn round_trip<B: Serialize + DeserializeOwned>(value: &impl Serialize) -> Option<Vec<u8>> {
+pub(super) fn round_trip(value: &dyn AnyValue, of: AnyType) -> Option<Vec<u8>> {
     let trip = || {
-        let bytes = bitcode::serialize(value).ok()?;
-        let back: B = bitcode::deserialize(&bytes).ok()?;
-        (bitcode::serialize(&back).ok()? == bytes).then_some(bytes)
+        let bytes = value.by_position().ok()?;
+        let back = (of.from_position)(&bytes).ok()?;
+        (back.by_position().ok()? == bytes).then_some(bytes)
     };
     if leaves_out(value) { None } else { catch_unwind(AssertUnwindSafe(trip)).unwrap_or(None) }
 }
 
 /// Returns whether the named form gives a value back unchanged, as far as its encoding by position shows.
-pub(super) fn returns_by_name<B: Serialize + DeserializeOwned>(value: &impl Serialize) -> bool {
-    let back = named::encode(value, Vec::new()).and_then(|bytes| named::decode::<B>(&bytes));
-    back.is_ok_and(|back| serialize(&back) == serialize(value))
+pub(super) fn returns_by_name(value: &dyn AnyValue, of: AnyType) -> bool {
+    let back = named::encode(value, Vec::new()).and_then(|bytes| named::decode_any(&bytes, of));
+    back.is_ok_and(|back| serialize(&*back) == serialize(value))
 }
 
 /// Round-trips a value. `columns` accumulates over all values of the type.
-fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut InferredColumns) -> SampleRoundTripOutcome {
+pub(super) fn trip(value: &dyn AnyValue, of: AnyType, columns: &mut InferredColumns) -> SampleRoundTripOutcome {
     let has_gaps = leaves_out(value);
     if !has_gaps {
         columns.begin();
         let mut writer = Writer::looking(Some(std::mem::take(columns)));
         // `leaves_out` already serialized this value without an error.
-        let _ = value.serialize(&mut writer);
+        let _ = value.by_name(&mut writer);
         *columns = writer.into_columns();
-        if columns.are_steady && round_trip::<T>(value).is_some() {
-            return if named::has_names(value) {
+        if columns.are_steady && round_trip(value, of).is_some() {
+            return if named::has_names(value, of) {
                 SampleRoundTripOutcome::ByPosition
             } else {
                 SampleRoundTripOutcome::ByPositionOnly
@@ -89,25 +88,11 @@ fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut InferredColumn
         }
     }
     let Ok(bytes) = named::encode(value, Vec::new()) else { return SampleRoundTripOutcome::Refused };
-    match named::decode::<T>(&bytes) {
+    match named::decode_any(&bytes, of) {
         Ok(_) if has_gaps => SampleRoundTripOutcome::ByNameWithGaps,
         Ok(_) => SampleRoundTripOutcome::ByName,
         Err(error) => SampleRoundTripOutcome::Lost(error),
     }
-}
-
-/// Generates a value from a format and round-trips it.
-pub(super) fn attempt<T: Serialize + DeserializeOwned>(
-    from: &mut dyn ErasedDeserializer<'static>,
-    columns: &mut InferredColumns,
-) -> Result<SampleRoundTripOutcome, Error> {
-    catching(|| Ok(trip(&invent::<T>(from)?, columns)))
-}
-
-pub(super) fn invent<T: DeserializeOwned>(from: &mut dyn ErasedDeserializer<'static>) -> Result<T, Error> {
-    let mut value = SeedWithResult::new(std::marker::PhantomData::<T>);
-    value.read(from)?;
-    value.take()
 }
 
 pub(super) fn catching<R>(work: impl FnOnce() -> Result<R, Error>) -> Result<R, Error> {
@@ -121,7 +106,7 @@ pub(crate) fn example<T: DeserializeOwned>() -> Option<T> {
         let mut inventor = SampleGenerator::new(style, &texts);
         loop {
             inventor.begin();
-            match catching(|| invent(&mut inventor)) {
+            match catching(|| erased::read(&mut inventor)) {
                 Ok(value) => return Some(value),
                 Err(_) if inventor.asks || !inventor.learn() => return None,
                 Err(_) => {}
@@ -164,7 +149,7 @@ impl SampleRoundTripSummary {
     }
 }
 
-/// Classifies the type whose values `attempt` generates.
+/// Classifies the type whose values `attempt` generates. A panic in it counts as an error.
 pub(super) fn explore(
     texts: &SampleStrings,
     attempt: &mut dyn FnMut(&mut dyn ErasedDeserializer<'static>) -> Result<SampleRoundTripOutcome, Error>,
@@ -175,7 +160,7 @@ pub(super) fn explore(
         let mut inventor = SampleGenerator::new(style, texts);
         for count in 1..=VALUES_MAX {
             inventor.begin();
-            match attempt(&mut inventor) {
+            match catching(|| attempt(&mut inventor)) {
                 Ok(trip) => {
                     trips.add(if inventor.is_thin { SampleRoundTripOutcome::ByName } else { trip });
                     if !inventor.made() || count == VALUES_MAX {
@@ -195,7 +180,7 @@ pub(super) fn explore(
     }
     // Success or failure of the minimal value does not generalize to other values.
     if let Ok(trip @ (SampleRoundTripOutcome::ByName | SampleRoundTripOutcome::ByNameWithGaps)) =
-        attempt(&mut SampleGenerator::new(EMPTY, texts))
+        catching(|| attempt(&mut SampleGenerator::new(EMPTY, texts)))
     {
         trips.add(trip);
     }

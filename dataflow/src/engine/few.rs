@@ -19,7 +19,7 @@ pub(crate) enum SmallDeque<T> {
 }
 
 impl<T> SmallDeque<T> {
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Empty => 0,
@@ -28,7 +28,7 @@ impl<T> SmallDeque<T> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn get(&self, index: usize) -> Option<&T> {
         match self {
             Self::Empty => None,
@@ -37,7 +37,7 @@ impl<T> SmallDeque<T> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn get_mut(&mut self, index: usize) -> Option<&mut T> {
         match self {
             Self::Empty => None,
@@ -46,13 +46,13 @@ impl<T> SmallDeque<T> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn iter_from(&self, first: usize) -> impl Iterator<Item = &T> {
         (first..).map_while(|index| self.get(index))
     }
 
     /// Counts the leading elements for which `is_before` holds; it must hold for no later one.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
         match self {
             Self::Empty => 0,
@@ -61,7 +61,7 @@ impl<T> SmallDeque<T> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn insert(&mut self, index: usize, element: T) {
         match self {
             Self::Empty => *self = Self::One(element),
@@ -75,7 +75,7 @@ impl<T> SmallDeque<T> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn remove(&mut self, index: usize) -> Option<T> {
         self.get(index)?;
         match std::mem::replace(self, Self::Empty) {

@@ -4,9 +4,9 @@
 //! `format.rs` the formats.
 //!
 //! ```text
-//! let mut value = Awaited::new(PhantomData::<T>);
-//! BySeed(&mut value, Names::Own).deserialize(&mut format)?;
-//! value.take()
+//! let mut value: Option<T> = None;
+//! SeedAdapter(&mut value, FieldNameRequest::Own).deserialize(&mut format)?;
+//! filled(value)
 //! ```
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "what was not asked for is refused, whatever it is")]
@@ -21,7 +21,7 @@ use std::fmt::{self, Display};
 pub(crate) use self::format::{FieldNameRequest, SeedAdapter};
 pub(crate) use self::lossless::{LosslessSeed, SuspectedRename, report_renamed, take_renamed, warn_of_replaced};
 pub(crate) use self::numbers::rounding;
-pub(crate) use self::reader::SeedWithResult;
+pub(crate) use self::reader::{filled, read};
 
 #[derive(Debug)]
 pub(crate) struct Error(String);

@@ -2,25 +2,47 @@
 
 use std::fmt;
 
-use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess,
+    Visitor,
+};
 
 use super::{
     ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Item,
     RequestedKind,
 };
 
-pub(crate) struct SeedWithResult<S, T> {
+pub(crate) fn read<T: DeserializeOwned>(from: &mut dyn ErasedDeserializer<'_>) -> Result<T, Error> {
+    T::deserialize(Reader(from))
+}
+
+impl<'de, T: DeserializeOwned> ErasedSeed<'de> for Option<T> {
+    fn read(&mut self, from: &mut dyn ErasedDeserializer<'de>) -> Result<(), Error> {
+        *self = Some(read(from)?);
+        Ok(())
+    }
+}
+
+/// Returns the value that a format was asked for.
+pub(crate) fn filled<T>(value: Option<T>) -> Result<T, Error> {
+    match value {
+        Some(value) => Ok(value),
+        None => Err(missing()),
+    }
+}
+
+struct SeedWithResult<S, T> {
     seed: Option<S>,
     value: Option<T>,
 }
 
 impl<S, T> SeedWithResult<S, T> {
-    pub(crate) fn new(seed: S) -> Self {
+    fn new(seed: S) -> Self {
         Self { seed: Some(seed), value: None }
     }
 
-    pub(crate) fn take(self) -> Result<T, Error> {
-        self.value.ok_or_else(missing)
+    fn take(self) -> Result<T, Error> {
+        filled(self.value)
     }
 }
 
@@ -36,7 +58,7 @@ fn unexpected() -> Error {
 
 impl<'de, S: DeserializeSeed<'de>> ErasedSeed<'de> for SeedWithResult<S, S::Value> {
     fn read(&mut self, from: &mut dyn ErasedDeserializer<'de>) -> Result<(), Error> {
-        let seed = self.seed.take().ok_or_else(unexpected)?;
+        let Some(seed) = self.seed.take() else { return Err(unexpected()) };
         self.value = Some(seed.deserialize(Reader(from))?);
         Ok(())
     }
@@ -57,11 +79,11 @@ impl<'de, V: Visitor<'de>> ErasedVisitor<'de> for VisitorWithResult<'de, V> {
     }
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.visitor.as_ref().map_or(Ok(()), |visitor| visitor.expecting(f))
+        if let Some(visitor) = &self.visitor { visitor.expecting(f) } else { Ok(()) }
     }
 
     fn visit(&mut self, item: Item<'_, 'de>) -> Result<(), Error> {
-        let visitor = self.visitor.take().ok_or_else(unexpected)?;
+        let Some(visitor) = self.visitor.take() else { return Err(unexpected()) };
         self.value = Some((self.hand)(visitor, item)?);
         Ok(())
     }
@@ -160,7 +182,7 @@ impl<'de> Reader<'_, 'de> {
     ) -> Result<V::Value, Error> {
         let mut visited = VisitorWithResult { visitor: Some(visitor), hand, value: None };
         self.0.read(wanted, &mut visited)?;
-        visited.value.ok_or_else(missing)
+        filled(visited.value)
     }
 }
 
@@ -221,7 +243,7 @@ impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
         let mut element = SeedWithResult::new(seed);
-        if self.0.next(&mut element)? { element.take().map(Some) } else { Ok(None) }
+        if self.0.next(&mut element)? { Ok(Some(element.take()?)) } else { Ok(None) }
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -236,7 +258,7 @@ impl<'de> MapAccess<'de> for EntryReader<'_, 'de> {
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
         let mut key = SeedWithResult::new(seed);
-        if self.0.next_key(&mut key)? { key.take().map(Some) } else { Ok(None) }
+        if self.0.next_key(&mut key)? { Ok(Some(key.take()?)) } else { Ok(None) }
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
@@ -294,6 +316,6 @@ impl<'de> VariantReader<'_, 'de> {
     ) -> Result<V::Value, Error> {
         let mut visited = VisitorWithResult { visitor: Some(visitor), hand, value: None };
         self.0.fields(wanted, &mut visited)?;
-        visited.value.ok_or_else(missing)
+        filled(visited.value)
     }
 }

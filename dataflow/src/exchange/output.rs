@@ -283,7 +283,7 @@ impl<T: Data> OutputChannel<T> {
         if let Some(known) = self.carrier.filter(|known| *known != TypeEncoding::TriedPosition) {
             return Ok(known);
         }
-        let found = carrier(self.batch.records.iter()).and_then(|found| {
+        let found = carrier(&self.batch.records).and_then(|found| {
             let first = self.batch.records.first().filter(|_| self.carrier.is_none());
             first.map_or(Ok(0), |first| encoded_length(first, found, EncodingPurpose::Kept)).map(|_| found)
         });

@@ -1,10 +1,8 @@
 //! Detects whether a type deserializes from named fields or a list.
 
-use std::marker::PhantomData;
-
 use serde::de::{DeserializeOwned, Error as _};
 
-use crate::erased::{ErasedDeserializer, ErasedSeed, ErasedVisitor, Error, Item, RequestedKind, SeedWithResult};
+use crate::erased::{self, ErasedDeserializer, ErasedVisitor, Error, Item, RequestedKind};
 
 /// A type's outermost structure, ignoring options and newtypes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +18,7 @@ pub(crate) enum TypeShape {
 pub(crate) fn shape<T: DeserializeOwned>() -> TypeShape {
     let mut asked = TypeShapeProbe(TypeShape::Other);
     // The probe supplies no value, so an error is expected.
-    let _ = SeedWithResult::new(PhantomData::<T>).read(&mut asked);
+    let _ = erased::read::<T>(&mut asked);
     asked.0
 }
 

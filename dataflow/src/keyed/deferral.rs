@@ -21,7 +21,7 @@ use super::host::KeyedHost;
 use super::operator::{KeyedOperator, Services};
 use super::whole_state::WholeState;
 use crate::function::TimeDomain;
-use crate::push::Push;
+use crate::push::{Push, TaskStopped};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::state::spill::{Error, Spill, SpillBudget, SpilledChunk, SpilledPartition, TableLimit};
 use crate::state::{EncodedKeyGroup, KeyGroupPart, OriginalEntries, StateBackend};
@@ -125,7 +125,7 @@ impl<K: Key, T: Data> Deferral<K, T> {
         &mut self,
         batch: &mut Batch<T>,
         now: Timestamp,
-        mut hash: impl FnMut(&T) -> KeyHash,
+        hash: &mut dyn FnMut(&T) -> KeyHash,
     ) -> Result<(), Error> {
         let (records, times) = batch.take();
         for (index, record) in records.enumerate() {
@@ -191,46 +191,84 @@ pub(super) fn deferred_hash<O: KeyedOperator>(operator: &mut O, record: &O::In, 
     operator.hash(record, &services.name).expect("an operator with records for all keys needs their order")
 }
 
-impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
+/// What a replay needs of its host. The replay is thus compiled once for all operators and chains of its types.
+pub(super) trait ReplayHost<K: Key, T> {
+    fn whole_state(&mut self) -> WholeState<'_, K>;
+
+    fn key_hash(&mut self, record: &T) -> KeyHash;
+
+    fn process(&mut self, batch: &mut Batch<T>) -> Result<(), TaskStopped>;
+
+    /// Fires the timers of processing time up to `until`.
+    fn fire_until(&mut self, until: Timestamp) -> Result<(), TaskStopped>;
+
+    /// Lets both times run to their end.
+    fn end_time(&mut self) -> Result<(), TaskStopped>;
+}
+
+impl<O: KeyedOperator, N: Push<O::Out>> ReplayHost<O::Key, O::In> for KeyedHost<O, N> {
+    fn whole_state(&mut self) -> WholeState<'_, O::Key> {
+        self.state()
+    }
+
+    fn key_hash(&mut self, record: &O::In) -> KeyHash {
+        deferred_hash(&mut self.operator, record, &self.services)
+    }
+
+    fn process(&mut self, batch: &mut Batch<O::In>) -> Result<(), TaskStopped> {
+        self.push_batch(batch)
+    }
+
+    fn fire_until(&mut self, until: Timestamp) -> Result<(), TaskStopped> {
+        self.fire(TimeDomain::Processing, until, PauseFor::Nothing)
+    }
+
+    fn end_time(&mut self) -> Result<(), TaskStopped> {
+        for watermark in self.withheld.clone() {
+            self.advance(watermark)?;
+        }
+        self.end_processing_time()
+    }
+}
+
+impl<K: Key, T: Data> Deferral<K, T> {
     /// Runs each part of the deferred keys from its state to the end of time.
     #[cold]
-    pub(super) fn replay(&mut self, deferral: &mut Deferral<O::Key, O::In>) -> Result<(), Error> {
-        let start = self.services.watermark;
-        let end_of_input = self.services.task.processing_time();
-        let mut limit = self.state().heap_limit().map(TableLimit::above_parts);
+    pub(super) fn replay(&mut self, host: &mut dyn ReplayHost<K, T>) -> Result<(), Error> {
+        let task = host.whole_state().services.task.clone();
+        let start = host.whole_state().services.watermark;
+        let end_of_input = task.processing_time();
+        let mut limit = host.whole_state().heap_limit().map(TableLimit::above_parts);
         let mut has_moved = false;
-        for group in self.services.task.key_groups().0 {
-            let mut hash = |record: &O::In| deferred_hash(&mut self.operator, record, &self.services);
-            for DeferredPart { part, records, arrivals } in deferral.divide(group, &mut hash)? {
+        for group in task.key_groups().0 {
+            for DeferredPart { part, records, arrivals } in self.divide(group, &mut |record| host.key_hash(record))? {
                 if !has_moved {
-                    deferral.add(group, part, &mut self.state())?;
-                    self.state().resume();
+                    self.add(group, part, &mut host.whole_state())?;
+                    host.whole_state().resume();
                 }
                 let mut records = RecordReader::new(&records);
                 let mut arrivals = RecordReader::new(&arrivals);
-                while let Some(mut batch) = self.next_batch(deferral, &mut records, &mut arrivals)? {
-                    self.services.task.poll()?;
+                while let Some(mut batch) = self.next_batch(host, &mut records, &mut arrivals)? {
+                    task.poll()?;
                     let count = batch.records.len();
-                    self.push_batch(&mut batch)?;
-                    let mut state = self.state();
+                    host.process(&mut batch)?;
+                    let mut state = host.whole_state();
                     let reached = limit.take_if(|limit| limit.excess(count, &|| state.memory_bytes()) > 0);
                     if reached.is_some() && state.may_move() {
-                        state.move_to_disk(&|state| deferral.add_later(group, part, state))?;
+                        state.move_to_disk(&|state| self.add_later(group, part, state))?;
                         has_moved = true;
                     }
                 }
-                self.replay_clock(deferral, end_of_input)?;
+                self.replay_clock(host, end_of_input)?;
                 if has_moved {
                     continue;
                 }
-                for watermark in self.withheld.clone() {
-                    self.advance(watermark)?;
-                }
-                self.end_processing_time()?;
+                host.end_time()?;
 
-                drop(self.state().take());
-                self.services.watermark = start;
-                self.services.ended = false;
+                let mut state = host.whole_state();
+                drop(state.take());
+                state.services.watermark = start;
+                state.services.ended = false;
             }
         }
         Ok(())
@@ -238,25 +276,25 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
 
     /// Takes the next records of a part. If their arrival was noted, they share it, and the clock advances to it.
     fn next_batch(
-        &mut self,
-        deferral: &Deferral<O::Key, O::In>,
-        records: &mut RecordReader<'_, O::In>,
+        &self,
+        host: &mut dyn ReplayHost<K, T>,
+        records: &mut RecordReader<'_, T>,
         arrivals: &mut RecordReader<'_, u64>,
-    ) -> Result<Option<Batch<O::In>>, Error> {
+    ) -> Result<Option<Batch<T>>, Error> {
         let mut count = records.next_times()?.len().min(RECORDS_PER_BATCH);
         let times = arrivals.next_times()?;
         if let Some(&first) = times.first() {
             count = times.iter().take(count).take_while(|time| **time == first).count();
             arrivals.take(count);
-            self.replay_clock(deferral, first)?;
+            self.replay_clock(host, first)?;
         }
         Ok((count > 0).then(|| records.take(count)))
     }
 
-    fn replay_clock(&mut self, deferral: &Deferral<O::Key, O::In>, time: Timestamp) -> Result<(), Error> {
-        let Some(arrivals) = &deferral.arrivals else { return Ok(()) };
+    fn replay_clock(&self, host: &mut dyn ReplayHost<K, T>, time: Timestamp) -> Result<(), Error> {
+        let Some(arrivals) = &self.arrivals else { return Ok(()) };
         arrivals.set_clock(time);
         // This clock stands still, so a timer that is always set for the present would fire for ever.
-        Ok(self.fire(TimeDomain::Processing, time.saturating_sub(1), PauseFor::Nothing)?)
+        Ok(host.fire_until(time.saturating_sub(1))?)
     }
 }

@@ -209,7 +209,7 @@ impl<O: KeyedOperator, N: Push<O::Out>> KeyedHost<O, N> {
         self.resume_firing(false)?;
         if let Some(mut deferral) = self.deferral.take() {
             self.reset = None;
-            self.replay(&mut deferral).map_err(|error| self.services.spill_failure(&error))?;
+            deferral.replay(self).map_err(|error| self.services.spill_failure(&error))?;
         }
         for watermark in std::mem::take(&mut self.withheld) {
             self.advance(watermark)?;
@@ -260,7 +260,8 @@ impl<O: KeyedOperator, N: Push<O::Out>> Push<O::In> for KeyedHost<O, N> {
         }
         if let Some(deferral) = &mut self.deferral {
             let now = self.services.task.processing_time();
-            let pushed = deferral.push(batch, now, |record| deferred_hash(&mut self.operator, record, &self.services));
+            let pushed =
+                deferral.push(batch, now, &mut |record| deferred_hash(&mut self.operator, record, &self.services));
             return pushed.map_err(|error| self.services.spill_failure(&error));
         }
         if self.has_backlog() {

@@ -31,7 +31,7 @@ impl<T: Data> RecordReset<T> {
         batch: &Batch<T>,
         hash: &mut dyn FnMut(&T) -> Option<KeyHash>,
     ) -> Result<&mut Batch<T>, record::Error> {
-        let encoding = carrier(batch.records.iter())?;
+        let encoding = carrier(&batch.records)?;
         if encoding != TypeEncoding::Position || self.copy_one_by_one(batch).is_err() {
             self.copies.clear();
             for part in encode_batch_for(batch, encoding, EncodingPurpose::Sent)? {

@@ -1,26 +1,28 @@
 //! Records in their wire form.
 
+use std::any::type_name;
+
 use bytes::Bytes;
 
 use super::{Batch, Data, Error, Timestamp};
-use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier};
+use crate::codec::{self, AnyType, EncodingPurpose, TypeEncoding, carrier};
 use crate::engine::frame::MAX_PAYLOAD_BYTES;
 use crate::erased;
 
 /// Encodes records in the wire form, which never outlives the job.
 pub fn encode<T: Data>(records: &Vec<T>) -> Result<Bytes, Error> {
-    let bytes = codec::encode_list::<Vec<T>>(records, carrier(records.iter())?, EncodingPurpose::Kept);
-    bytes.map(Bytes::from).map_err(|error| not_encoded::<T>(&error))
+    let bytes = codec::encode_list(records, AnyType::of::<Vec<T>>(), carrier(records)?, EncodingPurpose::Kept);
+    bytes.map(Bytes::from).map_err(|error| not_encoded(type_name::<T>(), &error))
 }
 
 /// Decodes the output of [`encode`].
 pub fn decode<T: Data>(bytes: &[u8]) -> Result<Vec<T>, Error> {
-    codec::decode_list(bytes).map_err(|error| not_decoded::<T>(&error))
+    codec::decode_list(bytes).map_err(|error| not_decoded(type_name::<T>(), &error))
 }
 
 /// Encodes a batch into parts that each fit a frame. The wire form never outlives the job.
 pub fn encode_batch<T: Data>(batch: &Batch<T>) -> Result<Vec<Bytes>, Error> {
-    encode_batch_for(batch, carrier(batch.records.iter())?, EncodingPurpose::Sent)
+    encode_batch_for(batch, carrier(&batch.records)?, EncodingPurpose::Sent)
 }
 
 /// Encodes a batch with a known carrier and purpose.
@@ -61,14 +63,14 @@ fn encode_parts<T: Data>(
     (how, bytes_max): ((TypeEncoding, EncodingPurpose), usize),
     parts: &mut Vec<Bytes>,
 ) -> Result<(), Error> {
-    let bytes = codec::encode_list::<(Vec<T>, Vec<Timestamp>)>(&(records, times), how.0, how.1)
-        .map_err(|error| not_encoded::<T>(&error))?;
+    let bytes = codec::encode_list(&(records, times), AnyType::of::<(Vec<T>, Vec<Timestamp>)>(), how.0, how.1)
+        .map_err(|error| not_encoded(type_name::<T>(), &error))?;
     if bytes.len() <= bytes_max {
         parts.push(bytes.into());
         return Ok(());
     }
     if records.len() <= 1 {
-        return Err(Error::TooLarge { record_type: std::any::type_name::<T>(), length: bytes.len() });
+        return Err(Error::TooLarge { record_type: type_name::<T>(), length: bytes.len() });
     }
     drop(bytes);
     let half = records.len() / 2;
@@ -81,7 +83,7 @@ fn encode_parts<T: Data>(
 /// Decodes one part from [`encode_batch`].
 pub fn decode_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
     let (records, mut times): (Vec<T>, Vec<Timestamp>) =
-        codec::decode_list(bytes).map_err(|error| not_decoded::<T>(&error))?;
+        codec::decode_list(bytes).map_err(|error| not_decoded(type_name::<T>(), &error))?;
     if times.is_empty() || times.len() == records.len() {
         return Ok(Batch::new(records, times));
     }
@@ -92,7 +94,7 @@ pub fn decode_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
         batch.counts = counts;
         return Ok(batch);
     }
-    Err(Error::Times { record_type: std::any::type_name::<T>(), records: records.len(), times: times.len() })
+    Err(Error::Times { record_type: type_name::<T>(), records: records.len(), times: times.len() })
 }
 
 /// Returns a record's encoded size in bytes.
@@ -104,18 +106,18 @@ pub(crate) fn encoded_length<T: Data>(
     carrier: TypeEncoding,
     purpose: EncodingPurpose,
 ) -> Result<usize, Error> {
-    let bytes = codec::encode_list::<Vec<T>>(&std::slice::from_ref(record), carrier, purpose);
-    bytes.map(|bytes| bytes.len()).map_err(|error| not_encoded::<T>(&error))
+    let bytes = codec::encode_list(&std::slice::from_ref(record), AnyType::of::<Vec<T>>(), carrier, purpose);
+    bytes.map(|bytes| bytes.len()).map_err(|error| not_encoded(type_name::<T>(), &error))
 }
 
 #[cold]
-pub(crate) fn not_encoded<T: ?Sized>(error: &erased::Error) -> Error {
-    Error::Encode { record_type: std::any::type_name::<T>(), reason: error.to_string() }
+pub(crate) fn not_encoded(record_type: &'static str, error: &erased::Error) -> Error {
+    Error::Encode { record_type, reason: error.to_string() }
 }
 
 #[cold]
-pub(crate) fn not_decoded<T: ?Sized>(error: &erased::Error) -> Error {
-    Error::Decode { record_type: std::any::type_name::<T>(), reason: error.to_string() }
+pub(crate) fn not_decoded(record_type: &'static str, error: &erased::Error) -> Error {
+    Error::Decode { record_type, reason: error.to_string() }
 }
 
 #[cfg(test)]

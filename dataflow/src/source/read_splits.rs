@@ -4,11 +4,12 @@ mod confirm;
 mod event_time;
 mod figures;
 mod open_split;
+mod positions;
 mod restored;
 mod waiting;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 use tidemill_model::execution::{Failure, FailureKind};
@@ -17,6 +18,7 @@ use tidemill_model::job::RuntimeMode;
 pub(crate) use self::confirm::{Confirmer, confirmer};
 use self::event_time::LATEST_TIME;
 use self::open_split::OpenSplit;
+use self::positions::BarrierPositions;
 use self::waiting::WaitingSplits;
 use super::enumerate::count_unread;
 use super::split_output::{DownstreamOutputs, Output, OutputStopReason};
@@ -81,7 +83,7 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>> FromSplits<S, W> {
             waiting,
             open: VecDeque::new(),
             opened: 0,
-            at_barriers: BTreeMap::new(),
+            at_barriers: BarrierPositions::new(),
             // Batch mode sends no intermediate watermarks, so no record is late.
             timed: W::ASSIGNS && context.mode() == RuntimeMode::Streaming,
             in_order: self.source.splits_are_in_order() || self.times.has_splits_in_order(),
@@ -130,9 +132,6 @@ const DORMANT: &str = "$dormant-splits";
 /// Name of the state that holds the last positions of ended splits, if the source confirms them.
 const ENDED: &str = "ended splits";
 
-/// Most barriers whose positions are retained while no checkpoint completes.
-const BARRIERS_MAX: usize = 16;
-
 struct SplitTask<S: Source, W: SplitTimeAssigner<S::Out>, N> {
     source: S,
     times: W,
@@ -145,8 +144,7 @@ struct SplitTask<S: Source, W: SplitTimeAssigner<S::Out>, N> {
     ended: Option<Vec<S::Split>>,
     /// Number of splits opened so far.
     opened: u64,
-    /// Positions of the open splits by their number, for each checkpoint that may still complete.
-    at_barriers: BTreeMap<u64, BTreeMap<u64, S::Split>>,
+    at_barriers: BarrierPositions<S::Split>,
     /// Whether to send watermarks before the end of input.
     timed: bool,
     /// Whether splits arrive in event-time order.
@@ -220,13 +218,13 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N
     #[cold]
     fn pass_barrier(&mut self, checkpoint: u64) -> Result<(), TaskStopped> {
         if self.context.takes_checkpoints() {
-            let open = self.open.iter().map(|split| &split.reader);
-            let mut splits: Vec<S::Split> = blame(&self.operator, || open.map(SplitReader::split).collect());
-            let numbers = self.open.iter().map(|split| split.number);
-            self.at_barriers.insert(checkpoint, numbers.zip(splits.iter().cloned()).collect());
-            if self.at_barriers.len() > BARRIERS_MAX {
-                self.at_barriers.pop_first();
+            let mut numbers = Vec::new();
+            let mut splits = Vec::new();
+            for open in &self.open {
+                numbers.push(open.number);
+                splits.push(blame(&self.operator, || open.reader.split()));
             }
+            self.at_barriers.add(checkpoint, &numbers, splits.clone());
             splits.extend(self.waiting.borrow().splits.iter().cloned());
             splits.extend(self.waiting.borrow().dormant.iter().cloned());
             self.context.keep_value(self.context.first_uid().state(SPLITS), splits);
@@ -268,12 +266,11 @@ impl<S: Source, W: SplitTimeAssigner<S::Out>, N: Push<S::Out>> SplitTask<S, W, N
 
     /// Tells the readers their positions in a completed checkpoint.
     fn tell_completed(&mut self, checkpoint: u64) -> Result<(), TaskStopped> {
-        let mut positions = self.at_barriers.remove(&checkpoint).unwrap_or_default();
-        self.at_barriers.retain(|id, _| *id > checkpoint);
+        let Some(positions) = self.at_barriers.complete(checkpoint) else { return Ok(()) };
         for index in 0..self.open.len() {
             let split = &mut self.open[index];
-            if let Some(position) = positions.remove(&split.number) {
-                blame(&self.operator, || split.reader.completed(position))
+            if let Some(position) = positions.of(split.number) {
+                blame(&self.operator, || split.reader.completed(position.clone()))
                     .map_err(|reason| self.read_error(&self.open[index], reason))?;
             }
         }

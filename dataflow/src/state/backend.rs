@@ -115,7 +115,7 @@ impl StateBackend {
     pub(crate) fn table<K: Key, V: Data>(&self, id: &StateId) -> KeyedTable<K, V> {
         #[cfg(feature = "rocksdb")]
         if let Some(store) = self.store.get() {
-            return KeyedTable::with_cache(&self.key_groups, self.max_parallelism, store.table(id));
+            return store.table(id);
         }
         self.heap_table()
     }

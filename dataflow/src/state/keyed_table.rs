@@ -3,12 +3,13 @@
 //! A snapshot shares the [tables](Groups) instead of copying them. Versions identify groups that are unchanged since
 //! the last snapshot and need no rewrite.
 //!
-//! With a [`TableCache`], the tables hold only active entries, and the rest is on disk.
+//! With a [`Cache`], the tables hold only active entries, and the rest is on disk.
 
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
 
-use super::disk::table_cache::TableCache;
+use super::disk::cache::Cache;
+use super::disk::entries::decode;
 use super::heap::groups::KeyGroupTables;
 use super::heap::look_ahead::PrefetchedSlots;
 use super::heap::prefetch::{CACHED_BYTES, DISTANT_BYTES};
@@ -21,6 +22,9 @@ use crate::codec::heap_bytes;
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
+/// A condition on this constant keeps the code for disks out of builds without RocksDB.
+pub(super) const HAS_STORE: bool = cfg!(feature = "rocksdb");
+
 /// Values by key, in the key groups that one subtask owns.
 pub(crate) struct KeyedTable<K, V> {
     groups: KeyGroupTables<K, V>,
@@ -31,7 +35,7 @@ pub(crate) struct KeyedTable<K, V> {
     cursor: (usize, usize),
     /// `None`: all entries are in memory. Otherwise `groups` holds the active entries, and the cache must be notified
     /// before each change.
-    cache: Option<Box<dyn TableCache<K, V>>>,
+    cache: Option<Box<Cache>>,
     scope: SharedScope,
 }
 
@@ -52,7 +56,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     }
 
     pub(crate) fn is_on_disk(&self) -> bool {
-        self.cache.is_some()
+        HAS_STORE && self.cache.is_some()
     }
 
     /// Returns the number of keys in memory of the key group at this index.
@@ -62,8 +66,10 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 
     /// Creates a disk-backed table with an empty cache.
     #[cfg(feature = "rocksdb")]
-    pub(super) fn with_cache(range: &KeyGroupRange, max_parallelism: u32, cache: super::Cache<K, V>) -> Self {
-        Self { cache: Some(Box::new(cache)), ..Self::of(range, max_parallelism) }
+    pub(super) fn with_cache(range: &KeyGroupRange, max_parallelism: u32, cache: Box<Cache>) -> Self {
+        let mut table = Self::of(range, max_parallelism);
+        table.cache = Some(cache);
+        table
     }
 
     /// Returns the memory used, including the entries' heap memory.
@@ -73,30 +79,30 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
             let entries: usize = table.iter().map(|(_, key, value)| pointed_to(key, value)).sum();
             table.slot_count() * Table::<K, V>::slot_bytes() + entries
         };
-        let groups: usize = self.groups.tables().map(table).sum();
-        groups + self.cache.as_ref().map_or(0, |cache| cache.index_bytes())
+        let groups: usize = self.groups.tables().into_iter().map(table).sum();
+        groups + self.cache.as_deref().map_or(0, Cache::index_bytes)
     }
 
     /// Estimates the memory of the entries that are not on disk.
     pub(crate) fn estimate_bytes(&self) -> usize {
-        let index = self.cache.as_ref().map_or(0, |cache| cache.index_bytes());
+        let index = self.cache.as_deref().map_or(0, Cache::index_bytes);
         index + self.groups.memory_bytes(SAMPLED_ENTRIES, &|key, value| heap_bytes(key) + heap_bytes(value))
     }
 
     /// Returns the mutable table for a hash's keys.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn group(&mut self, hash: KeyHash) -> &mut Table<K, V> {
-        if let Some(cache) = &mut self.cache {
+        if HAS_STORE && let Some(cache) = &mut self.cache {
             cache.change(hash, &mut self.groups);
         }
         self.groups.table_mut(hash)
     }
 
     /// Starts a batch of lookups in the order of `hashes`, and loads missing entries from disk.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn prepare(&mut self, hashes: &[KeyHash]) {
-        if let Some(cache) = &mut self.cache {
-            cache.prepare(&mut hashes.iter().copied(), &mut self.groups);
+        if HAS_STORE && let Some(cache) = &mut self.cache {
+            cache.prepare(hashes, &mut self.groups);
         }
         // Key groups are about equally large.
         let keys = self.groups.keys_in(0) * self.groups.count();
@@ -104,7 +110,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     }
 
     /// Prefetches later keys of the batch, and returns a slot guess for the key at `index`.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize) -> u32 {
         if self.bytes <= CACHED_BYTES {
             return NO_GUESS;
@@ -115,13 +121,13 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.ahead.guess(
             hashes,
             index,
-            #[inline(always)]
+            #[cfg_attr(not(debug_assertions), inline(always))]
             |_, hash| Some(self.groups.table(hash)),
         )
     }
 
     /// Prefetches the slot of a single key.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn prefetch(&self, hash: KeyHash) {
         let table = self.groups.table(hash);
         table.prefetch_guess(table.guess(hash));
@@ -130,11 +136,15 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     /// Loads these keys from disk if necessary, and prefetches their slots.
     #[inline]
     pub(crate) fn prepare_keys(&mut self, keys: &[(KeyHash, K)]) {
-        if let Some(cache) = &mut self.cache {
-            cache.prepare(&mut keys.iter().map(|(hash, _)| *hash), &mut self.groups);
+        if HAS_STORE && let Some(cache) = &mut self.cache {
+            cache.prepare(&hashes_of(keys), &mut self.groups);
         }
-        keys.iter().for_each(|&(hash, _)| self.groups.table(hash).prefetch_index(hash));
-        keys.iter().for_each(|&(hash, _)| self.prefetch(hash));
+        for &(hash, _) in keys {
+            self.groups.table(hash).prefetch_index(hash);
+        }
+        for &(hash, _) in keys {
+            self.prefetch(hash);
+        }
     }
 
     /// Ends a batch and reports deferred storage errors.
@@ -143,23 +153,23 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     /// A read or write has failed since the last call.
     #[inline]
     pub(crate) fn settle(&mut self) -> Result<(), UserError> {
-        self.cache.as_mut().map_or(Ok(()), |cache| cache.check())
+        self.cache.as_deref_mut().map_or(Ok(()), Cache::check)
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn get(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<&V> {
-        if let Some(cache) = &mut self.cache {
+        if HAS_STORE && let Some(cache) = &mut self.cache {
             cache.look(hash, &mut self.groups);
         }
         self.groups.table(hash).get(hash, is_key)
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn get_mut(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<&mut V> {
         self.group(hash).get_mut(hash, is_key)
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn get_or_insert_with(&mut self, hash: KeyHash, key: &K, make: impl FnOnce() -> V) -> &mut V {
         let group = self.group(hash);
         match group.find(hash, |other| other == key) {
@@ -178,15 +188,31 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 
     /// Estimates the budget with which a sweep visits every key.
     pub(crate) fn slot_count(&self) -> usize {
-        self.cache
-            .as_ref()
-            .map_or_else(|| self.groups.tables().map(Table::slot_count).sum(), |cache| cache.slot_count())
+        if let Some(cache) = &self.cache {
+            return cache.slot_count();
+        }
+        let mut slots = 0;
+        for table in self.groups.tables() {
+            slots += table.slot_count();
+        }
+        slots
     }
 
     /// Scans the next `budget` slots and removes entries that `keep` rejects.
     pub(crate) fn retain_some(&mut self, budget: usize, keep: &mut dyn FnMut(&K, &mut V) -> bool) {
-        if let Some(cache) = &mut self.cache {
-            return cache.retain_some(budget, &mut self.groups, keep);
+        if HAS_STORE && let Some(cache) = &mut self.cache {
+            let resident = cache.sweep(budget, &mut |_, bytes, encoder| {
+                let mut entries = decode::<K, V>(bytes)?;
+                let before = entries.len();
+                entries.retain_mut(|(key, value)| keep(key, value));
+                Ok(if entries.len() < before { Some(encoder.encode_owned(&entries)?) } else { None })
+            });
+            for hash in resident {
+                if self.groups.table_mut(hash).retain_hash(hash, &mut *keep) > 0 {
+                    cache.change(hash, &mut self.groups);
+                }
+            }
+            return;
         }
         self.cursor = self.groups.retain_from(self.cursor, budget, keep);
     }
@@ -196,11 +222,16 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     /// # Errors
     /// The first error from `each`.
     pub(crate) fn drain<E>(&mut self, mut each: impl FnMut(KeyHash, K, V) -> Result<(), E>) -> Result<(), E> {
-        if let Some(cache) = &mut self.cache {
+        if HAS_STORE && let Some(cache) = &mut self.cache {
             let mut result = Ok(());
-            cache.drain(&mut self.groups, &mut |hash, key, value| {
-                result = each(hash, key, value);
-                result.is_ok()
+            cache.drain(&mut self.groups, &mut |hash, bytes| {
+                for (key, value) in decode::<K, V>(bytes)? {
+                    if let Err(error) = each(hash, key, value) {
+                        result = Err(error);
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
             });
             return result;
         }
@@ -220,14 +251,20 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     /// # Errors
     /// The first error from `each`.
     pub(crate) fn revise<E>(&mut self, mut each: impl FnMut(KeyHash, &K, &mut V) -> Result<bool, E>) -> Result<(), E> {
-        if let Some(cache) = &mut self.cache {
+        if HAS_STORE && let Some(cache) = &mut self.cache {
             let mut result = Ok(());
-            cache.revise(&mut self.groups, &mut |hash, key, value| {
-                let revised = if result.is_ok() { each(hash, key, value) } else { Ok(false) };
-                revised.unwrap_or_else(|error| {
-                    result = Err(error);
-                    false
-                })
+            cache.revise(&mut self.groups, &mut |hash, bytes, encoder| {
+                let mut entries = decode::<K, V>(bytes)?;
+                let mut has_changed = false;
+                for (key, value) in &mut entries {
+                    if result.is_ok() {
+                        match each(hash, key, value) {
+                            Ok(is_changed) => has_changed |= is_changed,
+                            Err(error) => result = Err(error),
+                        }
+                    }
+                }
+                Ok(if has_changed { Some(encoder.encode_owned(&entries)?) } else { None })
             });
             return result;
         }
@@ -238,7 +275,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 impl<K: Key, V: Data> KeyedTable<K, V> {
     /// Returns a snapshot that later changes do not affect.
     pub(crate) fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
-        if let Some(cache) = &mut self.cache {
+        if HAS_STORE && let Some(cache) = &mut self.cache {
             return cache.freeze(&mut self.groups);
         }
         Box::new(self.groups.freeze(self.scope.get()))
@@ -246,12 +283,13 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 
     pub(crate) fn restore_section(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         self.remove_changed(section);
-        entries_of(section).map(|entries| self.take_in(entries))
+        self.take_in(entries_of(section)?);
+        Ok(())
     }
 
     /// Removes the loaded entries that a section's layers replace.
     pub(super) fn remove_changed(&mut self, section: &EncodedKeyGroup) {
-        self.groups.remove_changed(&section.changes, |_, _, _| ());
+        self.groups.remove_changed(&section.changes, &mut |_, _, _| ());
     }
 
     /// Works like [`restore_section`](Self::restore_section), and shows each change to `observer`.
@@ -261,7 +299,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         observer: ChangeObserver<'_, K, V>,
     ) -> Result<(), record::Error> {
         self.groups
-            .remove_changed(&section.changes, |hash, key, value| observer(EntryChange::Removed, hash, key, value));
+            .remove_changed(&section.changes, &mut |hash, key, value| observer(EntryChange::Removed, hash, key, value));
         let entries = entries_of(section)?;
         entries.iter().for_each(|(hash, key, value)| observer(EntryChange::Added, *hash, key, value));
         self.take_in(entries);
@@ -270,8 +308,13 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 
     /// Reads the values of ascending `hashes` in a preloaded table. Its cache must stay empty, as changes bypass it.
     pub(crate) fn peek(&mut self, hashes: &[KeyHash], each: &mut dyn FnMut(KeyHash, &V)) {
-        if let Some(cache) = &mut self.cache {
-            return cache.peek(hashes, each);
+        if HAS_STORE && let Some(cache) = &mut self.cache {
+            return cache.peek(hashes, &mut |hash, bytes| {
+                for (_, value) in &decode::<K, V>(bytes)? {
+                    each(hash, value);
+                }
+                Ok(())
+            });
         }
         for &hash in hashes {
             self.groups.table(hash).of_hash(hash).for_each(|(_, value)| each(hash, value));
@@ -280,16 +323,33 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 
     /// Bulk-loads new keys of one key group. All entries of a hash must be in the same call.
     pub(super) fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>) {
-        match &mut self.cache {
-            Some(cache) => cache.take_in(entries),
-            None => {
-                if let Some((hash, ..)) = entries.first() {
-                    self.groups.table_mut(*hash).reserve(entries.len());
-                }
-                entries.into_iter().for_each(|(hash, key, value)| self.groups.table_mut(hash).put(hash, key, value));
+        if HAS_STORE && let Some(cache) = &mut self.cache {
+            let mut hashes = Vec::with_capacity(entries.len());
+            for (hash, ..) in &entries {
+                hashes.push(*hash);
             }
+            let mut of_hash = Vec::new();
+            return cache.take_in(&hashes, &mut |places, encoder| {
+                of_hash.clear();
+                for &place in places {
+                    of_hash.push((&entries[place].1, &entries[place].2));
+                }
+                encoder.encode(&of_hash)
+            });
+        }
+        let mut room = entries.len();
+        for (hash, key, value) in entries {
+            let table = self.groups.table_mut(hash);
+            if room > 0 {
+                table.reserve(std::mem::take(&mut room));
+            }
+            table.put(hash, key, value);
         }
     }
+}
+
+fn hashes_of<K>(keys: &[(KeyHash, K)]) -> Vec<KeyHash> {
+    keys.iter().map(|(hash, _)| *hash).collect()
 }
 
 #[cfg(test)]

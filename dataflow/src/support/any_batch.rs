@@ -39,7 +39,7 @@ impl<T: Data> AnyBatch for Batch<T> {
 
     fn record_bytes(&self) -> usize {
         let last = self.records.last().filter(|_| std::mem::needs_drop::<T>());
-        let encoded = |record| encoded_length(record, carrier(self.records.iter()).ok()?, EncodingPurpose::Sent).ok();
+        let encoded = |record| encoded_length(record, carrier(&self.records).ok()?, EncodingPurpose::Sent).ok();
         last.and_then(encoded).unwrap_or(size_of::<T>()).max(1)
     }
 
@@ -52,7 +52,7 @@ impl<T: Data> AnyBatch for Batch<T> {
     }
 
     fn encode(&self) -> Result<Vec<Bytes>, Error> {
-        encode_batch_for(self, stored_carrier(self.records.iter())?, EncodingPurpose::Kept)
+        encode_batch_for(self, stored_carrier(&self.records)?, EncodingPurpose::Kept)
     }
 }
 

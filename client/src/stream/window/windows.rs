@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidemill_dataflow::engine::window::{AnyTrigger, Assigner, CustomWindows, Error};
-use tidemill_dataflow::operator::window::{NoSessionGap, SessionGap};
+use tidemill_dataflow::operator::window::{FixedSessionGap, NoSessionGap, SessionGap};
 
 /// A window assigner, which decides the windows that a record belongs to.
 ///
@@ -279,14 +279,14 @@ impl<T> WindowKind<T> for RegularWindows {
 }
 
 impl<T> WindowKind<T> for SessionWindows {
-    type Gap = NoSessionGap;
+    type Gap = FixedSessionGap;
 
     fn assigner(&self) -> Result<Assigner, Error> {
         Assigner::session(self.gap)
     }
 
-    fn into_gap(self) -> NoSessionGap {
-        NoSessionGap
+    fn into_gap(self) -> FixedSessionGap {
+        FixedSessionGap::default()
     }
 }
 

@@ -16,12 +16,12 @@ mod reader;
 mod tokens;
 mod writer;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::tokens::Reader;
 pub(super) use self::writer::Writer;
-use crate::erased::{ErasedSeed, Error, SeedWithResult};
+use super::typed::{AnyType, AnyValue};
+use crate::erased::{ErasedSeed, Error, filled};
 
 /// Declares the tags that precede values. The numbers are part of the format.
 macro_rules! tags {
@@ -54,35 +54,41 @@ mod name {
     pub(super) const COUNT_MAX: usize = 4096;
 }
 
-pub(super) fn encode<T: Serialize + ?Sized>(value: &T, bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
-    let mut writer = Writer::new(bytes, true);
-    value.serialize(&mut writer)?;
-    Ok(writer.into_bytes())
+pub(super) fn encode(value: &dyn AnyValue, bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
+    write(value, Writer::new(bytes, true))
 }
 
 /// Decodes the output of [`encode`], possibly written by another version of the type.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    decode_as(bytes, true)
+    let mut value = None;
+    decode_into(bytes, &mut value)?;
+    filled(value)
 }
 
 pub(super) fn decode_into<'de>(bytes: &'de [u8], value: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {
     read(Reader::new(bytes, true), value)
 }
 
-fn decode_as<T: DeserializeOwned>(bytes: &[u8], is_human_readable: bool) -> Result<T, Error> {
-    let mut value = SeedWithResult::new(std::marker::PhantomData::<T>);
-    read(Reader::new(bytes, is_human_readable), &mut value)?;
-    value.take()
+pub(super) fn decode_any(bytes: &[u8], of: AnyType) -> Result<Box<dyn AnyValue>, Error> {
+    read_any(Reader::new(bytes, true), of)
 }
 
 /// Returns whether a value round-trips by field name, in the non-human-readable representation that bitcode uses.
-pub(super) fn has_names<T: Serialize + DeserializeOwned>(value: &T) -> bool {
-    let encode = |value: &T| {
-        let mut writer = Writer::new(Vec::new(), false);
-        value.serialize(&mut writer).map(|()| writer.into_bytes())
-    };
-    let trip = || Ok::<_, Error>((encode(&decode_as(&encode(value)?, false)?)?, encode(value)?));
+pub(super) fn has_names(value: &dyn AnyValue, of: AnyType) -> bool {
+    let encode = |value: &dyn AnyValue| write(value, Writer::new(Vec::new(), false));
+    let trip = || Ok::<_, Error>((encode(&*read_any(Reader::new(&encode(value)?, false), of)?)?, encode(value)?));
     trip().is_ok_and(|(back, bytes)| back == bytes)
+}
+
+fn write(value: &dyn AnyValue, mut writer: Writer) -> Result<Vec<u8>, Error> {
+    value.by_name(&mut writer)?;
+    Ok(writer.into_bytes())
+}
+
+fn read_any(mut reader: Reader<'_>, of: AnyType) -> Result<Box<dyn AnyValue>, Error> {
+    let value = (of.from_format)(&mut reader)?;
+    reader.end()?;
+    Ok(value)
 }
 
 fn read<'de>(mut reader: Reader<'de>, value: &mut dyn ErasedSeed<'de>) -> Result<(), Error> {

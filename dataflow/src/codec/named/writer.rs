@@ -13,7 +13,7 @@ use crate::codec::columns::{CompoundLayout, InferredColumns};
 use crate::erased::Error;
 
 /// One serializer for both encoding and inspection, so that each type is monomorphized once.
-pub(in crate::codec) struct Writer {
+pub(crate) struct Writer {
     /// Output. `None`: inspection only, where a skipped field is an error.
     bytes: Option<Vec<u8>>,
     names: HashMap<String, usize>,

@@ -26,18 +26,18 @@ pub(crate) enum SessionTimerOutcome<A> {
 }
 
 impl<A> OpenSessions<A> {
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn new(first: Session<A>) -> Self {
         Self(SmallDeque::One(first))
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn is_empty(&self) -> bool {
         self.0.len() == 0
     }
 
     /// Returns the first and last session if they are heap-allocated.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn spilled(&self) -> Option<[&Session<A>; 2]> {
         if let SmallDeque::Many(all) = &self.0 { Some([all.get(0)?, all.get(all.len() - 1)?]) } else { None }
     }
@@ -48,7 +48,7 @@ impl<A> OpenSessions<A> {
 
     /// Joins a record's window and the sessions that it overlaps, the later ones into the earliest. Returns the
     /// contents; `None` if it overlaps no session.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn extend(&mut self, window: TimeWindow, mut merge: impl FnMut(&mut A, A)) -> Option<&mut A> {
         let index = self.index_of(window);
         let mut covered = window;
@@ -63,13 +63,13 @@ impl<A> OpenSessions<A> {
     }
 
     /// Adds a session that overlaps no other.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn insert(&mut self, session: Session<A>) {
         self.0.insert(self.index_of(session.window), session);
     }
 
     /// Handles a timer. Timers arrive in order, so only the first session can be meant.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn on_timer(&mut self, time: i64) -> SessionTimerOutcome<A> {
         match self.0.get(0).map(|first| first.window) {
             Some(window) if window.max_timestamp() <= time => {
@@ -81,7 +81,7 @@ impl<A> OpenSessions<A> {
     }
 
     /// Counts the sessions that end before the window starts.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn index_of(&self, window: TimeWindow) -> usize {
         self.0.partition_point(|session| session.window.end <= window.start)
     }

@@ -1,5 +1,6 @@
 //! Fast path for event-time sessions that fire once. A key's session is stored in its slot, and its timer in a wheel.
 
+use std::any::Any;
 use std::borrow::Borrow;
 
 use tidemill_model::key::{Key, KeyHash};
@@ -24,12 +25,34 @@ pub(super) struct SessionWindowState<K, A> {
     due: Vec<KeyHash>,
 }
 
+/// Sessions as the code for all kinds of windows knows them. Other windows thus do not compile their tables.
+pub(super) trait AnySessions: Any {
+    fn memory_bytes(&self) -> usize;
+
+    fn freeze(&mut self, watermark: Timestamp, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot>;
+
+    /// Applies a section's layers to preloaded sessions. Returns false if a key needs the general form.
+    fn apply_section(
+        &mut self,
+        section: &EncodedKeyGroup,
+        fired_until: Timestamp,
+        watermark: Timestamp,
+    ) -> Result<bool, record::Error>;
+
+    /// Discards the timers that the predecessor has fired. Each preloaded session has a timer at its end.
+    fn skip_to(&mut self, watermark: Timestamp);
+}
+
 impl<K: Key, A: Data> SessionWindowState<K, A> {
+    pub(super) fn of(sessions: &mut dyn AnySessions) -> &mut Self {
+        (sessions as &mut dyn Any).downcast_mut().expect("sessions have the types of their operator")
+    }
+
     /// Moves all sessions out of the general table. Returns `None` if any key needs the general form.
     pub(super) fn take_over(
         table: &mut KeyedTable<K, KeyWindows<A>>,
         services: &KeyedOperatorServices<K>,
-    ) -> Option<Self> {
+    ) -> Option<Box<dyn AnySessions>> {
         let context = &services.task;
         let are_open = |windows: &KeyWindows<A>| windows.are_open_sessions(services.fired_until(), services.watermark);
         table.revise(|_, _, windows| if are_open(windows) { Ok(false) } else { Err(()) }).ok()?;
@@ -38,19 +61,20 @@ impl<K: Key, A: Data> SessionWindowState<K, A> {
             SessionTables::take_over(table, &context.key_groups(), context.max_parallelism(), |hash, sessions| {
                 sessions.iter().for_each(|session| timers.set(session.window.max_timestamp(), hash));
             });
-        Some(Self { tables, timers, due: Vec::new() })
+        Some(Box::new(Self { tables, timers, due: Vec::new() }))
     }
+}
 
-    pub(super) fn memory_bytes(&self) -> usize {
+impl<K: Key, A: Data> AnySessions for SessionWindowState<K, A> {
+    fn memory_bytes(&self) -> usize {
         self.tables.memory_bytes()
     }
 
-    pub(super) fn freeze(&mut self, watermark: Timestamp, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot> {
+    fn freeze(&mut self, watermark: Timestamp, scope: SnapshotScope) -> Box<dyn KeyedStateSnapshot> {
         self.tables.freeze(watermark, scope)
     }
 
-    /// Applies a section's layers to preloaded sessions. Returns false if a key needs the general form.
-    pub(super) fn apply_section(
+    fn apply_section(
         &mut self,
         section: &EncodedKeyGroup,
         fired_until: Timestamp,
@@ -61,8 +85,7 @@ impl<K: Key, A: Data> SessionWindowState<K, A> {
         })
     }
 
-    /// Discards the timers that the predecessor has fired. Each preloaded session has a timer at its end.
-    pub(super) fn skip_to(&mut self, watermark: Timestamp) {
+    fn skip_to(&mut self, watermark: Timestamp) {
         while self.timers.pop_due(watermark, &mut self.due).is_some() {}
     }
 }

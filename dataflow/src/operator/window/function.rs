@@ -87,15 +87,34 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
 
 /// Extracts a record's session gap, for sessions with dynamic gaps.
 pub trait SessionGap<T>: Clone + Send + Sync + 'static {
+    /// Whether the windows are sessions. A job compiles the fast path of sessions only if they are, and that of panes
+    /// only if they are not.
+    #[doc(hidden)]
+    const IS_OF_SESSIONS: bool = true;
+
     /// Returns the gap in milliseconds.
     fn gap(&mut self, record: &T) -> i64;
 }
 
-/// Placeholder for windows without dynamic gaps.
+/// Placeholder for windows other than sessions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NoSessionGap;
 
 impl<T> SessionGap<T> for NoSessionGap {
+    const IS_OF_SESSIONS: bool = false;
+
+    #[inline(always)]
+    fn gap(&mut self, _record: &T) -> i64 {
+        0
+    }
+}
+
+/// Placeholder for sessions whose assigner has their gap.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FixedSessionGap;
+
+impl<T> SessionGap<T> for FixedSessionGap {
     #[inline(always)]
     fn gap(&mut self, _record: &T) -> i64 {
         0

@@ -6,7 +6,7 @@ use tidemill_model::execution::Failure;
 use tidemill_model::key::Key;
 
 use super::by_pane::PaneWindowState;
-use super::representation::{WindowRepresentation, apply_fired, arm};
+use super::representation::{SessionTakeOver, WindowRepresentation, apply_fired, arm};
 use super::spilling::PaneSpilling;
 use crate::checkpoint::{Error, RestoredLog, StateName};
 use crate::engine::snapshot::{ExpectedStateType, StateId};
@@ -61,6 +61,7 @@ pub(super) struct WindowLoading<'a, K, A, T> {
     pub(super) windowing: &'a WindowDefinition<T>,
     /// Whether the function and the snapshot allow panes.
     pub(super) by_pane: bool,
+    pub(super) by_session: Option<SessionTakeOver<K, A>>,
     /// The type in the contents that could lose a skipped field on disk.
     pub(super) heap_bound_type: Option<&'static str>,
     pub(super) folder: &'a dyn RecordFolder<K, A, T>,
@@ -149,7 +150,7 @@ impl<K: Key, A: Data, T: Data> WindowLoading<'_, K, A, T> {
                 self.leave(panes, table)?;
             }
         } else if runs && !table.is_on_disk() {
-            *path = WindowRepresentation::choose(windowing, self.by_pane, table, runtime);
+            *path = WindowRepresentation::choose(windowing, self.by_pane, self.by_session, table, runtime);
         }
         self.check_backend_stays(table, path)?;
         if !matches!(path, WindowRepresentation::Panes(_)) {

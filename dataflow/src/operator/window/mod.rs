@@ -37,7 +37,7 @@ pub use aggregate::{
 };
 pub use elements::ProcessWindow;
 pub use evicting::{EvictingWindow, Eviction, NoEvictor};
-pub use function::{NoSessionGap, SessionGap, WindowFunction};
+pub use function::{FixedSessionGap, NoSessionGap, SessionGap, WindowFunction};
 pub use joined::{CoGroupWindow, PairWindow, Sides};
 
 /// A keyed exchange followed by windows.

@@ -5,6 +5,7 @@ use std::borrow::Borrow;
 use tidemill_model::execution::Failure;
 use tidemill_model::key::KeyHash;
 
+use super::by_session::SessionWindowState;
 use super::call::WindowCall;
 use super::host::WindowOperatorContext;
 use super::pane_firing::joins_due_pane;
@@ -21,6 +22,8 @@ use crate::record::{Batch, Data, END_OF_TIME, Timestamp};
 use crate::sink::Subtask;
 use crate::state::StateKind;
 use crate::task::TaskSetup;
+
+const OTHER_PATH: &str = "the state takes only a path that its operator has";
 
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>> {
     state: WindowState<S::Key, T, F>,
@@ -42,6 +45,9 @@ where
     G: SessionGap<T>,
     F: WindowFunction<S::Key, T>,
 {
+    /// A job compiles the path of panes only if this holds.
+    const HAS_PANES: bool = F::BY_PANE && !G::IS_OF_SESSIONS;
+
     #[inline(always)]
     fn call<N, R>(
         &mut self,
@@ -126,7 +132,7 @@ where
         };
         services.declare_type::<F::Contents>(search)?;
         Ok(Self {
-            state: WindowState::new(definition, services),
+            state: WindowState::new(definition, Self::HAS_PANES, services),
             selector: definition.selector.clone(),
             gap: definition.gap.clone(),
             late: definition.late.clone(),
@@ -156,8 +162,11 @@ where
     ) -> Result<(), TaskStopped> {
         let mut hashes = std::mem::take(&mut self.hashes);
         self.call(services, next, |call, path| match path {
-            WindowRepresentation::Panes(panes) => call.push_by_pane(panes, batch, &mut hashes),
-            WindowRepresentation::Sessions(sessions) => call.push_by_session(sessions, batch, &mut hashes),
+            WindowRepresentation::Panes(panes) if Self::HAS_PANES => call.push_by_pane(panes, batch, &mut hashes),
+            WindowRepresentation::Sessions(sessions) if G::IS_OF_SESSIONS => {
+                call.push_by_session(SessionWindowState::of(&mut **sessions), batch, &mut hashes)
+            }
+            WindowRepresentation::Panes(_) | WindowRepresentation::Sessions(_) => unreachable!("{OTHER_PATH}"),
             WindowRepresentation::General => call.push_general(batch, &mut hashes),
         })?;
         self.hashes = hashes;
@@ -202,8 +211,11 @@ where
     ) -> Result<(), TaskStopped> {
         if domain == TimeDomain::Event {
             self.call(services, next, |call, path| match path {
-                WindowRepresentation::Panes(panes) => call.advance_panes(panes, until),
-                WindowRepresentation::Sessions(sessions) => call.advance_sessions(sessions, until),
+                WindowRepresentation::Panes(panes) if Self::HAS_PANES => call.advance_panes(panes, until),
+                WindowRepresentation::Sessions(sessions) if G::IS_OF_SESSIONS => {
+                    call.advance_sessions(SessionWindowState::of(&mut **sessions), until)
+                }
+                WindowRepresentation::Panes(_) | WindowRepresentation::Sessions(_) => unreachable!("{OTHER_PATH}"),
                 WindowRepresentation::General => Ok(()),
             })?;
         }

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use tidemill_model::key::Key;
 
 use super::by_pane::PaneWindowState;
-use super::by_session::SessionWindowState;
+use super::by_session::AnySessions;
 use crate::engine::window::{FiredKeys, KeyWindows, WindowDefinition};
 use crate::function::KeyedOperatorServices;
 use crate::record::Data;
@@ -16,8 +16,12 @@ pub(super) enum WindowRepresentation<K, A, T> {
     /// Windows are in the general table, and timers in the queue.
     General,
     Panes(Box<PaneWindowState<K, A, T>>),
-    Sessions(Box<SessionWindowState<K, A>>),
+    Sessions(Box<dyn AnySessions>),
 }
+
+/// Moves all sessions out of the general table. Returns `None` if any key needs the general form.
+pub(super) type SessionTakeOver<K, A> =
+    fn(&mut KeyedTable<K, KeyWindows<A>>, &KeyedOperatorServices<K>) -> Option<Box<dyn AnySessions>>;
 
 impl<K: Key, A: Data, T: Data> WindowRepresentation<K, A, T> {
     /// Estimates the memory of the windows that are not on disk.
@@ -34,6 +38,7 @@ impl<K: Key, A: Data, T: Data> WindowRepresentation<K, A, T> {
     pub(super) fn choose(
         windowing: &WindowDefinition<T>,
         by_pane: bool,
+        by_session: Option<SessionTakeOver<K, A>>,
         table: &mut KeyedTable<K, KeyWindows<A>>,
         services: &KeyedOperatorServices<K>,
     ) -> Self {
@@ -44,7 +49,7 @@ impl<K: Key, A: Data, T: Data> WindowRepresentation<K, A, T> {
                 panes.take_in(table, services.watermark).is_ok_and(|fits| fits).then_some(Self::Panes(panes))
             }
             None if windowing.has_plain_sessions() => {
-                SessionWindowState::take_over(table, services).map(Box::new).map(Self::Sessions)
+                by_session.and_then(|take_over| take_over(table, services)).map(Self::Sessions)
             }
             None => None,
         };

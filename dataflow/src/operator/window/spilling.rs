@@ -271,10 +271,10 @@ impl<K: Key, A: Data, T: Data> PaneWindowState<K, A, T> {
 
     /// Emits a window of which some panes have spilled, one part of a key group at a time.
     #[cold]
-    pub(super) fn fire_spilled<H: PaneCallbacks<K, A, Error = TaskStopped>>(
+    pub(super) fn fire_spilled(
         &mut self,
         window: i128,
-        host: &mut H,
+        host: &mut dyn PaneCallbacks<K, A, Error = TaskStopped>,
         poll: Poll<'_>,
     ) -> Result<(), Error> {
         let Self { layout, tables, spilling: Some(PaneSpilling { spilled, heap_bound_type, .. }), .. } = self else {

@@ -5,10 +5,11 @@ use std::any::type_name;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::Key;
 
+use super::by_session::SessionWindowState;
 use super::loading::{Merge, WindowLoading};
-use super::representation::{WindowRepresentation, apply_fired, arm};
+use super::representation::{SessionTakeOver, WindowRepresentation, apply_fired, arm};
 use super::spilling::{PaneSpilling, WindowFolder};
-use super::{Window, WindowFunction};
+use super::{SessionGap, Window, WindowFunction};
 use crate::checkpoint::{StateChange, StateMatch};
 use crate::engine::snapshot::ExpectedStateType;
 use crate::engine::state_shape::StateShape;
@@ -78,12 +79,17 @@ pub(super) struct WindowState<K: Key, T, F: WindowFunction<K, T>> {
     pub(super) function: F,
     /// Whether the function may merge contents. Otherwise the state is only checked or preloaded.
     pub(super) is_open: bool,
+    /// Whether the operator has the path of panes.
+    has_panes: bool,
+    /// `None` unless the operator has the path of sessions.
+    by_session: Option<SessionTakeOver<K, F::Contents>>,
     folder: Box<dyn RecordFolder<K, F::Contents, T>>,
 }
 
 impl<K: Key, T: Data, F: WindowFunction<K, T>> WindowState<K, T, F> {
-    pub(super) fn new<S: KeySelector<T, Key = K>, G>(
+    pub(super) fn new<S: KeySelector<T, Key = K>, G: SessionGap<T>>(
         window: &Window<T, S, G, F>,
+        has_panes: bool,
         services: &KeyedOperatorServices<K>,
     ) -> Self {
         let operator = services.name.clone();
@@ -94,6 +100,8 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> WindowState<K, T, F> {
             function: window.function.clone(),
             fired: None,
             is_open: false,
+            has_panes,
+            by_session: if G::IS_OF_SESSIONS { Some(SessionWindowState::take_over) } else { None },
             folder: Box::new(WindowFolder {
                 selector: window.selector.clone(),
                 function: window.function.clone(),
@@ -183,16 +191,24 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> StateLayout<K> for WindowState<K,
     fn restore(&mut self, from: &KeyedRestore<'_>, services: &mut KeyedOperatorServices<K>) -> Result<(), Failure> {
         self.restore_settings(from.setup, services)?;
         let id = services.state(WINDOWS);
-        let by_pane = self.restore_fired(from.setup, services)? && F::BY_PANE;
+        let by_pane = self.restore_fired(from.setup, services)? && self.has_panes;
         let shape = self.shape();
         let logs = spilled_types::<K, F::Contents, T, _>(|of| from.spilled_logs(&id, of))?;
-        let Self { table, path, fired, windowing, function, is_open, folder } = self;
+        let Self { table, path, fired, windowing, function, is_open, by_session, folder, .. } = self;
         let mut merge = |into: &mut F::Contents, from| function.merge(into, from);
         let mut merge = is_open.then_some::<Merge<'_, F::Contents>>(&mut merge);
         typed::<K, F::Contents, _>(&shape, |of| {
             let heap_bound_type = services.heap_bound_type();
-            let loading =
-                WindowLoading { windowing, by_pane, heap_bound_type, folder: &**folder, from, state: &id, of };
+            let loading = WindowLoading {
+                windowing,
+                by_pane,
+                by_session: *by_session,
+                heap_bound_type,
+                folder: &**folder,
+                from,
+                state: &id,
+                of,
+            };
             if from.continues {
                 loading.apply_layers(table, path, fired.is_some(), services, &logs)
             } else {
@@ -264,7 +280,13 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> MovableLayout<K> for WindowState<
 
     fn resume(&mut self, services: &mut KeyedOperatorServices<K>) {
         if !self.table.is_on_disk() {
-            self.path = WindowRepresentation::choose(&self.windowing, F::BY_PANE, &mut self.table, services);
+            self.path = WindowRepresentation::choose(
+                &self.windowing,
+                self.has_panes,
+                self.by_session,
+                &mut self.table,
+                services,
+            );
         }
         apply_fired(&mut self.fired, &mut self.table);
         arm(&self.windowing, &mut self.table, services);

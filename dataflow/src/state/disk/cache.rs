@@ -1,4 +1,4 @@
-//! The cache of a disk-backed state. It tracks which entries are resident in the tables of [`KeyGroupTables`].
+//! The cache of a disk-backed state. It tracks which of its entries are [resident](ResidentEntries).
 //!
 //! All entries of a hash are loaded together, and hashes are loaded in batches. Dirty entries are written back when
 //! memory runs short, or handed to the snapshot writer in shared tables. Eviction approximates LRU with the
@@ -6,16 +6,15 @@
 
 use std::rc::Rc;
 
-use tidemill_model::key::{Key, KeyHash};
+use tidemill_model::key::KeyHash;
 
 use self::presence::StoredHashes;
 use self::residency::CacheEntryMetadata;
 use self::sizes::{GrowthEstimate, owned_bytes};
 use super::dirty_entries::DirtyEntries;
-use super::table_cache::{EntryConsumer, EntryReviser, TableCache};
-use crate::record::Data;
+use super::entries::{EncodedHash, EntryLayout, HashEncoder, ResidentEntries};
+use crate::record;
 use crate::state::KeyedStateSnapshot;
-use crate::state::heap::groups::KeyGroupTables;
 use crate::state::heap::table::Table;
 use crate::state::snapshot::changes::stored_hash;
 use crate::user_error::UserError;
@@ -27,7 +26,7 @@ mod presence;
 mod residency;
 mod sizes;
 
-pub(crate) use self::disk::CacheBackingStore;
+pub(crate) use self::disk::{CacheBackingStore, HashVisitor};
 pub(crate) use self::memory::CacheMemoryBudget;
 pub(in crate::state) use self::memory::CacheMemoryShare;
 
@@ -37,9 +36,20 @@ const SCANNED_AT_ONCE: usize = 4096;
 /// Number of in-memory slots that cost as much to scan as one hash on disk.
 const SLOTS_PER_SCAN: usize = 16;
 
+/// Takes the encoded entries of a stored hash, and returns their new form. `None`: they stay as they are.
+pub(in crate::state) type HashReviser<'a> =
+    &'a mut dyn FnMut(KeyHash, &[u8], &mut HashEncoder) -> Result<Option<Vec<u8>>, record::Error>;
+
+/// Takes the encoded entries of a stored hash, and returns whether to continue.
+pub(in crate::state) type HashConsumer<'a> = &'a mut dyn FnMut(KeyHash, &[u8]) -> Result<bool, record::Error>;
+
 /// Tracks a state's resident entries, and owns the disk that holds the rest.
-pub(crate) struct Cache<K, V> {
-    disk: Box<dyn CacheBackingStore<K, V>>,
+pub(crate) struct Cache {
+    disk: Box<dyn CacheBackingStore>,
+    encoder: HashEncoder,
+    layout: EntryLayout,
+    /// Slot memory per hash. Tables have up to twice as many slots as entries, unless eviction keeps them full.
+    slot_bytes: usize,
     resident: Table<(), CacheEntryMetadata>,
     /// Number of snapshots taken, plus one. Invariant: changes from earlier epochs have been written back or handed
     /// over.
@@ -57,17 +67,22 @@ pub(crate) struct Cache<K, V> {
     memory: CacheMemoryShare,
     /// The eviction cursor; `None` until the first eviction.
     hand: Option<usize>,
-    /// The cursor of [`retain_some`](Self::retain_some).
+    /// The cursor of [`sweep`](Self::sweep).
     scanned_to: KeyHash,
     missing: Vec<KeyHash>,
     stored: StoredHashes,
 }
 
-impl<K: Key, V: Data> Cache<K, V> {
+impl Cache {
     /// Creates an empty cache, limited to roughly its share of `memory`.
-    pub(crate) fn new(disk: Box<dyn CacheBackingStore<K, V>>, memory: &Rc<CacheMemoryBudget>) -> Self {
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "no store is compiled"))]
+    pub(crate) fn new(disk: Box<dyn CacheBackingStore>, layout: EntryLayout, memory: &Rc<CacheMemoryBudget>) -> Self {
+        let slot_bytes = layout.slot_bytes + Table::<(), CacheEntryMetadata>::slot_bytes();
         Self {
             disk,
+            encoder: HashEncoder::default(),
+            layout,
+            slot_bytes: if layout.owns_memory { 2 * slot_bytes } else { slot_bytes },
             resident: Table::new(),
             epoch: CacheEntryMetadata::UNCHANGED + 1,
             changed: Vec::new(),
@@ -83,97 +98,17 @@ impl<K: Key, V: Data> Cache<K, V> {
         }
     }
 
-    /// Whether entries own heap memory.
-    const ON_HEAP: bool = std::mem::needs_drop::<(K, V)>();
-
-    /// Slot memory per hash. Tables have up to twice as many slots as entries, unless eviction keeps them full.
-    const SLOT_BYTES: usize = (Table::<K, V>::slot_bytes() + Table::<(), CacheEntryMetadata>::slot_bytes())
-        * if Self::ON_HEAP { 2 } else { 1 };
-
-    fn residency(&mut self, hash: KeyHash) -> Option<&mut CacheEntryMetadata> {
-        self.resident.get_mut(hash, |()| true)
-    }
-}
-
-impl<K: Key, V: Data> Cache<K, V> {
-    fn read_missing(&mut self, groups: &mut KeyGroupTables<K, V>) {
-        self.bytes += self.missing.len() * Self::SLOT_BYTES;
-        self.stored.retain_possible(&mut self.missing);
-        if self.missing.is_empty() {
-            return;
-        }
-        self.missing.sort_unstable();
-        let mut vain_lookups = self.missing.len();
-        let resident = &mut self.resident;
-        let bytes = &mut self.bytes;
-        self.disk.read(&self.missing, &mut |hash, entries| {
-            vain_lookups -= 1;
-            let table = groups.table_mut(hash);
-            entries.into_iter().for_each(|(key, value)| table.put(hash, key, value));
-            let heap_bytes = owned_bytes(table, hash);
-            if let Some(residency) = resident.get_mut(hash, |()| true) {
-                residency.heap_bytes = heap_bytes;
-                *bytes += usize::try_from(heap_bytes).unwrap_or(usize::MAX);
-            }
-        });
-        self.missing.clear();
-        self.stored.learn(vain_lookups, self.disk.as_mut(), self.memory.bytes());
-    }
-
-    /// Writes all dirty entries to disk.
-    fn write_back(&mut self, groups: &KeyGroupTables<K, V>) {
-        self.write_back_up_to(usize::MAX, groups);
-    }
-
-    /// Measures all dirty hashes, and writes those that own at most `bytes_max`. The others stay dirty.
-    fn write_back_up_to(&mut self, bytes_max: usize, groups: &KeyGroupTables<K, V>) {
-        self.disk.settle();
-        let mut changed = std::mem::take(&mut self.changed);
-        changed.sort_unstable();
-        // A hash that stays dirty must be listed once, because an eviction cancels one listing.
-        changed.dedup();
-        let mut entries: Vec<(&K, &V)> = Vec::new();
-        for hash in changed {
-            let residency = self.resident.get_mut(hash, |()| true);
-            let Some(residency) = residency.filter(|residency| residency.changed_in() == self.epoch) else { continue };
-            let heap_bytes = owned_bytes(groups.table(hash), hash);
-            let before = std::mem::replace(&mut residency.heap_bytes, heap_bytes);
-            self.bytes = (self.bytes + heap_bytes as usize).saturating_sub(before as usize);
-            if heap_bytes as usize > bytes_max {
-                self.changed.push(hash);
-                continue;
-            }
-            entries.clear();
-            entries.extend(groups.table(hash).of_hash(hash));
-            self.disk.write(hash, &entries);
-            residency.set_changed_in(CacheEntryMetadata::UNCHANGED);
-        }
-        self.disk.commit();
-        self.evicted.clear();
-    }
-
-    /// Empties the cache, which must have been written back.
-    fn forget_resident(&mut self, groups: &mut KeyGroupTables<K, V>) {
-        for (hash, _, _) in self.resident.drain() {
-            groups.table_mut(hash).retain_hash(hash, |_, _| false);
-        }
-        self.bytes = 0;
-        self.spared_bytes = 0;
-        self.stored = StoredHashes::unknown();
-    }
-}
-
-impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
-    fn check(&mut self) -> Result<(), UserError> {
+    /// Reports any read or write failure since the last call.
+    pub(in crate::state) fn check(&mut self) -> Result<(), UserError> {
         self.disk.check()
     }
 
-    fn prepare(&mut self, hashes: &mut dyn Iterator<Item = KeyHash>, groups: &mut KeyGroupTables<K, V>) {
-        self.measure_last_change(groups);
-        self.make_room(groups);
-        self.missing.extend(hashes.map(stored_hash));
-        self.missing.iter().for_each(|&hash| self.resident.prefetch_index(hash));
-        self.missing.iter().for_each(|&hash| self.resident.prefetch_guess(self.resident.guess(hash)));
+    /// Loads all non-resident `hashes` in one batch.
+    pub(in crate::state) fn prepare(&mut self, hashes: &[KeyHash], entries: &mut dyn ResidentEntries) {
+        self.measure_last_change(entries);
+        self.make_room(entries);
+        self.missing.extend(hashes.iter().copied().map(stored_hash));
+        self.resident.prefetch_all(&self.missing);
         self.missing.retain(|&hash| match self.resident.find(hash, |()| true) {
             Some(slot) => {
                 self.resident.entry(slot).1.set_used();
@@ -181,26 +116,29 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
             }
             None => {
                 self.resident.add(hash, (), CacheEntryMetadata::new());
-                groups.table(hash).prefetch_index(hash);
                 true
             }
         });
-        self.read_missing(groups);
+        entries.prefetch(&self.missing);
+        self.read_missing(entries);
     }
 
-    fn look(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>) {
-        match self.residency(stored_hash(hash)) {
+    /// Makes a hash's entries resident.
+    #[inline]
+    pub(in crate::state) fn look(&mut self, hash: KeyHash, entries: &mut dyn ResidentEntries) {
+        match self.resident.get_mut(stored_hash(hash), |()| true) {
             Some(residency) => residency.set_used(),
-            None => self.prepare(&mut [hash].into_iter(), groups),
+            None => self.prepare(&[hash], entries),
         }
     }
 
-    fn change(&mut self, hash: KeyHash, groups: &mut KeyGroupTables<K, V>) {
+    /// Makes a hash's entries resident and marks them dirty.
+    pub(in crate::state) fn change(&mut self, hash: KeyHash, entries: &mut dyn ResidentEntries) {
         let hash = stored_hash(hash);
-        self.look(hash, groups);
-        self.measure_last_change(groups);
+        self.look(hash, entries);
+        self.measure_last_change(entries);
         let Some(residency) = self.resident.get_mut(hash, |()| true) else { return };
-        if Self::ON_HEAP {
+        if self.layout.owns_memory {
             self.bytes += self.growth.note_change(hash, residency);
         }
         if residency.changed_in() != self.epoch {
@@ -209,42 +147,36 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         }
     }
 
-    fn peek(&mut self, hashes: &[KeyHash], each: &mut dyn FnMut(KeyHash, &V)) {
-        self.disk.read(hashes, &mut |hash, entries| entries.iter().for_each(|(_, value)| each(hash, value)));
+    /// Reads ascending `hashes` without making them resident. No entry may be resident yet.
+    pub(in crate::state) fn peek(&mut self, hashes: &[KeyHash], each: HashVisitor<'_>) {
+        self.disk.read(hashes, each);
     }
 
-    fn slot_count(&self) -> usize {
+    /// Estimates the budget with which a sweep visits every key.
+    pub(in crate::state) fn slot_count(&self) -> usize {
         self.disk.hashes_max().saturating_mul(SLOTS_PER_SCAN)
     }
 
-    fn retain_some(
-        &mut self,
-        budget: usize,
-        groups: &mut KeyGroupTables<K, V>,
-        keep: &mut dyn FnMut(&K, &mut V) -> bool,
-    ) {
+    /// Revises the next few hashes on disk. Returns those among them that are resident, which the caller must revise.
+    pub(in crate::state) fn sweep(&mut self, budget: usize, revise: HashReviser<'_>) -> Vec<KeyHash> {
+        let mut in_memory = Vec::new();
         if !self.disk.is_settled() {
             // Skip this sweep instead of waiting for the snapshot writer.
-            return;
+            return in_memory;
         }
-        let resident = &mut self.resident;
-        let mut in_memory = Vec::new();
-        let mut rewritten = Vec::new();
+        let mut revised = Vec::new();
         let mut left = budget.div_ceil(SLOTS_PER_SCAN);
         // Wrap around once at the end.
         for _ in 0..2 {
             let mut seen = 0;
-            let next = self.disk.scan(self.scanned_to, left, &mut |hash, mut entries| {
+            let next = self.disk.scan(self.scanned_to, left, &mut |hash, bytes| {
                 seen += 1;
-                if resident.get(hash, |()| true).is_some() {
+                if self.resident.get(hash, |()| true).is_some() {
                     in_memory.push(hash);
-                    return;
+                } else if let Some(bytes) = revise(hash, bytes, &mut self.encoder)? {
+                    revised.push((hash, bytes));
                 }
-                let before = entries.len();
-                entries.retain_mut(|(key, value)| keep(key, value));
-                if entries.len() < before {
-                    rewritten.push((hash, entries));
-                }
+                Ok(())
             });
             let from_the_beginning = self.scanned_to == KeyHash(0);
             self.scanned_to = next.unwrap_or(KeyHash(0));
@@ -253,81 +185,137 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
                 break;
             }
         }
-        for (hash, entries) in &rewritten {
-            let entries: Vec<(&K, &V)> = entries.iter().map(|(key, value)| (key, value)).collect();
-            self.disk.write(*hash, &entries);
-        }
-        self.disk.commit();
-        for hash in in_memory {
-            if groups.table_mut(hash).retain_hash(hash, &mut *keep) > 0 {
-                self.change(hash, groups);
-            }
-        }
+        self.write_all(revised);
+        in_memory
     }
 
-    fn revise(&mut self, groups: &mut KeyGroupTables<K, V>, each: EntryReviser<'_, K, V>) {
-        self.write_back(groups);
-        self.forget_resident(groups);
+    /// Revises all hashes. No entry stays resident.
+    pub(in crate::state) fn revise(&mut self, entries: &mut dyn ResidentEntries, revise: HashReviser<'_>) {
+        self.write_back(entries);
+        self.forget_resident(entries);
         let mut from = Some(KeyHash(0));
         while let Some(start) = from {
             let mut revised = Vec::new();
-            from = self.disk.scan(start, SCANNED_AT_ONCE, &mut |hash, mut entries| {
-                let mut changed = false;
-                entries.iter_mut().for_each(|(key, value)| changed |= each(hash, key, value));
-                if changed {
-                    revised.push((hash, entries));
-                }
+            from = self.disk.scan(start, SCANNED_AT_ONCE, &mut |hash, bytes| {
+                revised.extend(revise(hash, bytes, &mut self.encoder)?.map(|bytes| (hash, bytes)));
+                Ok(())
             });
-            for (hash, entries) in &revised {
-                self.disk.write(*hash, &entries.iter().map(|(key, value)| (key, value)).collect::<Vec<_>>());
-            }
-            self.disk.commit();
+            self.write_all(revised);
         }
     }
 
-    fn drain(&mut self, groups: &mut KeyGroupTables<K, V>, each: EntryConsumer<'_, K, V>) {
-        self.write_back(groups);
+    /// Passes all hashes to `each`. Then removes them, unless it has stopped early.
+    pub(in crate::state) fn drain(&mut self, entries: &mut dyn ResidentEntries, each: HashConsumer<'_>) {
+        self.write_back(entries);
         let mut from = Some(KeyHash(0));
         let mut goes_on = true;
         while let Some(start) = from.filter(|_| goes_on) {
-            from = self.disk.scan(start, SCANNED_AT_ONCE, &mut |hash, entries| {
-                for (key, value) in entries {
-                    goes_on = goes_on && each(hash, key, value);
-                }
+            from = self.disk.scan(start, SCANNED_AT_ONCE, &mut |hash, bytes| {
+                goes_on = goes_on && each(hash, bytes)?;
+                Ok(())
             });
         }
         if !goes_on {
             return;
         }
-        self.forget_resident(groups);
+        self.forget_resident(entries);
         self.disk.clear();
     }
 
-    fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>) {
+    /// Bulk-loads entries whose `hashes` are not yet present. `encode` gets the places of those that have one hash.
+    pub(in crate::state) fn take_in(
+        &mut self,
+        hashes: &[KeyHash],
+        encode: &mut dyn FnMut(&[usize], &mut HashEncoder) -> EncodedHash,
+    ) {
         self.stored = StoredHashes::unknown();
-        // Sorting places moves no values, and its code is the same for all types.
-        let mut order: Vec<(KeyHash, usize)> = entries.iter().map(|entry| stored_hash(entry.0)).zip(0..).collect();
-        order.sort_unstable();
-        let mut of_hash = Vec::new();
-        for together in order.chunk_by(|one, other| one.0 == other.0) {
-            of_hash.clear();
-            for &(_, place) in together {
-                let (_, key, value) = &entries[place];
-                of_hash.push((key, value));
-            }
-            self.disk.write(together[0].0, &of_hash);
+        let hash_at = |place: &usize| stored_hash(hashes[*place]);
+        let mut places: Vec<usize> = (0..hashes.len()).collect();
+        places.sort_by_key(hash_at);
+        for together in places.chunk_by(|one, other| hash_at(one) == hash_at(other)) {
+            self.disk.write(hash_at(&together[0]), encode(together, &mut self.encoder));
         }
         self.disk.commit();
     }
 
-    fn freeze(&mut self, groups: &mut KeyGroupTables<K, V>) -> Box<dyn KeyedStateSnapshot> {
+    /// Takes a snapshot and hands the dirty entries to the snapshot writer.
+    pub(in crate::state) fn freeze(&mut self, entries: &mut dyn ResidentEntries) -> Box<dyn KeyedStateSnapshot> {
         let changed = std::mem::take(&mut self.changed);
         let evicted = std::mem::take(&mut self.evicted);
         self.epoch += 1;
-        self.disk.freeze(DirtyEntries::new(groups.share(), changed, evicted))
+        self.disk.freeze(DirtyEntries { entries: entries.frozen(), changed, evicted })
     }
 
-    fn index_bytes(&self) -> usize {
+    /// Returns the memory used by the residency index and the filter of stored hashes.
+    pub(in crate::state) fn index_bytes(&self) -> usize {
         self.resident.slot_count() * Table::<(), CacheEntryMetadata>::slot_bytes() + self.stored.memory_bytes()
+    }
+
+    fn read_missing(&mut self, entries: &mut dyn ResidentEntries) {
+        self.bytes += self.missing.len() * self.slot_bytes;
+        self.stored.retain_possible(&mut self.missing);
+        if self.missing.is_empty() {
+            return;
+        }
+        self.missing.sort_unstable();
+        let mut vain_lookups = self.missing.len();
+        self.disk.read(&self.missing, &mut |hash, bytes| {
+            vain_lookups -= 1;
+            entries.load(hash, bytes)?;
+            let heap_bytes = owned_bytes(self.layout, entries, hash);
+            if let Some(residency) = self.resident.get_mut(hash, |()| true) {
+                residency.heap_bytes = heap_bytes;
+                self.bytes += heap_bytes as usize;
+            }
+            Ok(())
+        });
+        self.missing.clear();
+        self.stored.learn(vain_lookups, self.disk.as_mut(), self.memory.bytes());
+    }
+
+    fn write_all(&mut self, hashes: Vec<(KeyHash, Vec<u8>)>) {
+        for (hash, bytes) in hashes {
+            self.disk.write(hash, Ok(bytes));
+        }
+        self.disk.commit();
+    }
+
+    /// Writes all dirty entries to disk.
+    fn write_back(&mut self, entries: &dyn ResidentEntries) {
+        self.write_back_up_to(usize::MAX, entries);
+    }
+
+    /// Measures all dirty hashes, and writes those that own at most `bytes_max`. The others stay dirty.
+    fn write_back_up_to(&mut self, bytes_max: usize, entries: &dyn ResidentEntries) {
+        self.disk.settle();
+        let mut changed = std::mem::take(&mut self.changed);
+        changed.sort_unstable();
+        // A hash that stays dirty must be listed once, because an eviction cancels one listing.
+        changed.dedup();
+        for hash in changed {
+            let residency = self.resident.get_mut(hash, |()| true);
+            let Some(residency) = residency.filter(|residency| residency.changed_in() == self.epoch) else { continue };
+            let heap_bytes = owned_bytes(self.layout, entries, hash);
+            let before = std::mem::replace(&mut residency.heap_bytes, heap_bytes);
+            self.bytes = (self.bytes + heap_bytes as usize).saturating_sub(before as usize);
+            if heap_bytes as usize > bytes_max {
+                self.changed.push(hash);
+                continue;
+            }
+            self.disk.write(hash, entries.encode(hash, &mut self.encoder));
+            residency.set_changed_in(CacheEntryMetadata::UNCHANGED);
+        }
+        self.disk.commit();
+        self.evicted.clear();
+    }
+
+    /// Empties the cache, which must have been written back.
+    fn forget_resident(&mut self, entries: &mut dyn ResidentEntries) {
+        for (hash, _, _) in self.resident.drain() {
+            entries.remove(hash);
+        }
+        self.bytes = 0;
+        self.spared_bytes = 0;
+        self.stored = StoredHashes::unknown();
     }
 }

@@ -1,9 +1,10 @@
 //! Tables and timers in RocksDB, behind a cache of the active keys.
+//!
+//! Only [`entries`] knows the types of keys and values. The cache and the store move encoded entries, so a job compiles
+//! them once for all its states.
 
-#[cfg(feature = "rocksdb")]
 pub(super) mod cache;
-#[cfg(feature = "rocksdb")]
-pub(super) mod dirty_entries;
+mod dirty_entries;
+pub(super) mod entries;
 #[cfg(feature = "rocksdb")]
 pub(crate) mod rocks;
-pub(super) mod table_cache;

@@ -58,83 +58,99 @@ enum CopyOnWriteTable<K, V> {
 struct TableWithOverlay<K, V> {
     before: Arc<Table<K, V>>,
     /// The hashes for which `now` supersedes `before`.
-    hashes: Table<KeyHash, ()>,
-    /// Invariant: contains all of `hashes`, and possibly hashes that were already merged back.
-    order: Vec<KeyHash>,
+    hashes: OverlayHashes,
     now: Table<K, V>,
+}
+
+#[derive(Debug)]
+struct OverlayHashes {
+    set: Table<(), ()>,
+    /// Invariant: contains all of `set`, and possibly hashes that were already merged back.
+    order: Vec<KeyHash>,
+}
+
+impl OverlayHashes {
+    fn new() -> Self {
+        Self { set: Table::new(), order: Vec::new() }
+    }
+
+    fn contains(&self, hash: KeyHash) -> bool {
+        self.set.get(hash, |()| true).is_some()
+    }
+
+    fn add(&mut self, hash: KeyHash) {
+        self.set.put(hash, (), ());
+        self.order.push(hash);
+    }
+
+    fn remove(&mut self, hash: KeyHash) -> bool {
+        self.set.remove(hash, |()| true).is_some()
+    }
 }
 
 impl<K, V> TableWithOverlay<K, V> {
     fn new(before: Arc<Table<K, V>>) -> Self {
-        let hashes = Table::new();
-        let now = Table::new();
-        Self { before, hashes, order: Vec::new(), now }
-    }
-
-    fn is_changed(&self, hash: KeyHash) -> bool {
-        self.hashes.get(hash, |_| true).is_some()
+        Self { before, hashes: OverlayHashes::new(), now: Table::new() }
     }
 
     #[cold]
     #[inline(never)]
     fn table(&self, hash: KeyHash) -> &Table<K, V> {
-        if self.is_changed(hash) { &self.now } else { &self.before }
+        if self.hashes.contains(hash) { &self.now } else { &self.before }
     }
 }
 
 /// Merges a hash's overlay changes, if any, back into `before`.
-fn bring_back<K, V>(
-    hash: KeyHash,
-    (hashes, now): (&mut Table<KeyHash, ()>, &mut Table<K, V>),
-    before: &mut Table<K, V>,
-) {
-    if hashes.remove(hash, |_| true).is_some() {
-        before.retain_hash(hash, |_, _| false);
+fn bring_back<K: Eq, V>(hash: KeyHash, hashes: &mut OverlayHashes, now: &mut Table<K, V>, before: &mut Table<K, V>) {
+    if hashes.remove(hash) {
+        before.remove_hash(hash);
         while let Some((key, value)) = now.pop_hash(hash) {
-            before.add(hash, key, value);
+            before.put(hash, key, value);
         }
     }
 }
 
-impl<K: Clone, V: Clone> TableWithOverlay<K, V> {
+impl<K: Clone + Eq, V: Clone> TableWithOverlay<K, V> {
     /// Returns the table in which to modify a hash's entries.
     fn open(&mut self, hash: KeyHash) -> &mut Table<K, V> {
-        if let Some(before) = Arc::get_mut(&mut self.before) {
-            let changed = (&mut self.hashes, &mut self.now);
-            bring_back(hash, changed, before);
-            for hash in self.order.drain(self.order.len().saturating_sub(BROUGHT_BACK_TOGETHER)..) {
-                bring_back(hash, (&mut self.hashes, &mut self.now), before);
+        // No snapshot can take the table back once it has released it.
+        if Arc::strong_count(&self.before) == 1 {
+            let before = Arc::get_mut(&mut self.before).expect("no snapshot shares the table");
+            bring_back(hash, &mut self.hashes, &mut self.now, before);
+            for _ in 0..BROUGHT_BACK_TOGETHER {
+                let Some(hash) = self.hashes.order.pop() else { break };
+                bring_back(hash, &mut self.hashes, &mut self.now, before);
             }
-        } else if !self.is_changed(hash) {
-            self.hashes.put(hash, hash, ());
-            self.order.push(hash);
+            return before;
+        }
+        if !self.hashes.contains(hash) {
+            self.hashes.add(hash);
             for (key, value) in self.before.of_hash(hash) {
-                self.now.add(hash, key.clone(), value.clone());
+                self.now.put(hash, key.clone(), value.clone());
             }
         }
-        // The borrow checker rejects returning the borrow from above, so look the hash up again.
-        if self.is_changed(hash) { &mut self.now } else { Arc::make_mut(&mut self.before) }
+        &mut self.now
     }
 
     /// Returns whether the overlay is empty, or so large that a copy is cheaper.
     fn is_over(&self) -> bool {
         let is_shared = Arc::strong_count(&self.before) > 1;
-        self.order.is_empty() || is_shared && self.hashes.len() > self.before.len() / CHANGED_PART
+        self.hashes.order.is_empty() || is_shared && self.hashes.set.len() > self.before.len() / CHANGED_PART
     }
 
     /// Merges the base table and the overlay into one table.
     fn whole(mut self) -> Table<K, V> {
         // A completed snapshot has released the table, which avoids the copy.
-        let mut table = Arc::try_unwrap(self.before).unwrap_or_else(|before| (*before).clone());
-        for hash in self.order {
-            bring_back(hash, (&mut self.hashes, &mut self.now), &mut table);
+        let mut table = Arc::unwrap_or_clone(self.before);
+        for hash in std::mem::take(&mut self.hashes.order) {
+            bring_back(hash, &mut self.hashes, &mut self.now, &mut table);
         }
         table
     }
 }
 
 impl<K, V> KeyGroupTable<K, V> {
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn table(&self, hash: KeyHash) -> &Table<K, V> {
         match &self.table {
             CopyOnWriteTable::Own(table) => table,
@@ -148,7 +164,7 @@ impl<K, V> KeyGroupTable<K, V> {
     }
 }
 
-impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
+impl<K: Clone + Eq, V: Clone> KeyGroupTable<K, V> {
     /// Returns the table's slot count, or `None` if no snapshot shares the table.
     fn shared_slots(&self) -> Option<usize> {
         let shared = match &self.table {
@@ -156,7 +172,7 @@ impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
             CopyOnWriteTable::Shared(shared) => shared,
             CopyOnWriteTable::Changed(changed) => &changed.before,
         };
-        (Arc::strong_count(shared) > 1).then(|| shared.slot_count())
+        if Arc::strong_count(shared) > 1 { Some(shared.slot_count()) } else { None }
     }
 
     /// Returns the table in which to modify a hash's entries. This is the slow path for shared tables.
@@ -189,7 +205,7 @@ impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
                 CopyOnWriteTable::Own(table) => table,
                 CopyOnWriteTable::Shared(shared) => {
                     self.version += 1;
-                    Arc::try_unwrap(shared).unwrap_or_else(|shared| (*shared).clone())
+                    Arc::unwrap_or_clone(shared)
                 }
                 CopyOnWriteTable::Changed(changed) => changed.whole(),
             });
@@ -202,7 +218,7 @@ impl<K: Clone, V: Clone> KeyGroupTable<K, V> {
 
     /// Returns the table if it can be modified without a copy.
     fn free(&mut self) -> Option<&mut Table<K, V>> {
-        self.shared_slots().is_none().then(|| self.whole())
+        if self.shared_slots().is_none() { Some(self.whole()) } else { None }
     }
 
     /// Shares the current table with a snapshot, and returns the version and table.
@@ -247,19 +263,20 @@ pub(crate) struct KeyGroupTables<K, V> {
 
 impl<K, V> KeyGroupTables<K, V> {
     pub(in crate::state) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
-        Self::with_room(range, max_parallelism, |_| 0)
+        Self::with_room(range, max_parallelism, &|_| 0)
     }
 
     /// Creates empty tables, each with capacity for `keys(index)` keys.
     pub(in crate::state) fn with_room(
         KeyGroupRange(range): &KeyGroupRange,
         max_parallelism: u32,
-        keys: impl Fn(usize) -> usize,
+        keys: &dyn Fn(usize) -> usize,
     ) -> Self {
-        let table = |index| Table::with_room(keys(index));
         let version = first_version();
-        let group = |(index, _)| KeyGroupTable { version, table: CopyOnWriteTable::Own(table(index)) };
-        let groups = range.clone().enumerate().map(group).collect();
+        let mut groups = Vec::with_capacity(range.len());
+        for index in 0..range.len() {
+            groups.push(KeyGroupTable { version, table: CopyOnWriteTable::Own(Table::with_room(keys(index))) });
+        }
         Self {
             groups,
             first: range.start,
@@ -275,7 +292,7 @@ impl<K, V> KeyGroupTables<K, V> {
     ///
     /// # Panics
     /// The group belongs to another subtask, because the sender computed a different hash for the key.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn index(&self, hash: KeyHash) -> usize {
         let index = KeyGroup::of(hash, self.max_parallelism).0.wrapping_sub(self.first) as usize;
         if index >= self.groups.len() {
@@ -284,13 +301,13 @@ impl<K, V> KeyGroupTables<K, V> {
         index
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(in crate::state) fn table(&self, hash: KeyHash) -> &Table<K, V> {
         self.groups[self.index(hash)].table(hash)
     }
 
     /// Prefetches the bucket of the hash one block after `index`. It then arrives while the current block is processed.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(in crate::state) fn prefetch_next_block(&self, hashes: &[KeyHash], index: usize) {
         if let Some(&later) = hashes.get(index + PREFETCH_BLOCK) {
             self.table(later).prefetch_index(later);
@@ -298,9 +315,9 @@ impl<K, V> KeyGroupTables<K, V> {
     }
 }
 
-impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
+impl<K: Clone + Eq, V: Clone> KeyGroupTables<K, V> {
     /// Returns the mutable table that holds all entries of a hash.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(in crate::state) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         let index = KeyGroup::of(hash, self.max_parallelism).0.wrapping_sub(self.first_unnoted) as usize;
         if !matches!(self.groups.get(index), Some(KeyGroupTable { table: CopyOnWriteTable::Own(_), .. })) {
@@ -325,20 +342,24 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
         }
         self.copyable += if std::mem::needs_drop::<(K, V)>() { CLONED_PER_CHANGE } else { COPIED_PER_CHANGE };
         let group = &mut self.groups[index];
-        match group.shared_slots().and_then(|slots| self.copyable.checked_sub(slots)) {
-            Some(left) => {
-                self.copyable = left;
+        match group.shared_slots() {
+            Some(slots) if slots <= self.copyable => {
+                self.copyable -= slots;
                 group.whole()
             }
-            None => group.open(hash),
+            Some(_) | None => group.open(hash),
         }
     }
 
     /// Shares all tables with a snapshot.
     pub(in crate::state) fn share(&mut self) -> TableSnapshot<K, V> {
         self.copyable = 0;
-        let groups = self.groups.iter_mut().map(KeyGroupTable::share).collect();
-        TableSnapshot::new((self.first, self.max_parallelism), groups)
+        let mut snapshot = TableSnapshot::new(self.first, self.max_parallelism);
+        for group in &mut self.groups {
+            let (version, table) = group.share();
+            snapshot.add_group(version, table);
+        }
+        snapshot
     }
 
     /// Scans up to `budget` slots from a cursor, and removes entries that `keep` rejects. Returns the next cursor.

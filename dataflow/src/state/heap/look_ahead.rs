@@ -19,7 +19,7 @@ impl PrefetchedSlots {
 
     /// Returns a guess for the slot of `hashes[index]`. Indexes must count up from 0. `table` finds the table of an index
     /// and its hash.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(in crate::state) fn guess<'a, K: 'a, V: 'a>(
         &mut self,
         hashes: &[KeyHash],

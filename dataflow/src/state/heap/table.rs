@@ -43,12 +43,12 @@ pub(crate) struct Table<K, V> {
     free: Vec<u32>,
 }
 
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn kept(hash: KeyHash) -> NonZeroU64 {
     NonZeroU64::new(hash.0).unwrap_or(NonZeroU64::MIN)
 }
 
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn narrow(slot: usize) -> u32 {
     u32::try_from(slot).expect("a key group has fewer than 2^32 keys")
 }
@@ -71,7 +71,7 @@ impl<K, V> Table<K, V> {
         table
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn len(&self) -> usize {
         self.slots.len() - self.free.len()
     }
@@ -87,36 +87,40 @@ impl<K, V> Table<K, V> {
     }
 
     /// Prefetches the part of the index that has this hash.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn prefetch_index(&self, hash: KeyHash) {
         self.index.prefetch(hash.0);
     }
 
     /// Returns the most likely slot for this hash, or [`NO_GUESS`]. Reads only the index.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn guess(&self, hash: KeyHash) -> u32 {
         self.index.guess(hash.0, NO_GUESS)
     }
 
     /// Prefetches a guessed slot, or the end of the table, where a new key goes.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn prefetch_guess(&self, guess: u32) {
         prefetch(self.slots.as_ptr().wrapping_add(self.slots.len().min(guess as usize)));
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn prefetch_slot(&self, slot: u32) {
         prefetch(self.slots.as_ptr().wrapping_add(slot as usize));
     }
 
     /// Prefetches the slots of a few hashes.
     pub(in crate::state) fn prefetch_all(&self, hashes: &[KeyHash]) {
-        hashes.iter().for_each(|hash| self.prefetch_index(*hash));
-        hashes.iter().for_each(|hash| self.prefetch_guess(self.guess(*hash)));
+        for &hash in hashes {
+            self.prefetch_index(hash);
+        }
+        for &hash in hashes {
+            self.prefetch_guess(self.guess(hash));
+        }
     }
 
     /// Returns the value in a slot, if any.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(in crate::state) fn peek(&self, slot: u32) -> Option<&V> {
         self.slots.get(slot as usize)?.as_ref().map(|entry| &entry.value)
     }
@@ -126,20 +130,21 @@ impl<K, V> Table<K, V> {
         self.slots.len()
     }
 
-    /// Returns a used slot's entry, if it has one. `None`: the slot was never used.
-    pub(in crate::state) fn slot(&self, slot: usize) -> Option<Option<(&K, &V)>> {
-        Some(self.slots.get(slot)?.as_ref().map(|entry| (&entry.key, &entry.value)))
+    /// Returns a used slot's entry, if it has one.
+    pub(in crate::state) fn slot(&self, slot: usize) -> Option<(&K, &V)> {
+        let entry = self.slots[slot].as_ref()?;
+        Some((&entry.key, &entry.value))
     }
 
     /// Returns the key and value in a guessed slot; `None` unless the slot has this hash.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn guessed(&mut self, hash: KeyHash, guess: u32) -> Option<(&K, &mut V)> {
         let entry = self.slots.get_mut(guess as usize)?.as_mut()?;
         (entry.hash.get() == hash.0).then_some((&entry.key, &mut entry.value))
     }
 
     /// Like [`find`](Self::find), but tries a guess first, which may be wrong or outdated.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn find_guessed(&self, hash: KeyHash, guess: u32, is_key: impl Fn(&K) -> bool) -> Option<usize> {
         // The first test needs no load from the table, so a mispredicted new key costs less.
         if guess != NO_GUESS
@@ -153,7 +158,7 @@ impl<K, V> Table<K, V> {
     }
 
     /// Returns the slot of the key with this hash for which `is_key` holds.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn find(&self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<usize> {
         self.search(kept(hash), |_, key| is_key(key)).map(|(slot, _)| slot)
     }
@@ -162,20 +167,20 @@ impl<K, V> Table<K, V> {
     ///
     /// # Panics
     /// [`find`](Self::find) has not returned the slot since the last removal.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn entry(&mut self, slot: usize) -> (&K, &mut V) {
         let entry = self.slots[slot].as_mut().expect("the slot was found");
         (&entry.key, &mut entry.value)
     }
 
     /// Inserts a key, which must not be present.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn add(&mut self, hash: KeyHash, key: K, value: V) -> (&K, &mut V) {
         self.add_with(hash, key, || value)
     }
 
     /// Like [`add`](Self::add), but builds the value in its slot, which saves a copy. `make` must not panic.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn add_with(&mut self, hash: KeyHash, key: K, make: impl FnOnce() -> V) -> (&K, &mut V) {
         let hash = kept(hash);
         let slot = match self.free.pop() {
@@ -210,12 +215,12 @@ impl<K, V> Table<K, V> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn get(&self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<&V> {
         self.slots[self.find(hash, is_key)?].as_ref().map(|entry| &entry.value)
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn get_mut(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<&mut V> {
         self.find(hash, is_key).map(|slot| self.entry(slot).1)
     }
@@ -228,7 +233,17 @@ impl<K, V> Table<K, V> {
     /// Removes any one key with this hash.
     pub(in crate::state) fn pop_hash(&mut self, hash: KeyHash) -> Option<(K, V)> {
         let (slot, search) = self.search(kept(hash), |_, _| true)?;
-        self.release(slot, &search).take().map(|entry| (entry.key, entry.value))
+        let entry = self.release(slot, &search).take()?;
+        Some((entry.key, entry.value))
+    }
+
+    /// Removes all keys with this hash, and returns whether there were any.
+    pub(in crate::state) fn remove_hash(&mut self, hash: KeyHash) -> bool {
+        let mut has_removed = false;
+        while self.pop_hash(hash).is_some() {
+            has_removed = true;
+        }
+        has_removed
     }
 
     /// Returns all entries with this hash.
@@ -247,7 +262,7 @@ impl<K, V> Table<K, V> {
     }
 
     /// Removes the keys with this hash that `keep` rejects, and returns their number.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn retain_hash(&mut self, hash: KeyHash, mut keep: impl FnMut(&K, &mut V) -> bool) -> usize {
         let hash = kept(hash);
         let mut search = self.index.search(hash.get());
@@ -296,8 +311,8 @@ impl<K, V> Table<K, V> {
         let count = (self.len() + keys).next_power_of_two().max(SLOTS_MIN);
         self.slots.reserve_exact(count - self.slots.len());
         self.index = Index::with_room(count);
-        for (slot, entry) in self.slots.iter().enumerate() {
-            if let Some(entry) = entry {
+        for slot in 0..self.slots.len() {
+            if let Some(entry) = &self.slots[slot] {
                 self.index.insert(entry.hash.get(), narrow(slot));
             }
         }
@@ -328,7 +343,7 @@ impl<K, V> Table<K, V> {
         self.slots.drain(..).filter_map(into_parts)
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn search(&self, hash: NonZeroU64, is_wanted: impl Fn(usize, &K) -> bool) -> Option<(usize, ProbeCursor)> {
         let mut search = self.index.search(hash.get());
         loop {
@@ -340,7 +355,7 @@ impl<K, V> Table<K, V> {
     }
 
     /// Lists a slot as free; the caller empties it.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn release(&mut self, slot: usize, search: &ProbeCursor) -> &mut Option<Entry<K, V>> {
         self.index.remove(search);
         self.free.push(narrow(slot));
@@ -352,7 +367,9 @@ impl<K: Clone, V: Clone> Clone for Table<K, V> {
     /// Preserves the capacity, because the index is sized for it.
     fn clone(&self) -> Self {
         let mut slots = Slots::with_capacity_in(self.slots.capacity(), HugePages);
-        slots.extend_from_slice(&self.slots);
+        for slot in self.slots.iter() {
+            slots.push(slot.clone());
+        }
         Self { index: self.index.clone(), slots, free: self.free.clone() }
     }
 }

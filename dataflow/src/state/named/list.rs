@@ -10,6 +10,7 @@ use super::pages::PagedEntries;
 use super::time_to_live::ExpiryChecker;
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};
+use crate::state::keyed_table::HAS_STORE;
 use crate::state::snapshot::frozen::entries_of;
 use crate::state::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
 use crate::user_error::UserError;
@@ -83,7 +84,8 @@ pub(crate) struct ListTable<K, T> {
 impl<K: Key, T: Data> ListTable<K, T> {
     pub(crate) fn new(tables: &StateTableFactory<'_>, expiry: Option<ExpiryChecker>) -> Self {
         let lists = tables.open();
-        Self { pages: lists.is_on_disk().then(|| tables.open_pages()), lists, appends_owed: 0, expiry }
+        let pages = if HAS_STORE && lists.is_on_disk() { Some(tables.open_pages()) } else { None };
+        Self { pages, lists, appends_owed: 0, expiry }
     }
 
     /// Returns the pages if the key's list is in them.

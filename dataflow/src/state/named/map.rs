@@ -1,4 +1,6 @@
 //! Per-key maps on any backend, and a wrapper that adds a time to live.
+//!
+//! Maps are filled entry by entry, because collecting a `BTreeMap` compiles a sort for each type.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +12,7 @@ use super::state_table::MapTable;
 use super::time_to_live::{ExpiryChecker, TimestampedValue};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
+use crate::state::keyed_table::HAS_STORE;
 use crate::state::snapshot::frozen::entries_of;
 use crate::state::{EncodedKeyGroup, KeyedStateSnapshot};
 use crate::user_error::UserError;
@@ -27,8 +30,7 @@ impl<K: Key, U: Ord + Data, V: Data> MapStateEntries<K, U, V> {
 
 fn open<K: Key, U: Ord + Data, V: Data>(tables: &StateTableFactory<'_>) -> Box<dyn MapTable<K, U, V>> {
     let whole = tables.open::<K, BTreeMap<U, V>>();
-    // The constant condition removes the paging code from builds without RocksDB.
-    if cfg!(feature = "rocksdb") && whole.is_on_disk() {
+    if HAS_STORE && whole.is_on_disk() {
         Box::new(PagedMaps { whole, pages: tables.open_pages() })
     } else {
         Box::new(whole)
@@ -69,13 +71,19 @@ impl<K: Key, U: Ord + Data, V: Data> AnyState<K> for MapStateEntries<K, U, V> {
             (false, None) | (true, Some(_)) => return self.0.restore(section),
             (true, None) => self.0.take_in(entries_of(section)?),
             (false, Some(was)) => {
-                let entries = entries_of(section)?.into_iter().map(
-                    |(hash, key, entries): (_, K, BTreeMap<U, TimestampedValue<V>>)| {
-                        let left = entries.into_iter().filter_map(|(entry, timed)| Some((entry, timed.for_ever(was)?)));
-                        (hash, key, left.collect::<BTreeMap<U, V>>())
-                    },
-                );
-                self.0.take_in(entries.filter(|(_, _, entries)| !entries.is_empty()).collect());
+                let mut maps = Vec::new();
+                for (hash, key, timed) in entries_of::<K, BTreeMap<U, TimestampedValue<V>>>(section)? {
+                    let mut left = BTreeMap::new();
+                    for (entry, timed) in timed {
+                        if let Some(value) = timed.for_ever(was) {
+                            left.insert(entry, value);
+                        }
+                    }
+                    if !left.is_empty() {
+                        maps.push((hash, key, left));
+                    }
+                }
+                self.0.take_in(maps);
             }
         }
         Ok(())
@@ -190,8 +198,14 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for TtlMap<K, U, V> {
 
     fn take_in(&mut self, entries: Vec<(KeyHash, K, BTreeMap<U, V>)>) {
         let time = self.expiry.now();
-        let timed = |(entry, value)| (entry, TimestampedValue { value, time });
-        let entries = entries.into_iter().map(|(hash, key, map)| (hash, key, map.into_iter().map(timed).collect()));
-        self.entries.take_in(entries.collect());
+        let mut maps = Vec::with_capacity(entries.len());
+        for (hash, key, map) in entries {
+            let mut timed = BTreeMap::new();
+            for (entry, value) in map {
+                timed.insert(entry, TimestampedValue { value, time });
+            }
+            maps.push((hash, key, timed));
+        }
+        self.entries.take_in(maps);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidemill_model::key::{Key, KeyHash};
 
 use super::pages::PagedEntries;
-use super::state_table::MapTable;
+use super::state_table::{MapTable, StateTable};
 use crate::record::{self, Data};
 use crate::state::snapshot::frozen::entries_of;
 use crate::state::{EncodedKeyGroup, KeyedStateSnapshot, KeyedTable};
@@ -19,7 +19,7 @@ pub(super) struct PagedMaps<K, U: Ord, V> {
 
 impl<K: Key, U: Ord + Data, V: Data> PagedMaps<K, U, V> {
     fn is_paged(&mut self, hash: KeyHash, key: &K) -> bool {
-        self.whole.get(hash, |other| other == key).is_some_and(BTreeMap::is_empty)
+        StateTable::get(&mut self.whole, hash, key).is_some_and(BTreeMap::is_empty)
     }
 
     fn unmark_if_empty(&mut self, hash: KeyHash, key: &K) {
@@ -36,7 +36,9 @@ fn cut_if_large<K: Key, U: Ord + Data, V: Data>(
     map: &mut BTreeMap<U, V>,
 ) {
     if pages.is_large(map.len()) {
-        std::mem::take(map).into_iter().for_each(|(entry, value)| pages.put(hash, key, entry, value));
+        for (entry, value) in std::mem::take(map) {
+            pages.put(hash, key, entry, value);
+        }
     }
 }
 
@@ -46,12 +48,12 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for PagedMaps<K, U, V> {
     }
 
     fn get(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<&V> {
-        let map = self.whole.get(hash, |other| other == key)?;
+        let map = StateTable::get(&mut self.whole, hash, key)?;
         if map.is_empty() { self.pages.get(hash, key, entry) } else { map.get(entry) }
     }
 
     fn get_mut(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<&mut V> {
-        let map = self.whole.get_mut(hash, |other| other == key)?;
+        let map = StateTable::get_mut(&mut self.whole, hash, key)?;
         if map.is_empty() { self.pages.get_mut(hash, key, entry) } else { map.get_mut(entry) }
     }
 
@@ -60,7 +62,7 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for PagedMaps<K, U, V> {
         if self.is_paged(hash, key) {
             return self.pages.put(hash, key, entry, value);
         }
-        let map = self.whole.get_or_insert_with(hash, key, BTreeMap::new);
+        let map = StateTable::get_or_insert_with(&mut self.whole, hash, key, &mut BTreeMap::new);
         map.insert(entry, value);
         cut_if_large(&mut self.pages, hash, key, map);
     }
@@ -96,7 +98,7 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for PagedMaps<K, U, V> {
     }
 
     fn clear(&mut self, hash: KeyHash, key: &K) {
-        if self.whole.remove(hash, |other| other == key).is_some_and(|map| map.is_empty()) {
+        if StateTable::remove(&mut self.whole, hash, key).is_some_and(|map| map.is_empty()) {
             self.pages.drain(hash, key, drop);
         }
     }
@@ -129,12 +131,15 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for PagedMaps<K, U, V> {
     }
 
     fn restore(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
-        entries_of(section).map(|maps| self.take_in(maps))
+        self.take_in(entries_of(section)?);
+        Ok(())
     }
 
     fn take_in(&mut self, mut maps: Vec<(KeyHash, K, BTreeMap<U, V>)>) {
         for (hash, key, map) in &mut maps {
-            map.iter().for_each(|(entry, value)| self.pages.observe(entry, value));
+            for (entry, value) in &*map {
+                self.pages.observe(entry, value);
+            }
             cut_if_large(&mut self.pages, *hash, key, map);
         }
         self.whole.take_in(maps);

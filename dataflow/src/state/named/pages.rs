@@ -7,7 +7,7 @@
 mod frozen;
 mod page;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 
 use tidemill_model::key::{Key, KeyHash};
 use typed_arena::Arena;
@@ -54,12 +54,11 @@ impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
     /// Samples a new entry's size, whether or not its collection is paged.
     pub(super) fn observe(&mut self, entry: &U, value: &impl Data) {
         if self.observed.is_multiple_of(SAMPLED_EVERY) {
-            // An entry that cannot be encoded fails the task when it is written.
-            let parts = [ValueEncoding::Wire.encode(entry), ValueEncoding::Wire.encode(value)];
-            let [key_bytes, value_bytes] = parts.map(|part| part.map_or(0, |(_, bytes)| bytes.len()));
+            let key_bytes = encoded_bytes(entry);
+            let entry_bytes = key_bytes + encoded_bytes(value);
             let average =
                 |before: usize, bytes: usize| if self.observed == 0 { bytes } else { (3 * before + bytes) / 4 };
-            self.entry_bytes = average(self.entry_bytes, key_bytes + value_bytes).max(1);
+            self.entry_bytes = average(self.entry_bytes, entry_bytes).max(1);
             self.key_bytes = average(self.key_bytes, key_bytes);
         }
         self.observed += 1;
@@ -93,7 +92,10 @@ impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
     pub(super) fn put(&mut self, hash: KeyHash, key: &K, entry: U, value: V) {
         let Some(number) = self.directory(hash, key).map(|directory| directory.page_of(&entry)) else {
             let directory = PageDirectory::new();
-            self.create(hash, key, directory.page_of(&entry), Page::Entries(BTreeMap::from([(entry, value)])));
+            let number = directory.page_of(&entry);
+            let mut entries = BTreeMap::new();
+            entries.insert(entry, value);
+            self.create(hash, key, number, Page::Entries(entries));
             return self.create(hash, key, DIRECTORY, Page::Directory(directory));
         };
         let limit = self.page_entries();
@@ -126,19 +128,27 @@ impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
         let Self { table, lent, .. } = self;
         let lent = &*lent;
         let mut last: Option<&U> = None;
-        let pages = std::iter::from_fn(move || {
-            let directory = read(table, hash, &key, DIRECTORY)?.directory()?;
-            let number = first.as_ref().map(|first| directory.page_of(first)).or_else(|| directory.page_after(last))?;
-            let entries = &*lent.alloc(read(table, hash, &key, number)?.entries()?.clone());
-            last = Some(entries.keys().next_back()?);
-            Some(entries_from(entries, first.take()))
-        });
-        pages.flatten()
+        let mut page = btree_map::Range::default();
+        std::iter::from_fn(move || {
+            loop {
+                if let Some(entry) = page.next() {
+                    return Some(entry);
+                }
+                let directory = read(table, hash, &key, DIRECTORY)?.directory()?;
+                let number = match &first {
+                    Some(first) => directory.page_of(first),
+                    None => directory.page_after(last)?,
+                };
+                let entries = &*lent.alloc(read(table, hash, &key, number)?.entries()?.clone());
+                last = Some(entries.last_key_value()?.0);
+                page = entries_from(entries, first.take());
+            }
+        })
     }
 
     pub(super) fn retain(&mut self, hash: KeyHash, key: &K, keep: &mut dyn FnMut(&U, &mut V) -> bool) {
-        let numbers: Vec<u64> = self.directory(hash, key).into_iter().flat_map(PageDirectory::numbers).collect();
-        for number in numbers {
+        let Some(directory) = self.directory(hash, key) else { return };
+        for number in directory.numbers().collect::<Vec<_>>() {
             if let Some(former) = self.change(hash, key, number).and_then(|page| page.retain(keep)) {
                 self.unlink(hash, key, &former);
             }
@@ -233,6 +243,11 @@ impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
     fn delete(&mut self, hash: KeyHash, key: &K, number: u64) -> Option<Page<U, V>> {
         self.table.remove(page_hash(hash, number), |other| other.is(key, number))
     }
+}
+
+/// Returns 0 for a value that cannot be encoded. It fails the task when it is written.
+fn encoded_bytes(value: &impl Data) -> usize {
+    ValueEncoding::Wire.encode(value).map_or(0, |(_, bytes)| bytes.len())
 }
 
 fn read<'a, K: Key, P: Data>(

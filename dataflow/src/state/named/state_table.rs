@@ -1,6 +1,7 @@
 //! The backend interfaces that state handles use: values by key, and map entries by key.
 
 use std::collections::{BTreeMap, btree_map};
+use std::ops::Bound;
 
 use tidemill_model::key::{Key, KeyHash};
 
@@ -196,22 +197,22 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for KeyedTable<K, BTreeMa
     }
 
     fn get(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<&V> {
-        KeyedTable::get(self, hash, |other| other == key)?.get(entry)
+        StateTable::get(self, hash, key)?.get(entry)
     }
 
     fn get_mut(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<&mut V> {
-        KeyedTable::get_mut(self, hash, |other| other == key)?.get_mut(entry)
+        StateTable::get_mut(self, hash, key)?.get_mut(entry)
     }
 
     fn put(&mut self, hash: KeyHash, key: &K, entry: U, value: V) {
-        KeyedTable::get_or_insert_with(self, hash, key, BTreeMap::new).insert(entry, value);
+        StateTable::get_or_insert_with(self, hash, key, &mut BTreeMap::new).insert(entry, value);
     }
 
     fn remove(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<V> {
-        let entries = KeyedTable::get_mut(self, hash, |other| other == key)?;
+        let entries = StateTable::get_mut(self, hash, key)?;
         let removed = entries.remove(entry);
         if entries.is_empty() {
-            KeyedTable::remove(self, hash, |other| other == key);
+            StateTable::remove(self, hash, key);
         }
         removed
     }
@@ -222,20 +223,22 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for KeyedTable<K, BTreeMa
         key: &K,
         first: Option<U>,
     ) -> Box<dyn Iterator<Item = (&'a U, &'a V)> + 'a> {
-        let entries = KeyedTable::get(self, hash, |other| other == key);
-        Box::new(entries.map(|entries| entries_from(entries, first)).unwrap_or_default())
+        Box::new(match StateTable::get(self, hash, key) {
+            Some(entries) => entries_from(entries, first),
+            None => btree_map::Range::default(),
+        })
     }
 
     fn retain(&mut self, hash: KeyHash, key: &K, keep: &mut dyn FnMut(&U, &mut V) -> bool) {
-        let Some(entries) = KeyedTable::get_mut(self, hash, |other| other == key) else { return };
+        let Some(entries) = StateTable::get_mut(self, hash, key) else { return };
         entries.retain(keep);
         if entries.is_empty() {
-            KeyedTable::remove(self, hash, |other| other == key);
+            StateTable::remove(self, hash, key);
         }
     }
 
     fn clear(&mut self, hash: KeyHash, key: &K) {
-        KeyedTable::remove(self, hash, |other| other == key);
+        StateTable::remove(self, hash, key);
     }
 
     fn retain_some(&mut self, budget: usize, keep: &mut dyn FnMut(&U, &mut V) -> bool) {
@@ -272,7 +275,7 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for KeyedTable<K, BTreeMa
 
 /// Returns the entries from `first` on, or all for `None`.
 pub(super) fn entries_from<U: Ord, V>(entries: &BTreeMap<U, V>, first: Option<U>) -> btree_map::Range<'_, U, V> {
-    first.map_or_else(|| entries.range::<U, _>(..), |first| entries.range(first..))
+    entries.range((first.map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded))
 }
 
 #[cfg(test)]

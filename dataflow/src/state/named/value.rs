@@ -131,9 +131,13 @@ impl<K: Key, V: Data> AnyState<K> for ValueTable<K, V> {
         match (self, was) {
             (Self::Plain(table), None) => table.restore_section(section),
             (Self::Plain(table), Some(was)) => {
-                let entries = entries_of(section)?.into_iter();
-                let left = |(hash, key, timed): (_, K, TimestampedValue<V>)| Some((hash, key, timed.for_ever(was)?));
-                table.take_in(entries.filter_map(left).collect());
+                let mut left = Vec::new();
+                for (hash, key, timed) in entries_of::<K, TimestampedValue<V>>(section)? {
+                    if let Some(value) = timed.for_ever(was) {
+                        left.push((hash, key, value));
+                    }
+                }
+                table.take_in(left);
                 Ok(())
             }
             (Self::Other(table), None) => entries_of(section).map(|entries| table.take_in(entries)),

@@ -26,6 +26,11 @@ pub(in crate::state) struct ChangedHashes {
 }
 
 impl ChangedHashes {
+    /// Returns empty notes for each key group, or `None` unless changes are noted.
+    pub(in crate::state) fn of_groups(notes: bool, groups: usize) -> Option<Vec<Self>> {
+        notes.then(|| vec![Self::default(); groups])
+    }
+
     #[cold]
     #[inline(never)]
     pub(in crate::state) fn note(&mut self, hash: KeyHash) {
@@ -36,8 +41,8 @@ impl ChangedHashes {
         }
     }
 
-    pub(in crate::state) fn iter(&self) -> impl Iterator<Item = KeyHash> {
-        self.hashes.iter().copied()
+    pub(in crate::state) fn to_vec(&self) -> Vec<KeyHash> {
+        self.hashes.clone()
     }
 }
 
@@ -112,6 +117,10 @@ impl EncodedChanges {
             record_type: "changes",
             reason: "the section is damaged".to_owned(),
         })
+    }
+
+    pub(in crate::state) fn hashes_of_all(layers: &[Self]) -> Vec<KeyHash> {
+        layers.iter().flat_map(Self::hashes).collect()
     }
 
     pub(in crate::state) fn hashes(&self) -> impl Iterator<Item = KeyHash> {

@@ -5,6 +5,7 @@
 //! chunk   := length (u32, little-endian) | encoded list of (key, value), in the section's form
 //! ```
 
+use std::any::type_name;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -79,6 +80,8 @@ pub(in crate::state) fn first_version() -> u64 {
     NEXT.fetch_add(1 << 32, Ordering::Relaxed)
 }
 
+type BorrowedEntries<'a, K, V> = Vec<(&'a K, &'a V)>;
+
 /// The tables of one state at one moment, shared with the task until it changes them.
 #[derive(Debug)]
 pub(crate) struct TableSnapshot<K, V> {
@@ -93,45 +96,48 @@ pub(crate) struct TableSnapshot<K, V> {
 }
 
 impl<K, V> TableSnapshot<K, V> {
-    /// `groups` holds consecutive key groups, starting at `first`.
-    pub(in crate::state) fn new((first, max_parallelism): (u32, u32), groups: Vec<(u64, Arc<Table<K, V>>)>) -> Self {
-        let (versions, tables) = groups.into_iter().map(|(version, table)| (version, Some(table))).unzip();
-        Self { first, max_parallelism, versions, tables, changes: None }
+    /// Creates a snapshot whose key groups start at `first`.
+    pub(in crate::state) fn new(first: u32, max_parallelism: u32) -> Self {
+        Self { first, max_parallelism, versions: Vec::new(), tables: Vec::new(), changes: None }
+    }
+
+    pub(in crate::state) fn add_group(&mut self, version: u64, table: Arc<Table<K, V>>) {
+        self.versions.push(version);
+        self.tables.push(Some(table));
     }
 
     pub(in crate::state) fn changed(&self, index: usize) -> Vec<KeyHash> {
-        self.changes.as_ref().map_or_else(Vec::new, |(_, groups)| groups[index].iter().collect())
+        if let Some((_, groups)) = &self.changes { groups[index].to_vec() } else { Vec::new() }
     }
 
     pub(in crate::state) fn since(&self) -> Option<u64> {
-        self.changes.as_ref().map(|(since, _)| *since)
+        Some(self.changes.as_ref()?.0)
     }
 
-    /// Appends a group's changes, and returns their number. `encode` appends the entries that it gets.
-    pub(in crate::state) fn encode_changes<'a>(
-        &'a self,
+    /// Appends the start of a group's changes. Returns their number, and the entries that must follow.
+    pub(in crate::state) fn begin_changes(
+        &self,
         index: usize,
         section: &mut Vec<u8>,
-        encode: impl FnOnce(&mut dyn Iterator<Item = (&'a K, &'a V)>, &mut Vec<u8>) -> Result<u64, record::Error>,
-    ) -> Result<u64, record::Error> {
+    ) -> Result<(u64, BorrowedEntries<'_, K, V>), record::Error> {
         let (_, table) = self.group(index);
-
         let mut hashes = distinct(self.changed(index));
         if mutant::active(Mutant::RemovalNotNoted) {
             hashes.retain(|hash| table.of_hash(*hash).next().is_some());
         }
         if !hashes.is_empty() {
             EncodedChanges::begin_hashes(&hashes, None, section)?;
-            let mut entries = Vec::with_capacity(hashes.len());
-            for block in hashes.chunks(PREFETCH_BLOCK) {
-                table.prefetch_all(block);
-                for hash in block {
-                    entries.extend(table.of_hash(*hash));
+        }
+        let mut entries = Vec::with_capacity(hashes.len());
+        for block in hashes.chunks(PREFETCH_BLOCK) {
+            table.prefetch_all(block);
+            for &hash in block {
+                for entry in table.of_hash(hash) {
+                    entries.push(entry);
                 }
             }
-            encode(&mut entries.into_iter(), section)?;
         }
-        Ok(hashes.len() as u64)
+        Ok((hashes.len() as u64, entries))
     }
 
     /// Returns the version and table of the group at `index`.
@@ -144,10 +150,11 @@ impl<K, V> TableSnapshot<K, V> {
     }
 
     /// Releases the tables of the key groups before that of `hash`.
-    #[cfg(feature = "rocksdb")]
     pub(in crate::state) fn release_before(&mut self, hash: KeyHash) {
-        let index = (KeyGroup::of(hash, self.max_parallelism).0 - self.first) as usize;
-        self.tables[..index].iter_mut().rev().map_while(Option::take).for_each(drop);
+        let mut index = (KeyGroup::of(hash, self.max_parallelism).0 - self.first) as usize;
+        while index > 0 && self.tables[index - 1].take().is_some() {
+            index -= 1;
+        }
     }
 
     pub(in crate::state) fn versions(&self) -> Vec<(KeyGroup, u64)> {
@@ -171,9 +178,15 @@ impl<K: Key, V: Data> KeyedStateSnapshot for TableSnapshot<K, V> {
 
     fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         if self.changes.is_some() {
-            return self.encode_changes(index, section, |entries, section| encode_entries(entries, form, section));
+            let (count, entries) = self.begin_changes(index, section)?;
+            encode_chunks(&entries, form, section)?;
+            return Ok(count);
         }
-        encode_entries(self.group(index).1.iter().map(|(_, key, value)| (key, value)), form, section)
+        let mut chunks = ChunkWriter::new(form, section);
+        for (_, key, value) in self.group(index).1.iter() {
+            chunks.add((key, value))?;
+        }
+        chunks.finish()
     }
 
     fn originals(&self, index: usize) -> Option<OriginalEntries> {
@@ -199,50 +212,94 @@ pub(crate) fn encode_entries<'a, K: Key, V: Data>(
     form: ValueEncoding,
     section: &mut Vec<u8>,
 ) -> Result<u64, record::Error> {
-    let mut count = 0;
-    let mut chunk = Vec::new();
+    let mut chunks = ChunkWriter::new(form, section);
     for entry in entries {
-        chunk.push(entry);
-        if chunk.len() == ENTRIES_PER_CHUNK {
-            count += encode_chunk(&chunk, form, section)?;
-            chunk.clear();
-        }
+        chunks.add(entry)?;
     }
-    Ok(count + encode_chunk(&chunk, form, section)?)
+    chunks.finish()
 }
 
-/// Appends one chunk, unless it is empty. Returns the number of its entries.
-fn encode_chunk<K: Key, V: Data>(
-    chunk: &[(&K, &V)],
+/// Works like [`encode_entries`] for a list.
+pub(in crate::state) fn encode_chunks<K: Key, V: Data>(
+    entries: &[(&K, &V)],
     form: ValueEncoding,
     section: &mut Vec<u8>,
 ) -> Result<u64, record::Error> {
-    if chunk.is_empty() {
-        return Ok(0);
+    let mut start = 0;
+    while start < entries.len() {
+        let chunk = &entries[start..entries.len().min(start + ENTRIES_PER_CHUNK)];
+        append_chunk(&form.encode_entries(chunk)?, chunk.len(), type_name::<(K, V)>(), section)?;
+        start += chunk.len();
     }
-    let bytes = form.encode_entries(chunk)?;
+    Ok(entries.len() as u64)
+}
+
+/// Appends entries to a section, a chunk at a time.
+struct ChunkWriter<'a, 's, K, V> {
+    form: ValueEncoding,
+    section: &'s mut Vec<u8>,
+    chunk: Vec<(&'a K, &'a V)>,
+    count: u64,
+}
+
+impl<'a, 's, K: Key, V: Data> ChunkWriter<'a, 's, K, V> {
+    fn new(form: ValueEncoding, section: &'s mut Vec<u8>) -> Self {
+        Self { form, section, chunk: Vec::new(), count: 0 }
+    }
+
+    #[inline]
+    fn add(&mut self, entry: (&'a K, &'a V)) -> Result<(), record::Error> {
+        self.chunk.push(entry);
+        if self.chunk.len() == ENTRIES_PER_CHUNK {
+            self.count += encode_chunks(&self.chunk, self.form, self.section)?;
+            self.chunk.clear();
+        }
+        Ok(())
+    }
+
+    /// Returns the number of entries.
+    fn finish(self) -> Result<u64, record::Error> {
+        Ok(self.count + encode_chunks(&self.chunk, self.form, self.section)?)
+    }
+}
+
+fn append_chunk(
+    bytes: &[u8],
+    entries: usize,
+    record_type: &'static str,
+    section: &mut Vec<u8>,
+) -> Result<(), record::Error> {
     let length = u32::try_from(bytes.len()).map_err(|_| record::Error::Encode {
-        record_type: std::any::type_name::<(K, V)>(),
-        reason: format!("{} values take {} bytes, but a snapshot chunk holds at most 4 GiB", chunk.len(), bytes.len()),
+        record_type,
+        reason: format!("{entries} values take {} bytes, but a snapshot chunk holds at most 4 GiB", bytes.len()),
     })?;
     section.extend_from_slice(&length.to_le_bytes());
-    section.extend_from_slice(&bytes);
-    Ok(chunk.len() as u64)
+    section.extend_from_slice(bytes);
+    Ok(())
 }
 
 /// Appends entries that are converted for the snapshot, holding one chunk of them at a time. Returns their number.
-pub(in crate::state) fn encode_converted<'a, K: Key, V: Data>(
-    mut entries: impl Iterator<Item = (&'a K, V)>,
+pub(in crate::state) fn encode_converted<K: Key, V: Data>(
+    entries: &mut dyn Iterator<Item = (&K, V)>,
     form: ValueEncoding,
     section: &mut Vec<u8>,
 ) -> Result<u64, record::Error> {
     let mut count = 0;
     loop {
-        let chunk: Vec<(&K, V)> = entries.by_ref().take(ENTRIES_PER_CHUNK).collect();
-        if chunk.is_empty() {
+        let mut chunk = Vec::new();
+        while chunk.len() < ENTRIES_PER_CHUNK
+            && let Some(entry) = entries.next()
+        {
+            chunk.push(entry);
+        }
+        let mut list = Vec::with_capacity(chunk.len());
+        for (key, value) in &chunk {
+            list.push((*key, value));
+        }
+        count += encode_chunks(&list, form, section)?;
+        if chunk.len() < ENTRIES_PER_CHUNK {
             return Ok(count);
         }
-        count += encode_entries(chunk.iter().map(|(key, value)| (*key, value)), form, section)?;
     }
 }
 
@@ -254,7 +311,7 @@ pub(in crate::state) fn entries_of<K: Key, V: Data>(
     section: &EncodedKeyGroup,
 ) -> Result<Vec<(KeyHash, K, V)>, record::Error> {
     let mut entries = Vec::new();
-    decode_entries(section, |key: K, value| entries.push((key.key_hash(), key, value)))?;
+    decode_hashed(section, &mut |hash, key, value| entries.push((hash, key, value)))?;
     Ok(entries)
 }
 
@@ -266,24 +323,64 @@ pub(crate) fn decode_entries<K: Key, V: Data>(
     section: &EncodedKeyGroup,
     mut entry: impl FnMut(K, V),
 ) -> Result<(), record::Error> {
+    decode_hashed(section, &mut |_, key, value| entry(key, value))
+}
+
+fn decode_hashed<K: Key, V: Data>(
+    section: &EncodedKeyGroup,
+    entry: &mut dyn FnMut(KeyHash, K, V),
+) -> Result<(), record::Error> {
     if let Some(originals) = &section.originals {
-        originals.take(&|key| section.restores(key), &mut entry);
+        originals.take(section, entry);
     }
-    let mut superseded = Table::<(), ()>::new();
+    for_each_chunk(section, type_name::<(K, V)>(), &mut |chunk, layer| {
+        for (key, value) in section.form.decode_entries::<K, V>(chunk)? {
+            let hash = key.key_hash();
+            if layer.decides(hash, type_name::<K>())? {
+                entry(hash, key, value);
+            }
+        }
+        Ok(())
+    })
+}
+
+/// One layer of a section.
+struct Layer<'a> {
+    section: &'a EncodedKeyGroup,
+    /// The hashes of the newer layers.
+    superseded: Table<(), ()>,
+}
+
+impl Layer<'_> {
+    /// Returns whether this layer's entries of a hash are restored.
+    fn decides(&self, hash: KeyHash, key_type: &'static str) -> Result<bool, record::Error> {
+        if !self.section.restores(hash) {
+            return Ok(false);
+        }
+        self.section.check(hash, key_type)?;
+        Ok(self.superseded.len() == 0 || self.superseded.get(stored_hash(hash), |()| true).is_none())
+    }
+}
+
+type ChunkVisitor<'a> = &'a mut dyn FnMut(&[u8], &Layer<'_>) -> Result<(), record::Error>;
+
+/// Visits the chunks of all layers, the newest layer first.
+fn for_each_chunk(
+    section: &EncodedKeyGroup,
+    record_type: &'static str,
+    each: ChunkVisitor<'_>,
+) -> Result<(), record::Error> {
+    let mut layer = Layer { section, superseded: Table::new() };
     let layers = section.changes.iter().rev().map(|changes| (&changes.entries, Some(changes)));
     let mut layers = layers.chain((!section.bytes.is_empty()).then_some((&section.bytes, None))).peekable();
     while let Some((bytes, changes)) = layers.next() {
-        decode_chunks(section.form, bytes, |chunk: Vec<(K, V)>| {
-            for (key, value) in chunk.into_iter().filter(|(key, _)| section.restores(key)) {
-                section.check(&key)?;
-                if superseded.len() == 0 || superseded.get(stored_hash(key.key_hash()), |()| true).is_none() {
-                    entry(key, value);
-                }
-            }
-            Ok(())
-        })?;
+        for chunk in chunks_of(bytes, record_type)? {
+            each(chunk, &layer)?;
+        }
         if let Some(changes) = changes.filter(|_| layers.peek().is_some()) {
-            changes.hashes().for_each(|hash| superseded.put(hash, (), ()));
+            for hash in changes.hashes() {
+                layer.superseded.put(hash, (), ());
+            }
         }
     }
     Ok(())
@@ -292,19 +389,24 @@ pub(crate) fn decode_entries<K: Key, V: Data>(
 /// Passes each chunk of a section's bytes to `each`.
 pub(in crate::state) fn decode_chunks<K: Key, V: Data>(
     form: ValueEncoding,
-    mut left: &[u8],
+    bytes: &[u8],
     mut each: impl FnMut(Vec<(K, V)>) -> Result<(), record::Error>,
 ) -> Result<(), record::Error> {
+    for chunk in chunks_of(bytes, type_name::<(K, V)>())? {
+        each(form.decode_entries(chunk)?)?;
+    }
+    Ok(())
+}
+
+fn chunks_of<'a>(mut left: &'a [u8], record_type: &'static str) -> Result<Vec<&'a [u8]>, record::Error> {
+    let truncated = || record::Error::Decode { record_type, reason: "the section ends within a chunk".to_owned() };
+    let mut chunks = Vec::new();
     while !left.is_empty() {
-        let truncated = || record::Error::Decode {
-            record_type: std::any::type_name::<(K, V)>(),
-            reason: "the section ends within a chunk".to_owned(),
-        };
         let (length, rest) = left.split_first_chunk::<LENGTH_BYTES>().ok_or_else(truncated)?;
         let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
         let (chunk, rest) = rest.split_at_checked(length).ok_or_else(truncated)?;
-        each(form.decode_entries(chunk)?)?;
+        chunks.push(chunk);
         left = rest;
     }
-    Ok(())
+    Ok(chunks)
 }

@@ -15,7 +15,6 @@
 
 use std::any::type_name;
 use std::collections::BTreeSet;
-use std::marker::PhantomData;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -28,27 +27,31 @@ use super::census;
 use super::changes::{EncodedChanges, PaneProgress};
 use super::frozen::LENGTH_BYTES;
 use super::originals::OriginalEntries;
-use crate::codec::{self, EncodingPurpose, TypeEncoding, carrier, stored_carrier};
+use crate::codec::{self, AnyType, AnyValue, TypeEncoding, ValueSamples, borrowed};
 use crate::engine::snapshot::ValueEncoding;
-use crate::erased::{
-    self, ErasedSeed, FieldNameRequest, LosslessSeed, SeedAdapter, SeedWithResult, SuspectedRename, report_renamed,
-};
-use crate::record::{Batch, Data, Error, Timestamp, decode_batch, not_decoded, not_encoded};
+use crate::erased::{self, ErasedSeed, FieldNameRequest, LosslessSeed, SeedAdapter, SuspectedRename, report_renamed};
+use crate::record::{Batch, Data, Error, decode_batch, not_decoded, not_encoded};
 
 type Suspicions = BTreeSet<SuspectedRename>;
 
+/// Encodes a value with its shape. Only this step of the described form is compiled for each type.
+type Describer<'a> = &'a dyn Fn() -> Result<Vec<u8>, rmp_serde::encode::Error>;
+
 impl ValueEncoding {
-    fn carrier<'a, T: Data>(self, values: impl Iterator<Item = &'a T>) -> Result<TypeEncoding, Error> {
-        match self {
-            Self::Wire => stored_carrier(values),
-            Self::Described => carrier(values),
-        }
+    fn carrier(self, of: AnyType, values: ValueSamples<'_, '_>) -> Result<TypeEncoding, Error> {
+        let found = of.carrier(values)?;
+        Ok(match self {
+            Self::Wire => of.for_checkpoint(found),
+            Self::Described => found,
+        })
     }
 
     /// Chooses the encoding for a state, given a sample of its entries.
     pub(in crate::state) fn carrier_of<K: Key, V: Data>(self, entries: &[(&K, &V)]) -> Result<TypeEncoding, Error> {
-        let keys = self.carrier(entries.iter().map(|(key, _)| *key))?;
-        Ok(keys.max(self.carrier(entries.iter().map(|(_, value)| *value))?))
+        let mut keys = entries.iter();
+        let mut values = entries.iter();
+        let of_keys = self.carrier(AnyType::of::<K>(), &mut || Some(keys.next()?.0))?;
+        Ok(of_keys.max(self.carrier(AnyType::of::<V>(), &mut || Some(values.next()?.1))?))
     }
 
     /// Encodes a value in this form, or in the described form if its type requires that.
@@ -56,34 +59,72 @@ impl ValueEncoding {
     /// # Errors
     /// The value cannot be encoded, or could not be decoded again.
     pub(crate) fn encode<T: Data>(self, value: &T) -> Result<(Self, Bytes), Error> {
-        let carrier = self.carrier(std::iter::once(value))?;
-        let by_position = match (self, carrier) {
-            (Self::Wire, _) => codec::encode_value(value, carrier),
-            (Self::Described, TypeEncoding::TriedPosition | TypeEncoding::Name) => None,
-            (Self::Described, _) => Some(describe(value, carrier).map_err(|error| not_encoded::<T>(&error))?),
+        self.encode_any(value, AnyType::of::<T>(), &|| with_shape(value))
+    }
+
+    fn encode_any(self, value: &dyn AnyValue, of: AnyType, describer: Describer<'_>) -> Result<(Self, Bytes), Error> {
+        let mut sample = Some(value);
+        let carrier = self.carrier(of, &mut || sample.take())?;
+        let bytes = match self {
+            Self::Wire => match codec::encode_value(value, of, carrier) {
+                Some(bytes) => return Ok((self, bytes.into())),
+                None => codec::encode_named_checked(value, of),
+            },
+            Self::Described => describe(value, of, carrier, describer),
         };
-        if let Some(bytes) = by_position {
-            return Ok((self, bytes.into()));
-        }
-        let named = codec::encode_named::<T>(value, EncodingPurpose::Kept).map_err(|error| not_encoded::<T>(&error))?;
-        Ok((Self::Described, named.into()))
+        Ok((Self::Described, bytes.map_err(|error| not_encoded(of.name, &error))?.into()))
     }
 
     /// Decodes the output of [`encode`](Self::encode), possibly written by another version of the type.
     pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, Error> {
-        let (value, suspicions) = self.decode_with_suspicions(bytes)?;
-        for suspicion in suspicions {
-            report_renamed(suspicion.owner, &suspicion.ignored);
-        }
+        let (value, suspicions) = self.decode_with_suspicions(bytes, false, type_name::<T>())?;
+        report_all(suspicions);
         Ok(value)
     }
 
-    fn decode_with_suspicions<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<(T, Suspicions), Error> {
-        let value = match self {
-            Self::Wire => codec::decode_value(bytes).map(|value| (value, Suspicions::new())),
-            Self::Described => read(bytes),
+    /// Decodes a value. Only a list may have the named form within the wire form. Errors name the type `owner`.
+    fn decode_with_suspicions<T: DeserializeOwned>(
+        self,
+        bytes: &[u8],
+        is_list: bool,
+        owner: &'static str,
+    ) -> Result<(T, Suspicions), Error> {
+        let mut suspicions = Suspicions::new();
+        let value = match self.by_position(bytes, is_list) {
+            Some(bytes) => codec::decode_value(bytes),
+            None => {
+                let mut value = None;
+                suspicions = self.read_with_names(bytes, &mut value, owner)?;
+                erased::filled(value)
+            }
         };
-        value.map_err(|error| not_decoded::<T>(&error))
+        match value {
+            Ok(value) => Ok((value, suspicions)),
+            Err(error) => Err(not_decoded(owner, &error)),
+        }
+    }
+
+    /// Returns the bytes of a value that is stored by position. `None`: it has names.
+    fn by_position(self, bytes: &[u8], is_list: bool) -> Option<&[u8]> {
+        match self {
+            Self::Wire => (!is_list || !codec::is_named(bytes)).then_some(bytes),
+            Self::Described => bytes.strip_prefix(&[BY_POSITION]),
+        }
+    }
+
+    fn read_with_names<'de>(
+        self,
+        bytes: &'de [u8],
+        value: &mut dyn ErasedSeed<'de>,
+        owner: &'static str,
+    ) -> Result<Suspicions, Error> {
+        let read = match self {
+            Self::Wire => codec::decode_named(bytes, value).map(|()| Suspicions::new()),
+            // Existing savepoints may also use this form for types that call `deserialize_any`.
+            Self::Described => read_described(bytes, value, FieldNameRequest::Own)
+                .or_else(|error| read_described(bytes, value, FieldNameRequest::Text).map_err(|_| error)),
+        };
+        read.map_err(|error| not_decoded(owner, &error))
     }
 
     /// Encodes a chunk of keyed state entries.
@@ -92,31 +133,39 @@ impl ValueEncoding {
     /// An entry cannot be encoded, or could not be decoded again.
     pub(crate) fn encode_entries<K: Key, V: Data>(self, entries: &[(&K, &V)]) -> Result<Vec<u8>, Error> {
         let carrier = self.carrier_of(entries)?;
-        let bytes = match (self, carrier) {
-            (Self::Wire, _) => codec::encode_list::<Vec<(K, V)>>(&entries, carrier, EncodingPurpose::Kept),
-            (Self::Described, TypeEncoding::TriedPosition | TypeEncoding::Name) => {
-                codec::encode_named::<Vec<(K, V)>>(&entries, EncodingPurpose::Kept)
-            }
-            (Self::Described, _) => describe(&entries, carrier),
-        };
-        bytes.map_err(|error| not_encoded::<(K, V)>(&error))
+        if self == Self::Wire {
+            return encode_wire_entries(entries, carrier);
+        }
+        match describe(&entries, AnyType::of_entries::<K, V>(), carrier, &|| with_shape(&entries)) {
+            Ok(bytes) => Ok(bytes),
+            Err(error) => Err(not_encoded(type_name::<(K, V)>(), &error)),
+        }
     }
 
     /// Decodes the output of [`encode_entries`](Self::encode_entries), possibly written by other versions of the types.
     pub(crate) fn decode_entries<K: Key, V: Data>(self, bytes: &[u8]) -> Result<Vec<(K, V)>, Error> {
-        let entries = match self {
-            Self::Wire => codec::decode_list(bytes).map(|entries| (entries, Suspicions::new())),
-            Self::Described => read(bytes),
-        };
-        let (entries, suspicions): (Vec<(K, V)>, _) = entries.map_err(|error| not_decoded::<(K, V)>(&error))?;
+        let (entries, suspicions) = self.decode_with_suspicions::<Vec<(K, V)>>(bytes, true, type_name::<(K, V)>())?;
         if codec::is_named(bytes) || !suspicions.is_empty() {
-            let mut listed = Vec::new();
-            for (key, value) in &entries {
-                listed.push((key, value));
-            }
-            check_restored::<Vec<(K, V)>>(type_name::<V>(), bytes, &listed.as_slice(), &suspicions)?;
+            check_restored(type_name::<V>(), bytes, &borrowed(&entries).as_slice(), &suspicions)?;
         }
         Ok(entries)
+    }
+}
+
+/// Encodes entries in the wire form, with the result of [`ValueEncoding::carrier_of`].
+pub(in crate::state) fn encode_wire_entries<K: Key, V: Data>(
+    entries: &[(&K, &V)],
+    carrier: TypeEncoding,
+) -> Result<Vec<u8>, Error> {
+    match codec::encode_list(&entries, AnyType::of_entries::<K, V>(), carrier, codec::EncodingPurpose::Kept) {
+        Ok(bytes) => Ok(bytes),
+        Err(error) => Err(not_encoded(type_name::<(K, V)>(), &error)),
+    }
+}
+
+fn report_all(suspicions: Suspicions) {
+    for suspicion in suspicions {
+        report_renamed(suspicion.owner, &suspicion.ignored);
     }
 }
 
@@ -125,44 +174,43 @@ pub(crate) fn decode_stored_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Err
     let batch = decode_batch::<T>(bytes)?;
     if codec::is_named(bytes) {
         let restored = (&batch.records[..], &batch.times[..]);
-        check_restored::<(Vec<T>, Vec<Timestamp>)>(type_name::<T>(), bytes, &restored, &Suspicions::new())?;
+        check_restored(type_name::<T>(), bytes, &restored, &Suspicions::new())?;
     }
     Ok(batch)
 }
 
 /// Looks for the losses that show only in the decoded value.
-fn check_restored<B: DeserializeOwned>(
+fn check_restored(
     owner: &'static str,
     stored: &[u8],
-    value: &impl Serialize,
+    value: &dyn AnyValue,
     suspicions: &Suspicions,
 ) -> Result<(), Error> {
-    let again = codec::encode_named::<B>(value, EncodingPurpose::Sent).map_err(|error| not_encoded::<B>(&error))?;
+    let again = codec::encode_named(value).map_err(|error| not_encoded(owner, &error))?;
     census::check(owner, stored, &again, suspicions, &|| codec::leaves_out(value))
 }
 
 /// Prefix of a wire-form value within the described form. The MessagePack encoding never starts with this byte.
 const BY_POSITION: u8 = 1;
 
-fn describe(value: &impl Serialize, carrier: TypeEncoding) -> Result<Vec<u8>, erased::Error> {
-    if carrier == TypeEncoding::PositionOnly {
-        return codec::encode_by_position(value, vec![BY_POSITION]);
+/// Encodes a value in the described form.
+fn describe(
+    value: &dyn AnyValue,
+    of: AnyType,
+    carrier: TypeEncoding,
+    describer: Describer<'_>,
+) -> Result<Vec<u8>, erased::Error> {
+    match carrier {
+        TypeEncoding::TriedPosition | TypeEncoding::Name => codec::encode_named_checked(value, of),
+        TypeEncoding::PositionOnly => codec::encode_by_position(value, vec![BY_POSITION]),
+        TypeEncoding::Position | TypeEncoding::PositionWithoutGaps | TypeEncoding::TriedName => {
+            describer().map_err(serde::ser::Error::custom)
+        }
     }
-    rmp_serde::to_vec(&SelfDescribed(value)).map_err(serde::ser::Error::custom)
 }
 
-/// Decodes a value from the described form.
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Suspicions), erased::Error> {
-    if let [BY_POSITION, value @ ..] = bytes {
-        return Ok((codec::decode_value(value)?, Suspicions::new()));
-    }
-    let read = |names| {
-        let mut value = SeedWithResult::new(PhantomData::<T>);
-        let suspicions = read_described(bytes, &mut value, names)?;
-        value.take().map(|value| (value, suspicions))
-    };
-    // Existing savepoints may also use this form for types that call `deserialize_any`.
-    read(FieldNameRequest::Own).or_else(|error| read(FieldNameRequest::Text).map_err(|_| error))
+fn with_shape(value: &impl Serialize) -> Result<Vec<u8>, rmp_serde::encode::Error> {
+    rmp_serde::to_vec(&SelfDescribed(value))
 }
 
 /// Type-erased, because the generated code is large and restores are rare.
@@ -196,9 +244,9 @@ impl EncodedOperatorState {
 
     /// Decodes a value whose type the program may have changed.
     pub(crate) fn decode_checked<T: Data>(&self) -> Result<T, Error> {
-        let (value, suspicions) = self.form.decode_with_suspicions(&self.bytes)?;
+        let (value, suspicions) = self.form.decode_with_suspicions::<T>(&self.bytes, false, type_name::<T>())?;
         if self.form == ValueEncoding::Described && codec::is_named(&self.bytes) || !suspicions.is_empty() {
-            check_restored::<T>(type_name::<T>(), &self.bytes, &value, &suspicions)?;
+            check_restored(type_name::<T>(), &self.bytes, &value, &suspicions)?;
         }
         Ok(value)
     }
@@ -254,8 +302,8 @@ impl EncodedKeyGroup {
         }
     }
 
-    pub(in crate::state) fn restores<K: Key>(&self, key: &K) -> bool {
-        self.part.is_none_or(|part| part_of(key.key_hash(), part.count) == part.index)
+    pub(in crate::state) fn restores(&self, hash: KeyHash) -> bool {
+        self.part.is_none_or(|part| part_of(hash, part.count) == part.index)
     }
 
     /// Returns whether the entries lack their names, although they are in the described form.
@@ -273,13 +321,13 @@ impl EncodedKeyGroup {
     ///
     /// # Errors
     /// The key hashes to another group.
-    pub(in crate::state) fn check<K: Key>(&self, key: &K) -> Result<(), Error> {
-        let group = KeyGroup::of(key.key_hash(), self.max_parallelism);
+    pub(in crate::state) fn check(&self, hash: KeyHash, key_type: &'static str) -> Result<(), Error> {
+        let group = KeyGroup::of(hash, self.max_parallelism);
         if group == self.group {
             return Ok(());
         }
         Err(Error::Decode {
-            record_type: type_name::<K>(),
+            record_type: key_type,
             reason: format!(
                 "a key stored in key group {} now hashes to group {}; the key's type and hash must not change",
                 self.group.0, group.0

@@ -3,6 +3,10 @@
 use std::any::Any;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use tidemill_model::key::{Key, KeyHash};
+
+use super::kept::EncodedKeyGroup;
+
 /// The entries of one key group, whatever their types. Clones share them, and each entry can be taken once.
 #[derive(Debug, Clone)]
 pub struct OriginalEntries(Arc<Mutex<Box<dyn Any + Send>>>);
@@ -12,13 +16,14 @@ impl OriginalEntries {
         Self(Arc::new(Mutex::new(Box::new(entries))))
     }
 
-    /// Removes the entries of the wanted keys, and passes them to `each`.
-    pub(super) fn take<K: 'static, V: 'static>(&self, is_wanted: &dyn Fn(&K) -> bool, each: &mut dyn FnMut(K, V)) {
+    /// Removes the entries that `section` restores, and passes them to `each`.
+    pub(super) fn take<K: Key, V: 'static>(&self, section: &EncodedKeyGroup, each: &mut dyn FnMut(KeyHash, K, V)) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let entries: &mut Vec<(K, V)> = all.downcast_mut().expect("entries return to the state that they came from");
         for (key, value) in std::mem::take(entries) {
-            if is_wanted(&key) {
-                each(key, value);
+            let hash = key.key_hash();
+            if section.restores(hash) {
+                each(hash, key, value);
             } else {
                 entries.push((key, value));
             }

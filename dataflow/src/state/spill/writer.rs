@@ -8,7 +8,7 @@ use tidemill_model::key::Key;
 
 use super::segment::{Segment, SegmentKind};
 use super::{Error, Poll, SpillBudget, SpillLog, SpilledChunk, SpilledPartition};
-use crate::codec::{EncodingPurpose, encode_list, heap_bytes, stored_carrier};
+use crate::codec::{AnyType, EncodingPurpose, encode_list, heap_bytes, stored_carrier};
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{Data, Timestamp, not_encoded};
 use crate::state::heap::table::Table;
@@ -115,9 +115,9 @@ impl<K: Key, V: Data, T: Data> Spill<K, V, T> {
                 continue;
             }
             let batch = (&records[..], &times[..]);
-            let encoded =
-                encode_list::<(Vec<T>, Vec<Timestamp>)>(&batch, stored_carrier(records.iter())?, EncodingPurpose::Kept);
-            let encoded = encoded.map_err(|error| not_encoded::<T>(&error))?;
+            let of = AnyType::of::<(Vec<T>, Vec<Timestamp>)>();
+            let encoded = encode_list(&batch, of, stored_carrier(&records)?, EncodingPurpose::Kept);
+            let encoded = encoded.map_err(|error| not_encoded(std::any::type_name::<T>(), &error))?;
             // Each record may bring a new key, and an entry may retain its records.
             let is_retained = needs_drop::<(K, V)>() || size_of::<V>() == 0;
             let entry_bytes = records.len() * Self::ENTRY_BYTES + usize::from(is_retained) * bytes;

@@ -113,12 +113,16 @@ pub(super) fn restore_timers<K: Key>(
     let layers = section.changes.iter().flat_map(|changes| [(&changes.removed, false), (&changes.entries, true)]);
     std::iter::once((&section.bytes, true)).chain(layers).try_for_each(|(bytes, is_set)| {
         decode_chunks(section.form, bytes, |chunk: Vec<(K, i64)>| {
-            for (key, time) in chunk.into_iter().filter(|(key, _)| section.restores(key)) {
-                section.check(&key)?;
+            for (key, time) in chunk {
+                let hash = key.key_hash();
+                if !section.restores(hash) {
+                    continue;
+                }
+                section.check(hash, std::any::type_name::<K>())?;
                 if is_set {
-                    queue.set(time, key.key_hash(), key);
+                    queue.set(time, hash, key);
                 } else {
-                    queue.delete(time, key.key_hash(), &key);
+                    queue.delete(time, hash, &key);
                 }
             }
             Ok(())

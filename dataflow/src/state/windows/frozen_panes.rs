@@ -137,7 +137,7 @@ impl<K: Key, A: Data> PanesSnapshot<K, A> {
         let hashes = &self.changed()[index];
         EncodedChanges::begin_hashes(hashes, Some(PaneProgress { layout: self.layout, passed: self.passed }), section)?;
         // The progress counts as a change, because a group without changed keys needs it too.
-        Ok(1 + encode_converted(hashes.iter().flat_map(|hash| self.of_hash(*hash)), form, section)?)
+        Ok(1 + encode_converted(&mut hashes.iter().flat_map(|hash| self.of_hash(*hash)), form, section)?)
     }
 }
 
@@ -181,10 +181,10 @@ impl<K: Key, A: Data> KeyedStateSnapshot for PanesSnapshot<K, A> {
         {
             // A tumbling window mostly has a single pane, whose keys need no regrouping.
             let windows = |held: &A| KeyWindows::of_panes(&self.layout, vec![(*start, held.clone())], self.passed);
-            let entries = pane.group(index).1.iter().map(|(_, key, held)| (key, windows(held)));
-            return encode_converted(entries, form, section);
+            let mut entries = pane.group(index).1.iter().map(|(_, key, held)| (key, windows(held)));
+            return encode_converted(&mut entries, form, section);
         }
-        encode_converted(self.by_key(index), form, section)
+        encode_converted(&mut self.by_key(index), form, section)
     }
 
     fn originals(&self, index: usize) -> Option<OriginalEntries> {

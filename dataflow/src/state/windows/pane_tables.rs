@@ -107,24 +107,24 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         &self.panes
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn get_mut(&mut self, place: usize) -> Option<&mut Pane<K, A>> {
         self.panes.get_mut(place)
     }
 
     /// Prefetches for a batch, and returns a guess for the slot of its record at `index`. `place` finds a record's pane.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize, place: impl Fn(usize) -> usize) -> u32 {
         self.ahead.guess(
             hashes,
             index,
-            #[inline(always)]
+            #[cfg_attr(not(debug_assertions), inline(always))]
             |index, hash| Some(self.panes.get(place(index))?.groups.table(hash)),
         )
     }
 
     /// Prefetches for a block of records of one pane. Returns the pane, and guesses for the records' slots.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn start_block(&mut self, place: usize, hashes: &[KeyHash]) -> (&mut Pane<K, A>, &[u32]) {
         let pane = &mut self.panes[place];
         let groups = &pane.groups;
@@ -145,9 +145,9 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     /// Returns tables with a total capacity of `keys`: one table per key group, or one for all groups.
     fn groups_for(&self, keys: usize, by_group: bool) -> KeyGroupTables<K, A> {
         let mut groups = if by_group {
-            KeyGroupTables::with_room(&self.range, self.max_parallelism, |_| keys / self.versions.len().max(1))
+            KeyGroupTables::with_room(&self.range, self.max_parallelism, &|_| keys / self.versions.len().max(1))
         } else {
-            KeyGroupTables::with_room(&KeyGroupRange(0..1), 1, |_| keys)
+            KeyGroupTables::with_room(&KeyGroupRange(0..1), 1, &|_| keys)
         };
         groups.set_noting(self.notes);
         groups
@@ -350,11 +350,11 @@ fn merged<K: Key, A: Data, H: PaneCallbacks<K, A>>(
     merged
 }
 
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(crate) fn merge_entry<K: Key, A>(
     merged: &mut Table<K, A>,
     (hash, key, held): (KeyHash, K, A),
-    host: &mut impl PaneCallbacks<K, A>,
+    host: &mut (impl PaneCallbacks<K, A> + ?Sized),
 ) {
     match merged.find(hash, |other| *other == key) {
         Some(slot) => host.merge(merged.entry(slot).1, held),
@@ -383,12 +383,12 @@ impl<K: Key, A: Data> Pane<K, A> {
         Some((table, &mut self.hints))
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn prefetch_next_block(&self, hashes: &[KeyHash], index: usize) {
         self.groups.prefetch_next_block(hashes, index);
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, A> {
         self.groups.table_mut(hash)
     }

@@ -32,7 +32,7 @@ impl<K: Key, A: Data> SessionTables<K, A> {
         max_parallelism: u32,
         mut taken: impl FnMut(KeyHash, &OpenSessions<A>),
     ) -> Self {
-        let mut groups = KeyGroupTables::with_room(range, max_parallelism, |index| table.keys_in(index));
+        let mut groups = KeyGroupTables::with_room(range, max_parallelism, &|index| table.keys_in(index));
         let Ok(()) = table.drain(|hash, key, windows| {
             if let Some(sessions) = windows.into_sessions() {
                 taken(hash, &sessions);
@@ -51,13 +51,13 @@ impl<K: Key, A: Data> SessionTables<K, A> {
     }
 
     /// Returns the table of `hashes[index]` and a guess for its slot, and prefetches for the hashes that follow.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn table_at(&mut self, hashes: &[KeyHash], index: usize) -> (&mut Table<K, OpenSessions<A>>, u32) {
         self.groups.prefetch_next_block(hashes, index);
         let guess = self.ahead.guess(
             hashes,
             index,
-            #[inline(always)]
+            #[cfg_attr(not(debug_assertions), inline(always))]
             |_, hash| Some(self.groups.table(hash)),
         );
         if index.is_multiple_of(PREFETCH_BLOCK) {
@@ -86,7 +86,7 @@ impl<K: Key, A: Data> SessionTables<K, A> {
         watermark: i64,
         mut taken: impl FnMut(KeyHash, &OpenSessions<A>),
     ) -> Result<bool, record::Error> {
-        self.groups.remove_changed(&section.changes, |_, _, _| ());
+        self.groups.remove_changed(&section.changes, &mut |_, _, _| ());
         let mut fits = true;
         decode_entries(section, |key: K, windows: KeyWindows<A>| {
             fits &= windows.are_open_sessions(fired_until, watermark);
@@ -118,12 +118,12 @@ impl<K: Key, A: Data> KeyedStateSnapshot for SessionsSnapshot<K, A> {
     fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         let general = |(key, sessions)| (key, KeyWindows::of_sessions(sessions, self.watermark));
         if self.tables.changes.is_some() {
-            return self.tables.encode_changes(index, section, |entries, section| {
-                encode_converted(entries.map(general), form, section)
-            });
+            let (count, entries) = self.tables.begin_changes(index, section)?;
+            encode_converted(&mut entries.into_iter().map(general), form, section)?;
+            return Ok(count);
         }
         let (_, table) = self.tables.group(index);
-        encode_converted(table.iter().map(|(_, key, sessions)| general((key, sessions))), form, section)
+        encode_converted(&mut table.iter().map(|(_, key, sessions)| general((key, sessions))), form, section)
     }
 
     fn originals(&self, index: usize) -> Option<OriginalEntries> {

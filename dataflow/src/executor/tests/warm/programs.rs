@@ -17,7 +17,7 @@ use crate::function::{
     ValueState, WindowContext,
 };
 use crate::key_selector::ComputedKey;
-use crate::operator::window::{NoSessionGap, Window, WindowFunction};
+use crate::operator::window::{FixedSessionGap, NoSessionGap, Window, WindowFunction};
 use crate::operator::{Distinct, FoldFunction, IntervalJoin, KeyedProcess, Map, Rolling, SortedProcess};
 use crate::pipe::Pipe;
 use crate::push::{Push, TaskStopped};
@@ -283,11 +283,17 @@ fn key() -> ComputedKey<fn(&Event) -> u64, u64> {
 
 impl Surroundings {
     pub(super) fn flow(&self, program: Program, parallelism: u32) -> Flow {
-        let windows = |assigner: Result<Assigner, _>, trigger, lateness| {
-            let windowing =
-                WindowDefinition::new(assigner.unwrap(), trigger, lateness, PaneSharingMode::Panes).unwrap();
-            let sum = WindowSum { bonus: self.uses_skipped_field.into() };
-            self.around(parallelism, |[at, _]| Window::new(key(), (windowing, NoSessionGap), sum, None, at))
+        let defined = |assigner: Result<Assigner, _>, trigger, lateness| {
+            WindowDefinition::new(assigner.unwrap(), trigger, lateness, PaneSharingMode::Panes).unwrap()
+        };
+        let sum = || WindowSum { bonus: self.uses_skipped_field.into() };
+        let windows = |assigner, trigger, lateness| {
+            let windowing = defined(assigner, trigger, lateness);
+            self.around(parallelism, |[at, _]| Window::new(key(), (windowing, NoSessionGap), sum(), None, at))
+        };
+        let sessions = |gap, lateness| {
+            let windowing = defined(Assigner::session(gap), None, lateness);
+            self.around(parallelism, |[at, _]| Window::new(key(), (windowing, FixedSessionGap), sum(), None, at))
         };
         let process = |time_to_live, at| KeyedProcess::new(key(), RandomChanges { time_to_live, states: None }, at);
         match program {
@@ -301,8 +307,8 @@ impl Surroundings {
                 SortedProcess::new(KeyedProcess::new(key(), EventTimeSorter::new(None), first), process(None, second))
             }),
             Program::Sliding { size, slide, lateness } => windows(Assigner::sliding(size, slide, 0), None, lateness),
-            Program::Sessions { lateness } => windows(Assigner::session(150), None, lateness),
-            Program::SessionsWithGap(gap) => windows(Assigner::session(gap), None, 0),
+            Program::Sessions { lateness } => sessions(150, lateness),
+            Program::SessionsWithGap(gap) => sessions(gap, 0),
             Program::EarlyFiring => windows(Assigner::tumbling(500, 0), Some(AnyTrigger::ContinuousEventTime(150)), 0),
             Program::Counted => windows(Ok(Assigner::global()), Some(AnyTrigger::Count(3).purging()), 0),
             Program::Distinct { time_to_live } => self.around(parallelism, |[at, _]| {

@@ -2,9 +2,14 @@
 
 use tidemill_model::key::KeyHash;
 
+use crate::record;
 use crate::state::KeyedStateSnapshot;
 use crate::state::disk::dirty_entries::DirtyEntries;
+use crate::state::disk::entries::EncodedHash;
 use crate::user_error::UserError;
+
+/// Takes the encoded entries of a stored hash. Its error counts as a failure of the store.
+pub(crate) type HashVisitor<'a> = &'a mut dyn FnMut(KeyHash, &[u8]) -> Result<(), record::Error>;
 
 /// The entries of one state on disk, by the hashes of their keys.
 ///
@@ -14,18 +19,18 @@ use crate::user_error::UserError;
 /// - Entries handed over by [`freeze`](Self::freeze) are visible after [`settle`](Self::settle).
 /// - Writes after `freeze` do not appear in the frozen state.
 /// - Failures are deferred to [`check`](Self::check). Until then, reads find nothing.
-pub(crate) trait CacheBackingStore<K, V>: 'static {
+pub(crate) trait CacheBackingStore: 'static {
     /// Calls `found` with the entries of each stored hash. `hashes` must be ascending.
-    fn read(&mut self, hashes: &[KeyHash], found: &mut dyn FnMut(KeyHash, Vec<(K, V)>));
+    fn read(&mut self, hashes: &[KeyHash], found: HashVisitor<'_>);
 
     /// Replaces a hash's entries.
-    fn write(&mut self, hash: KeyHash, entries: &[(&K, &V)]);
+    fn write(&mut self, hash: KeyHash, entries: EncodedHash);
 
     /// Makes all writes visible.
     fn commit(&mut self);
 
     /// Visits up to `count` hashes, starting at `from`. Returns the next start, or `None` at the end.
-    fn scan(&mut self, from: KeyHash, count: usize, found: &mut dyn FnMut(KeyHash, Vec<(K, V)>)) -> Option<KeyHash>;
+    fn scan(&mut self, from: KeyHash, count: usize, found: HashVisitor<'_>) -> Option<KeyHash>;
 
     /// Works like [`scan`](Self::scan) for about `bytes` of entries. Lists only their hashes, and waits for no snapshot.
     fn scan_hashes(&mut self, from: KeyHash, bytes: usize, found: &mut Vec<KeyHash>) -> Option<KeyHash>;
@@ -42,7 +47,7 @@ pub(crate) trait CacheBackingStore<K, V>: 'static {
     fn check(&mut self) -> Result<(), UserError>;
 
     /// Returns a snapshot of all committed entries plus `changed`.
-    fn freeze(&mut self, changed: DirtyEntries<K, V>) -> Box<dyn KeyedStateSnapshot>;
+    fn freeze(&mut self, changed: DirtyEntries) -> Box<dyn KeyedStateSnapshot>;
 
     /// Ensures that all handed-over entries are written. May block for a long time.
     fn settle(&mut self);

@@ -1,11 +1,10 @@
 //! Cache limits and second-chance eviction, which approximates LRU.
 
-use tidemill_model::key::{Key, KeyHash};
+use tidemill_model::key::KeyHash;
 
 use super::memory::filling_tables;
 use super::{Cache, CacheEntryMetadata, SCANNED_AT_ONCE};
-use crate::record::Data;
-use crate::state::heap::groups::KeyGroupTables;
+use crate::state::disk::entries::ResidentEntries;
 
 /// Memory may overflow by `1 / OVERFLOW_PART` while a pending snapshot blocks disk writes.
 const OVERFLOW_PART: usize = 4;
@@ -14,39 +13,40 @@ const OVERFLOW_PART: usize = 4;
 /// every batch would otherwise write and read them in full.
 const LARGE_PART: usize = 4;
 
-impl<K: Key, V: Data> Cache<K, V> {
-    /// An eviction frees `1 / EVICTED_PART` of the memory. Small steps keep pauses short. Entries with heap memory use
-    /// larger steps, because each eviction writes back the dirty entries.
-    const EVICTED_PART: usize = if Self::ON_HEAP { 8 } else { 32 };
+/// An eviction frees `1 / EVICTED_PART` of the memory. Small steps keep pauses short.
+const EVICTED_PART: usize = 32;
+/// The same for entries with heap memory. Their steps are larger, because each eviction writes back the dirty entries.
+const EVICTED_PART_ON_HEAP: usize = 8;
 
+impl Cache {
     /// Evicts cold entries if memory is short.
     #[inline]
-    pub(super) fn make_room(&mut self, groups: &mut KeyGroupTables<K, V>) {
+    pub(super) fn make_room(&mut self, entries: &mut dyn ResidentEntries) {
         let share = self.memory.bytes();
-        let (usual, limit) = if Self::ON_HEAP {
+        let (usual, limit) = if self.layout.owns_memory {
             (share, share + share / OVERFLOW_PART)
         } else {
             // Beyond this limit all tables would double, so the overflow lies below it.
-            let limit = filling_tables(share, Self::SLOT_BYTES, groups.count());
+            let limit = filling_tables(share, self.slot_bytes, entries.group_count());
             (limit - limit / (OVERFLOW_PART + 1), limit)
         };
         let bytes = self.bytes.saturating_sub(self.spared_bytes);
-        let may_fit = !Self::ON_HEAP && self.hand.is_none();
+        let may_fit = !self.layout.owns_memory && self.hand.is_none();
         if bytes > limit || (bytes > usual && !may_fit && self.disk.is_settled()) {
-            self.evict(usual, groups);
+            self.evict(usual, entries);
         }
     }
 
     #[cold]
     #[inline(never)]
-    fn evict(&mut self, share: usize, groups: &mut KeyGroupTables<K, V>) {
+    fn evict(&mut self, share: usize, entries: &mut dyn ResidentEntries) {
         // Evicted entries must be readable from disk.
         self.disk.settle();
-        if Self::ON_HEAP {
+        if self.layout.owns_memory {
             // Write-back also measures the actual sizes. A large hash is written only when it leaves.
-            self.write_back_up_to(share / LARGE_PART, groups);
+            self.write_back_up_to(share / LARGE_PART, entries);
         }
-        let goal = share - share / Self::EVICTED_PART;
+        let goal = share - share / if self.layout.owns_memory { EVICTED_PART_ON_HEAP } else { EVICTED_PART };
         let bytes = &mut self.bytes;
         let mut leaving = Vec::new();
         let spared_bytes = &mut self.spared_bytes;
@@ -67,26 +67,25 @@ impl<K: Key, V: Data> Cache<K, V> {
                     return true;
                 }
                 leaving.push((hash, residency.changed_in() == self.epoch));
-                *bytes = bytes.saturating_sub(Self::SLOT_BYTES + residency.heap_bytes as usize);
+                *bytes = bytes.saturating_sub(self.slot_bytes + residency.heap_bytes as usize);
                 false
             });
             ends_left -= usize::from(next.is_none());
             self.hand = next.or(Some(0));
         }
-        self.remove(leaving, groups);
+        self.remove(leaving, entries);
     }
 
     /// Removes hashes from memory, and writes those that are marked as changed.
-    fn remove(&mut self, mut leaving: Vec<(KeyHash, bool)>, groups: &mut KeyGroupTables<K, V>) {
+    fn remove(&mut self, mut leaving: Vec<(KeyHash, bool)>, entries: &mut dyn ResidentEntries) {
         // RocksDB inserts faster in the order of its keys.
         leaving.sort_unstable();
         for (hash, is_changed) in leaving {
-            let table = groups.table_mut(hash);
             if is_changed {
-                self.disk.write(hash, &table.of_hash(hash).collect::<Vec<_>>());
+                self.disk.write(hash, entries.encode(hash, &mut self.encoder));
                 self.evicted.push(hash);
             }
-            if table.retain_hash(hash, |_, _| false) > 0 {
+            if entries.remove(hash) {
                 self.stored.add(hash, self.memory.bytes());
             }
         }

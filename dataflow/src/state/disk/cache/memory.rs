@@ -9,6 +9,7 @@ pub(crate) struct CacheMemoryBudget {
     caches: Cell<usize>,
 }
 
+#[cfg(feature = "rocksdb")]
 impl CacheMemoryBudget {
     pub(crate) fn new(bytes: usize) -> Rc<Self> {
         Rc::new(Self { bytes, caches: Cell::new(0) })

@@ -69,12 +69,7 @@ impl StoredHashes {
     }
 
     /// Counts lookups that have found nothing, and scans when they have paid for it.
-    pub(super) fn learn<K: 'static, V: 'static>(
-        &mut self,
-        vain_lookups: usize,
-        disk: &mut dyn CacheBackingStore<K, V>,
-        share: usize,
-    ) {
+    pub(super) fn learn(&mut self, vain_lookups: usize, disk: &mut dyn CacheBackingStore, share: usize) {
         let Some(from) = self.bound.filter(|_| self.load <= self.capacity() / 2) else { return };
         self.vain_lookups += vain_lookups;
         if self.vain_lookups < LOOKUPS_PER_SCAN {

@@ -4,24 +4,17 @@
 //! is measured only at some of its changes. In between, each change is charged the growth that earlier measurements
 //! have found.
 
-use tidemill_model::key::{Key, KeyHash};
+use tidemill_model::key::KeyHash;
 
 use super::{Cache, CacheEntryMetadata};
-use crate::codec::heap_bytes;
-use crate::record::Data;
-use crate::state::heap::groups::KeyGroupTables;
-use crate::state::heap::table::Table;
+use crate::state::disk::entries::{EntryLayout, ResidentEntries};
 
 /// The size of the entries that one change pays for measuring.
 const MEASURED_BYTES_PER_CHANGE: u32 = 512;
 
 /// Returns the memory that a hash's entries own beside their slots.
-pub(super) fn owned_bytes<K: Key, V: Data>(table: &Table<K, V>, hash: KeyHash) -> u32 {
-    if !std::mem::needs_drop::<(K, V)>() {
-        return 0;
-    }
-    let bytes: usize = table.of_hash(hash).map(|(key, value)| heap_bytes(key) + heap_bytes(value)).sum();
-    u32::try_from(bytes).unwrap_or(u32::MAX)
+pub(super) fn owned_bytes(layout: EntryLayout, entries: &dyn ResidentEntries, hash: KeyHash) -> u32 {
+    if layout.owns_memory { u32::try_from(entries.owned_bytes(hash)).unwrap_or(u32::MAX) } else { 0 }
 }
 
 #[derive(Default)]
@@ -60,14 +53,13 @@ impl GrowthEstimate {
     }
 }
 
-impl<K: Key, V: Data> Cache<K, V> {
+impl Cache {
     #[inline]
-    pub(super) fn measure_last_change(&mut self, groups: &KeyGroupTables<K, V>) {
-        if Self::ON_HEAP
-            && let Some(hash) = self.growth.unmeasured.take()
+    pub(super) fn measure_last_change(&mut self, entries: &dyn ResidentEntries) {
+        if let Some(hash) = self.growth.unmeasured.take()
             && let Some(entry) = self.resident.get_mut(hash, |()| true)
         {
-            let measured = owned_bytes(groups.table(hash), hash);
+            let measured = owned_bytes(self.layout, entries, hash);
             self.growth.correct(entry, measured);
             self.bytes = (self.bytes + measured as usize).saturating_sub(entry.heap_bytes as usize);
             entry.heap_bytes = measured;

@@ -23,9 +23,10 @@ use super::timers::RocksTimers;
 use crate::engine::snapshot::StateId;
 use crate::figures::StateMeter;
 use crate::record::{self, Data};
+use crate::state::disk::entries::EntryLayout;
 use crate::state::snapshot::scope::{SharedScope, SnapshotScope};
 use crate::state::spill::SpillBudget;
-use crate::state::{Cache, CacheMemoryBudget, EntryChange, LaterFiles, StoreFiles, Timers};
+use crate::state::{Cache, CacheMemoryBudget, EntryChange, KeyedTable, LaterFiles, StoreFiles, Timers};
 
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
@@ -116,8 +117,12 @@ impl RocksStore {
         &self.opened.folder
     }
 
-    pub(crate) fn table<K: Key, V: Data>(self: &Rc<Self>, id: &StateId) -> Cache<K, V> {
-        Cache::new(Box::new(RocksTable::new(Rc::clone(self), self.number(id))), &self.memory)
+    pub(crate) fn table<K: Key, V: Data>(self: &Rc<Self>, id: &StateId) -> KeyedTable<K, V> {
+        KeyedTable::with_cache(&self.range, self.max_parallelism, self.cache(id, EntryLayout::of::<K, V>()))
+    }
+
+    fn cache(self: &Rc<Self>, id: &StateId, layout: EntryLayout) -> Box<Cache> {
+        Box::new(Cache::new(Box::new(RocksTable::new(Rc::clone(self), self.number(id))), layout, &self.memory))
     }
 
     /// Opens timers. Without an `id`, no snapshot has them.

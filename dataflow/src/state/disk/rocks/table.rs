@@ -1,34 +1,26 @@
 //! One state's entries in RocksDB, and their snapshots.
 
 use std::cell::RefCell;
-use std::marker::PhantomData;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use rocksdb::properties::ESTIMATE_NUM_KEYS;
 use rocksdb::{DB, Direction, IteratorMode, ReadOptions, WriteBatch};
-use tidemill_model::key::{Key, KeyHash};
+use tidemill_model::key::KeyHash;
 use tidemill_model::key_group::KeyGroup;
 
 use super::error::{Error, database};
 use super::key::{KEY_BYTES, end_of, hash_of, key};
 use super::options::options;
 use super::store::{BATCH_BYTES, FAMILY, OpenDatabase, RocksStore};
-use crate::codec::{self, EncodingPurpose, TypeEncoding, heap_bytes};
 use crate::engine::snapshot::ValueEncoding;
-use crate::record::{self, Data, not_encoded};
-use crate::state::disk::cache::CacheBackingStore;
+use crate::record;
+use crate::state::disk::cache::{CacheBackingStore, HashVisitor};
 use crate::state::disk::dirty_entries::DirtyEntries;
-use crate::state::snapshot::frozen::encode_entries;
+use crate::state::disk::entries::{EncodedHash, SectionConverter};
 use crate::state::{KeyedStateSnapshot, RocksStateFiles};
 use crate::support::memory_limit::{memory_limit_bytes, used_bytes};
 use crate::user_error::UserError;
-
-/// Number of entries decoded at a time when converting a state to the heap's snapshot format.
-const ENTRIES_AT_ONCE: usize = 256;
-
-/// The memory at which fewer entries are converted.
-const BYTES_AT_ONCE: usize = 1024 * 1024;
 
 /// A section up to this size is encoded however little memory is left.
 const SECTION_BYTES_MIN: u64 = 8 * 1024 * 1024;
@@ -50,29 +42,18 @@ fn check_room(group: KeyGroup, form: ValueEncoding, section_bytes: u64, free_byt
 }
 
 /// One state in the store of its subtask.
-pub(super) struct RocksTable<K, V> {
+pub(super) struct RocksTable {
     store: Rc<RocksStore>,
     number: u32,
     batch: WriteBatch,
     keys: Vec<[u8; KEY_BYTES]>,
-    /// The entry encoding; `None` until the first entry is written.
-    carrier: Option<TypeEncoding>,
     /// The first error since the last `check`.
     error: Option<UserError>,
-    types: PhantomData<fn() -> (K, V)>,
 }
 
-impl<K: Key, V: Data> RocksTable<K, V> {
+impl RocksTable {
     pub(super) fn new(store: Rc<RocksStore>, number: u32) -> Self {
-        Self {
-            store,
-            number,
-            batch: WriteBatch::default(),
-            keys: Vec::new(),
-            carrier: None,
-            error: None,
-            types: PhantomData,
-        }
+        Self { store, number, batch: WriteBatch::default(), keys: Vec::new(), error: None }
     }
 
     #[cold]
@@ -89,8 +70,8 @@ impl<K: Key, V: Data> RocksTable<K, V> {
     }
 }
 
-impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
-    fn read(&mut self, hashes: &[KeyHash], found: &mut dyn FnMut(KeyHash, Vec<(K, V)>)) {
+impl CacheBackingStore for RocksTable {
+    fn read(&mut self, hashes: &[KeyHash], found: HashVisitor<'_>) {
         let store = Rc::clone(&self.store);
         let Some(family) = store.opened.db.cf_handle(FAMILY) else {
             return self.failed("RocksDB lost its column family");
@@ -102,18 +83,16 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
         for (hash, value) in hashes.iter().zip(values) {
             match value {
                 Ok(None) => {}
-                Ok(Some(bytes)) => match ValueEncoding::Wire.decode_entries(&bytes) {
-                    Ok(entries) => found(*hash, entries),
-                    Err(error) => self.failed(error),
-                },
+                Ok(Some(bytes)) => found(*hash, &bytes).unwrap_or_else(|error| self.failed(error)),
                 Err(error) => self.failed(database("read")(error)),
             }
         }
     }
 
-    fn write(&mut self, hash: KeyHash, entries: &[(&K, &V)]) {
-        if let Err(error) = put(&mut self.batch, &key(self.number, hash), entries, &mut self.carrier) {
-            self.failed(error);
+    fn write(&mut self, hash: KeyHash, entries: EncodedHash) {
+        match entries {
+            Ok(bytes) => put(&mut self.batch, &key(self.number, hash), &bytes),
+            Err(error) => self.failed(error),
         }
         if self.batch.size_in_bytes() >= BATCH_BYTES {
             self.write_batch();
@@ -124,28 +103,12 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
         self.write_batch();
     }
 
-    fn scan(&mut self, from: KeyHash, count: usize, found: &mut dyn FnMut(KeyHash, Vec<(K, V)>)) -> Option<KeyHash> {
+    fn scan(&mut self, from: KeyHash, count: usize, found: HashVisitor<'_>) -> Option<KeyHash> {
         self.settle();
-        let store = Rc::clone(&self.store);
-        let mut left = count;
-        let mut failed = None;
-        let mut next = None;
-        let mut each = |hash, entries| {
-            if left == 0 {
-                next = Some(hash);
-                return false;
-            }
-            left -= 1;
-            found(hash, entries);
-            true
-        };
-        for_each_entry(&store.opened.db, self.number, (from, None), &mut each)
-            .unwrap_or_else(|error| failed = Some(error));
-        if let Some(error) = failed {
+        scan(&self.store.opened.db, self.number, from, count, found).unwrap_or_else(|error| {
             self.failed(error);
-            return None;
-        }
-        next
+            None
+        })
     }
 
     fn scan_hashes(&mut self, from: KeyHash, bytes: usize, found: &mut Vec<KeyHash>) -> Option<KeyHash> {
@@ -169,7 +132,7 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
         self.error.take().map_or(Ok(()), Err)
     }
 
-    fn freeze(&mut self, changed: DirtyEntries<K, V>) -> Box<dyn KeyedStateSnapshot> {
+    fn freeze(&mut self, changed: DirtyEntries) -> Box<dyn KeyedStateSnapshot> {
         // The snapshot writer may not have requested the previous barrier's files yet.
         if let Err(error) = self.store.settle_passed() {
             self.failed(error);
@@ -178,6 +141,7 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
         let number = self.number;
         let opened = Arc::clone(&self.store.opened);
         let files = self.store.passing();
+        let convert = changed.entries.converter();
         files.add(Box::new(move || write_back(&opened, number, changed).map_err(|error| error.to_string())));
         Box::new(RocksTableSnapshot {
             stored: RocksStateFiles { number, pages: None, files },
@@ -186,7 +150,7 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
             version: self.store.barriers(),
             since: self.store.scope.get().since(),
             opened: RefCell::new(None),
-            types: PhantomData::<fn() -> (K, V)>,
+            convert,
         })
     }
 
@@ -201,41 +165,24 @@ impl<K: Key, V: Data> CacheBackingStore<K, V> for RocksTable<K, V> {
     }
 }
 
-/// Adds a hash's entries to a write batch.
-pub(super) fn put<K: Key, V: Data>(
-    batch: &mut WriteBatch,
-    key: &[u8],
-    entries: &[(&K, &V)],
-    carrier: &mut Option<TypeEncoding>,
-) -> Result<(), record::Error> {
+/// Adds a hash's encoded entries to a write batch.
+fn put(batch: &mut WriteBatch, key: &[u8], entries: &[u8]) {
     if entries.is_empty() {
         batch.delete(key);
-        return Ok(());
+    } else {
+        batch.put(key, entries);
     }
-    let known = match *carrier {
-        Some(carrier) => carrier,
-        None => *carrier.insert(ValueEncoding::Wire.carrier_of(entries)?),
-    };
-    let bytes = codec::encode_list::<Vec<(K, V)>>(&entries, known, EncodingPurpose::Kept);
-    let bytes = bytes.map_err(|error| not_encoded::<(K, V)>(&error))?;
-    batch.put(key, &bytes);
-    Ok(())
 }
 
 /// Writes a state's dirty entries as of a barrier.
-fn write_back<K: Key, V: Data>(
-    opened: &OpenDatabase,
-    number: u32,
-    changed: DirtyEntries<K, V>,
-) -> Result<(), UserError> {
+fn write_back(opened: &OpenDatabase, number: u32, changed: DirtyEntries) -> Result<(), UserError> {
     let mut batch = WriteBatch::default();
-    let mut carrier = None;
     changed.try_for_each(|hash, entries| {
-        put(&mut batch, &key(number, hash), entries, &mut carrier)?;
+        put(&mut batch, &key(number, hash), entries);
         if batch.size_in_bytes() >= BATCH_BYTES {
             opened.write(&mut batch)?;
         }
-        Ok::<_, UserError>(())
+        Ok(())
     })?;
     Ok(opened.write(&mut batch)?)
 }
@@ -265,27 +212,40 @@ fn list_hashes(
     Ok(None)
 }
 
-/// Visits a state's entries in a hash range until `each` returns false. An `end` of `None` is unbounded.
-fn for_each_entry<K: Key, V: Data>(
+fn scan(
     db: &DB,
     number: u32,
-    (from, end): (KeyHash, Option<KeyHash>),
-    each: &mut dyn FnMut(KeyHash, Vec<(K, V)>) -> bool,
-) -> Result<(), UserError> {
+    from: KeyHash,
+    count: usize,
+    found: HashVisitor<'_>,
+) -> Result<Option<KeyHash>, UserError> {
+    for (seen, stored) in stored_hashes(db, number, from, None).enumerate() {
+        let (hash, bytes) = stored?;
+        if seen == count {
+            return Ok(Some(hash));
+        }
+        found(hash, &bytes)?;
+    }
+    Ok(None)
+}
+
+/// Returns a state's hashes in a range, each with its encoded entries. An `end` of `None` is unbounded.
+fn stored_hashes(
+    db: &DB,
+    number: u32,
+    from: KeyHash,
+    end: Option<KeyHash>,
+) -> impl Iterator<Item = Result<(KeyHash, Box<[u8]>), Error>> {
     let mut options = ReadOptions::default();
     options.set_iterate_upper_bound(end.map_or_else(|| end_of(number), |end| key(number, end).to_vec()));
-    for entry in db.iterator_opt(IteratorMode::From(&key(number, from), Direction::Forward), options) {
+    db.iterator_opt(IteratorMode::From(&key(number, from), Direction::Forward), options).map(|entry| {
         let (key, value) = entry.map_err(database("read"))?;
-        let hash = hash_of(&key).ok_or(Error::ForeignKey)?;
-        if !each(hash, ValueEncoding::Wire.decode_entries(&value)?) {
-            break;
-        }
-    }
-    Ok(())
+        Ok((hash_of(&key).ok_or(Error::ForeignKey)?, value))
+    })
 }
 
 /// A state as of a barrier, backed by the retained files. Can also be encoded in the heap's snapshot format.
-struct RocksTableSnapshot<K, V> {
+struct RocksTableSnapshot {
     stored: RocksStateFiles,
     groups: Vec<KeyGroup>,
     max_parallelism: u32,
@@ -293,10 +253,10 @@ struct RocksTableSnapshot<K, V> {
     /// The checkpoint whose changes the files hold. `None`: they are the database's.
     since: Option<u64>,
     opened: RefCell<Option<DB>>,
-    types: PhantomData<fn() -> (K, V)>,
+    convert: SectionConverter,
 }
 
-impl<K: Key, V: Data> RocksTableSnapshot<K, V> {
+impl RocksTableSnapshot {
     fn encode_group(&self, group: KeyGroup, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, UserError> {
         let mut opened = self.opened.borrow_mut();
         let db = match &*opened {
@@ -309,36 +269,26 @@ impl<K: Key, V: Data> RocksTableSnapshot<K, V> {
         };
         let end = KeyGroup(group.0 + 1);
         let end = (end.0 < self.max_parallelism).then(|| end.first_hash(self.max_parallelism));
-        let mut waiting = Vec::new();
-        let mut waiting_bytes: usize = 0;
-        let mut count = 0;
-        let mut failed = None;
+        let mut stored = stored_hashes(db, self.stored.number, group.first_hash(self.max_parallelism), end).fuse();
         let start = section.len();
-        let mut flush = |waiting: &mut Vec<(K, V)>| {
-            count += encode_entries(waiting.iter().map(|(key, value)| (key, value)), form, section)?;
-            waiting.clear();
-            check_room(group, form, (section.len() - start) as u64, memory_limit_bytes().saturating_sub(used_bytes()))
-        };
-        for_each_entry(db, self.stored.number, (group.first_hash(self.max_parallelism), end), &mut |_, entries| {
-            for (key, value) in entries {
-                waiting_bytes += heap_bytes(&key) + heap_bytes(&value);
-                waiting.push((key, value));
+        let mut count = 0;
+        loop {
+            let mut failed = None;
+            let mut next = || Some(stored.next()?.map_err(|error| failed = Some(error)).ok()?.1);
+            let converted = (self.convert)(&mut next, form, section)?;
+            if let Some(error) = failed {
+                return Err(error.into());
             }
-            if waiting.len() >= ENTRIES_AT_ONCE || waiting_bytes >= BYTES_AT_ONCE {
-                waiting_bytes = 0;
-                failed = flush(&mut waiting).err();
+            if converted == 0 {
+                return Ok(count);
             }
-            failed.is_none()
-        })?;
-        if let Some(error) = failed {
-            return Err(error);
+            count += converted;
+            check_room(group, form, (section.len() - start) as u64, memory_limit_bytes().saturating_sub(used_bytes()))?;
         }
-        flush(&mut waiting)?;
-        Ok(count)
     }
 }
 
-impl<K: Key, V: Data> KeyedStateSnapshot for RocksTableSnapshot<K, V> {
+impl KeyedStateSnapshot for RocksTableSnapshot {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
         self.groups.iter().map(|group| (*group, self.version)).collect()
     }

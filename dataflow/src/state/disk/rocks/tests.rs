@@ -41,7 +41,7 @@ impl TestStore {
     }
 
     pub(crate) fn table<K: Key, V: Data>(&self, name: &str) -> KeyedTable<K, V> {
-        KeyedTable::with_cache(&self.store.range, self.store.max_parallelism, self.store.table(&id(name)))
+        self.store.table(&id(name))
     }
 
     /// Runs a full compaction, so that no background compaction starts until much more is written.
@@ -64,7 +64,7 @@ fn store(folder: &std::path::Path, range: &KeyGroupRange) -> std::rc::Rc<RocksSt
 }
 
 fn on_disk<V: Data>(store: &std::rc::Rc<RocksStore>, name: &str) -> KeyedTable<u64, V> {
-    KeyedTable::with_cache(&store.range, GROUPS, store.table(&id(name)))
+    store.table(&id(name))
 }
 
 fn entries<V: Data>(frozen: &dyn KeyedStateSnapshot) -> BTreeMap<u64, V> {

@@ -14,11 +14,11 @@ use super::error::{Error, database};
 use super::key::{end_of, timer_key, timer_place, timer_prefix};
 use super::options::options;
 use super::store::{BATCH_BYTES, FAMILY, FIRST_UNLISTED, RocksStore};
-use crate::codec::TypeEncoding;
 use crate::engine::snapshot::ValueEncoding;
 use crate::engine::timers::{RegisteredTimer, TimerPlace};
 use crate::record;
 use crate::state::disk::cache::CacheMemoryShare;
+use crate::state::disk::entries::HashEncoder;
 use crate::state::snapshot::frozen::encode_entries;
 use crate::state::spill::{Spill, SpillBudget, SpilledChunk};
 use crate::state::timers::{TimerSnapshots, TimerStore};
@@ -37,7 +37,7 @@ pub(super) struct RocksTimers<K> {
     /// Whether snapshots must list the state. It stays set, because a journal may have its writes.
     is_used: bool,
     /// The keys' encoding; `None` until the first is written.
-    carrier: Option<TypeEncoding>,
+    encoder: HashEncoder,
     /// The first error since the last `check`.
     error: Option<UserError>,
     keys: PhantomData<fn() -> K>,
@@ -46,7 +46,17 @@ pub(super) struct RocksTimers<K> {
 impl<K: Key> RocksTimers<K> {
     pub(super) fn new(store: Rc<RocksStore>, number: u32, budget: SpillBudget) -> Self {
         let (memory, batch) = (CacheMemoryShare::of(&store.memory), WriteBatch::default());
-        Self { store, number, memory, budget, batch, is_used: false, carrier: None, error: None, keys: PhantomData }
+        Self {
+            store,
+            number,
+            memory,
+            budget,
+            batch,
+            is_used: false,
+            encoder: HashEncoder::default(),
+            error: None,
+            keys: PhantomData,
+        }
     }
 
     fn note<T>(&mut self, result: Result<T, impl Into<UserError>>) -> Option<T> {
@@ -128,7 +138,7 @@ impl<K: Key> TimerStore<K> for RocksTimers<K> {
     fn put(&mut self, timer: &RegisteredTimer<K>) {
         self.is_used = true;
         let key = timer_key(self.number, timer.place(), &timer.key);
-        let put = super::table::put(&mut self.batch, key.as_slice(), &[(&timer.key, &())], &mut self.carrier);
+        let put = self.encoder.encode(&[(&timer.key, &())]).map(|bytes| self.batch.put(key.as_slice(), bytes));
         self.note(put);
         self.write_if_full();
     }

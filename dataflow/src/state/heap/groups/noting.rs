@@ -8,11 +8,11 @@ use crate::state::snapshot::changes::{ChangedHashes, EncodedChanges};
 use crate::state::snapshot::frozen::TableSnapshot;
 use crate::state::snapshot::scope::SnapshotScope;
 
-impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
+impl<K: Clone + Eq, V: Clone> KeyGroupTables<K, V> {
     /// Starts or stops noting, and returns the notes so far.
     pub(in crate::state) fn set_noting(&mut self, notes: bool) -> Option<Vec<ChangedHashes>> {
         self.first_unnoted = if notes { self.max_parallelism } else { self.first };
-        std::mem::replace(&mut self.noted, notes.then(|| vec![ChangedHashes::default(); self.groups.len()]))
+        std::mem::replace(&mut self.noted, ChangedHashes::of_groups(notes, self.groups.len()))
     }
 
     /// Shares all tables with a snapshot. Without notes, it has all entries regardless of `scope`.
@@ -26,16 +26,15 @@ impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
     pub(in crate::state) fn remove_changed(
         &mut self,
         layers: &[EncodedChanges],
-        mut removed: impl FnMut(KeyHash, &K, &V),
+        removed: &mut dyn FnMut(KeyHash, &K, &V),
     ) {
-        let hashes: Vec<KeyHash> = layers.iter().flat_map(EncodedChanges::hashes).collect();
-        for block in hashes.chunks(PREFETCH_BLOCK) {
+        for block in EncodedChanges::hashes_of_all(layers).chunks(PREFETCH_BLOCK) {
             self.table(block[0]).prefetch_all(block);
             for &hash in block {
-                self.table_mut(hash).retain_hash(hash, |key, value| {
-                    removed(hash, key, value);
-                    false
-                });
+                let table = self.table_mut(hash);
+                while let Some((key, value)) = table.pop_hash(hash) {
+                    removed(hash, &key, &value);
+                }
             }
         }
     }

@@ -64,7 +64,7 @@ impl<K, V> KeyGroupTables<K, V> {
     }
 }
 
-impl<K: Clone, V: Clone> KeyGroupTables<K, V> {
+impl<K: Clone + Eq, V: Clone> KeyGroupTables<K, V> {
     /// Returns a group's table for reading, after merging its overlay.
     pub(in crate::state) fn look(&mut self, index: usize) -> &Table<K, V> {
         let group: &mut KeyGroupTable<K, V> = &mut self.groups[index];

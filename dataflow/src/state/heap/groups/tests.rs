@@ -115,7 +115,7 @@ fn snapshot_ignores_later_changes() {
 fn beside(groups: &KeyGroupTables<u64, u64>) -> Vec<Option<usize>> {
     let beside = |group: &KeyGroupTable<u64, u64>| match &group.table {
         CopyOnWriteTable::Own(_) | CopyOnWriteTable::Shared(_) => None,
-        CopyOnWriteTable::Changed(changed) => Some(changed.hashes.len()),
+        CopyOnWriteTable::Changed(changed) => Some(changed.hashes.set.len()),
     };
     groups.groups.iter().map(beside).collect()
 }

@@ -7,9 +7,10 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
 use super::page::{Page, PageKey};
+use crate::codec::borrowed;
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data};
-use crate::state::snapshot::frozen::{decode_chunks, encode_entries};
+use crate::state::snapshot::frozen::{decode_chunks, encode_chunks};
 use crate::state::{KeyedStateSnapshot, RocksStateFiles, Table};
 
 pub(super) struct PagesSnapshot<K, U, V, C> {
@@ -60,7 +61,8 @@ impl<K: Key, U: Ord + Data, V: Data, C: Data> KeyedStateSnapshot for PagesSnapsh
                     *collection = (self.join)(entries);
                 }
             }
-            encode_entries(chunk.iter().map(|(key, collection)| (key, collection)), form, section).map(|_| ())
+            encode_chunks(&borrowed(&chunk), form, section)?;
+            Ok(())
         })?;
         Ok(count)
     }

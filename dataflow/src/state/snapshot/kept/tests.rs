@@ -134,8 +134,8 @@ fn state_type_evolves_by_serde_rules() {
 
 /// Reads a value from both encodings of a savepoint.
 fn read_as<T: Data>(value: &impl Data) -> [Result<T, String>; 2] {
-    let shaped = describe(value, TypeEncoding::Position).unwrap();
-    let named = codec::encode_named::<()>(value, EncodingPurpose::Sent).unwrap();
+    let shaped = with_shape(value).unwrap();
+    let named = codec::encode_named(value).unwrap();
     [shaped, named].map(|bytes| {
         let stored = EncodedOperatorState { form: ValueEncoding::Described, bytes: bytes.into() };
         stored.decode_checked().map_err(|error| error.to_string())
