@@ -22,19 +22,19 @@ TEST_ENVIRONMENT := source "$(CARGO_TARGET_DIR)/tidemill-test-env.sh"
 PROGRAMS := -p tidemill-coordinator -p tidemill-taskmanager -p tidemill --bins \
   --features tidemill-coordinator/raft,tidemill/cli
 
-# Another selection of crates gives their dependencies other features, so Cargo would compile them again.
-# `make test` and `make demo` share the first. All other tests and checks share the second, and benchmarks the third.
-CORE := $(addprefix -p tidemill-,model proto $(notdir $(wildcard lib/*)) dataflow coordinator taskmanager demo tests) \
+# Another selection of crates may give their dependencies other features, and Cargo would then compile them again.
+# `make test` and `make demo` build the first, which tests/features makes a part of the others.
+CORE := $(addprefix -p tidemill-,model proto $(notdir $(wildcard lib/*)) dataflow coordinator taskmanager demo tests simulation) \
   -p tidemill --features tidemill-tests/failpoints
-EVERYTHING := --workspace --features tidemill-tests/failpoints
+WORKSPACE := --workspace --features tidemill-tests/failpoints
+# The drivers of benchmarks are built only for their own tests. Clippy checks them.
+EVERYTHING = $(WORKSPACE) $(if $(filter benchmarks,$(BUILT_SUITES)),,--exclude tidemill-benchmarks)
 BENCHMARKS := $(addprefix -p tidemill-,coordinator taskmanager tests benchmarks workloads) -p tidemill
 # This compiles only Tidemill's own crates again.
-MUTANTS := $(EVERYTHING) $(patsubst %,--features tidemill-%/mutants,coordinator taskmanager jepsen tests)
+MUTANTS := $(WORKSPACE) $(patsubst %,--features tidemill-%/mutants,coordinator taskmanager jepsen tests simulation)
 
 # With BUILD=all, `make test` and `make demo` use the build of `make test-all`.
 CORE_PROGRAMS := $(addprefix --test ,cluster simulation parsers tidy)
-TEST_CRATES := $(if $(filter all,$(BUILD)),$(EVERYTHING),$(CORE))
-TEST_TARGETS := $(if $(filter all,$(BUILD)),--tests,--lib $(CORE_PROGRAMS))
 
 help: ## List the targets.
 	@echo "Tidemill: a distributed stream processor. What make can do here:"
@@ -47,7 +47,7 @@ help: ## List the targets.
 
 demo: setup ## Run a job on a local cluster, and kill the machine of the job and the leader.
 	$(TEST_ENVIRONMENT)
-	cargo build $(TEST_CRATES) --profile test --bin tidemill $(addprefix --bin tidemill-,coordinator taskmanager demo demo-job) \
+	cargo build $(CORE) --profile test --bin tidemill $(addprefix --bin tidemill-,coordinator taskmanager demo demo-job) \
 	  --example word_count --example generate_text
 	exec scripts/contain.sh --strict "$(CARGO_TARGET_DIR)/debug/tidemill-demo"
 
@@ -76,10 +76,11 @@ release: ## Release the checked-out commit into dist/, record its snapshots, and
 
 test: setup ## Run the unit tests, the simulation, and clusters with killed processes; FILTER=savepoint selects tests.
 	$(TEST_ENVIRONMENT)
-	cargo build $(TEST_CRATES) --profile test --bins --example word_count $(CORE_PROGRAMS)
-	exec scripts/contain.sh scripts/test.sh core '$(FILTER)' '$(TEST_TARGETS)' $(TEST_CRATES)
+	cargo build $(CORE) --profile test --bins --example word_count $(CORE_PROGRAMS)
+	exec scripts/contain.sh scripts/test.sh core '$(FILTER)' '--lib $(CORE_PROGRAMS)' $(CORE)
 
 SUITE ?= core extended repeats benchmarks
+test-all: BUILT_SUITES = $(SUITE)
 test-all: requirements servers build ## Also test the API, connectors, SQL and all cluster scenarios; SUITE=extended, FILTER=kafka.
 	$(TEST_ENVIRONMENT)
 	$(if $(filter benchmarks,$(SUITE)),cargo build $(EVERYTHING) --profile test --examples)
@@ -97,10 +98,10 @@ RELEASE ?= newest
 test-upgrade: setup ## Take over from an earlier release, which is built from git; RELEASE=0.2.0, or all.
 	$(TEST_ENVIRONMENT)
 	releases=$$(scripts/earlier_releases.sh programs $(RELEASE))
-	cargo build $(TEST_CRATES) --profile test --bins --test cluster
+	cargo build $(CORE) --profile test --bins --test cluster
 	for commit in $$(scripts/earlier_releases.sh commits $(RELEASE)); do
 	  echo "== upgrade from $$commit"
-	  TIDEMILL_RELEASES_DIR=$$releases TIDEMILL_RELEASE=$$commit cargo test $(TEST_CRATES) --test cluster releases::
+	  TIDEMILL_RELEASES_DIR=$$releases TIDEMILL_RELEASE=$$commit cargo test $(CORE) --test cluster releases::
 	done
 
 test-fresh: ## Run the README's commands on a clone in a minimal Debian system; needs root.
@@ -142,7 +143,7 @@ matrix: build-programs ## Compare every operator in every setting with a referen
 verify: requirements setup ## Run every check that a change must pass, and print each step's time; modifies no file.
 	$(TEST_ENVIRONMENT)
 	checkers=$$(scripts/checkers.sh)
-	PATH="$$PATH:$$checkers" exec scripts/contain.sh scripts/verify.sh $(EVERYTHING)
+	PATH="$$PATH:$$checkers" exec scripts/contain.sh scripts/verify.sh $(WORKSPACE)
 
 PARTS ?= verify test-repeats test-benchmarks test-upgrade connectors-slow matrix sim-pairs chaos chaos-proxies mutants \
   chaos-mutants verify-builds verify-unsafe test-cgroups test-install test-chart test-fresh
@@ -214,7 +215,7 @@ sim-pairs: build-programs ## Simulate all pairs of aimed faults, with deadlines 
 
 sim-soak: setup ## Simulate 20,000 seeds in a release build; FIRST=n sets the first seed.
 	$(ENVIRONMENT)
-	cargo run -q --release -p tidemill-tests --bin tidemill-sim -- --first $(or $(FIRST),0) --count $(or $(COUNT),20000)
+	cargo run -q --release -p tidemill-simulation -- --first $(or $(FIRST),0) --count $(or $(COUNT),20000)
 
 mutants: setup ## Inject known bugs one at a time and report the invariant or test that detects each.
 	scripts/requirements.sh connectors
@@ -231,7 +232,7 @@ chaos-mutants: setup ## Inject known bugs into real processes and verify that th
 fix: setup ## Apply Clippy's fixes and format the code.
 	scripts/requirements.sh connectors
 	$(TEST_ENVIRONMENT)
-	cargo clippy $(EVERYTHING) --all-targets --fix --allow-dirty --allow-staged
+	cargo clippy $(WORKSPACE) --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 	scripts/operations.sh fix
 

@@ -71,7 +71,7 @@ for row in "${rows[@]}"; do
     rocksdb) XDG_CACHE_HOME=$HOME/.cache timed "RocksDB" scripts/setup.sh ;;
     example)
       mkdir -p "$scratch/texts" && cp README.md "$scratch/texts/"
-      timed "the word count" cargo run -p tidemill --example word_count -- "$scratch/texts" "$scratch/counts"
+      timed "the word count" cargo run -p tidemill-word-count -- "$scratch/texts" "$scratch/counts"
       ;;
     demo | test)
       scripts/setup.sh 2>/dev/null

@@ -24,8 +24,6 @@ build_settings() {
 test_settings() {
   build_settings
   cat <<'END'
-# Incremental compilation would slow a first build by minutes, and double its disk usage.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # Without this, librdkafka's build optimises even for a debug build, and takes minutes.
 export CFLAGS=${CFLAGS:--O0 -g0}
 # Huge pages speed up the compiler, whose allocator reads this.

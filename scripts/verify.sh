@@ -52,7 +52,7 @@ if grep -q -x "FAILED: build" "$steps/failed"; then finish; fi
   step package env TIDEMILL_BIN_DIR="$programs" scripts/test_install.sh quick
   step chart scripts/test_chart.sh quick
   try_releases
-  step demo make demo BUILD=all
+  step demo make demo
   step "RocksDB's build" build_some_of_rocksdb
 } &
 # This is what `cargo clippy -- -D warnings` sets. With it, the documentation reuses the crates that Clippy has checked.
@@ -62,7 +62,7 @@ step clippy "${with_clippy[@]}" cargo check "$@" --all-targets
 step documentation env RUSTDOCFLAGS='-D warnings' "${with_clippy[@]}" cargo doc "$@" --no-deps --lib --example word_count
 wait
 
-step "core tests" make test BUILD=all
+step "core tests" make test
 step "extended tests" make test-all SUITE=extended
 # The chaos run is alone, because it repeats each phase that a busy machine spoils.
 step chaos make chaos SUITES=smoke

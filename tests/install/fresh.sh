@@ -18,7 +18,7 @@ is_refused() { # TARGET WORD...
 }
 
 counts_words() {
-  "${AS_USER[@]}" bash -c "$(grep -m 1 '^cargo run .* word_count' README.md)" &&
+  "${AS_USER[@]}" bash -c "$(grep -m 1 '^cargo run -p tidemill-word-count' README.md)" &&
     grep -r -E '^license [0-9]+$' /tmp/word-counts && rm -r /tmp/word-counts
 }
 

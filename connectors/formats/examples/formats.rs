@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use tidemill::{Environment, UserError};
 use tidemill_formats::Registry;
 use tidemill_kafka::{KafkaSink, KafkaSource};
-use tidemill_test_servers::{Broker, Service};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::Service;
 
 const SCHEMA: &str = r#"{"type": "record", "name": "Order", "fields": [{"name": "cents", "type": "long"}]}"#;
 

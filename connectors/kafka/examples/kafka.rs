@@ -6,7 +6,8 @@ use rdkafka::Message;
 use serde::{Deserialize, Serialize};
 use tidemill::{Environment, Json, Text, UserError};
 use tidemill_kafka::{KafkaSink, KafkaSource};
-use tidemill_test_servers::{Broker, Folder};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::Folder;
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Order {

@@ -32,7 +32,7 @@ pub fn output(command: &mut Command) -> String {
 }
 
 /// Returns the path of something that scripts/connector_servers.sh has installed.
-pub(crate) fn installed(name: &str) -> PathBuf {
+pub fn installed(name: &str) -> PathBuf {
     let path = std::env::home_dir().unwrap().join(".cache/tidemill/servers").join(name);
     assert!(path.exists(), "{} is missing; run scripts/connector_servers.sh", path.display());
     path
@@ -116,13 +116,13 @@ impl Folder {
     }
 
     /// Packs the subfolder `data`. Servers preallocate their files, so most of it is zeros.
-    pub(crate) fn pack_data(&self, archive: &Path) {
+    pub fn pack_data(&self, archive: &Path) {
         let mut tar = Command::new("tar");
         tar.env("XZ_OPT", "--lzma2=preset=2,dict=32MiB").args(["--sparse", "--numeric-owner", "-cJf"]);
         output(tar.arg(archive).args(["-C", &self.path, "data"]));
     }
 
-    pub(crate) fn unpack_data(&self, archive: &Path) {
+    pub fn unpack_data(&self, archive: &Path) {
         output(Command::new("tar").arg("-xJf").arg(archive).args(["-C", &self.path]));
     }
 

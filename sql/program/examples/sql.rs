@@ -1,6 +1,7 @@
 //! Runs `shop.sql` on a cluster through bad rows, a frozen database, a killed leader and a rescale.
 
-use tidemill_test_servers::{Broker, LocalCluster, Postgres, Service, output, s3_options, until};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::{LocalCluster, Postgres, Service, output, s3_options, until};
 
 const ORDERS_PER_STEP: usize = 300;
 const TABLES: &str = "

@@ -81,6 +81,11 @@ const CRATES: &[Crate] = &[
         contents: "the fluent API, submission, the embedded cluster, the command line",
         may_use: "model proto durable storage startup security derive dataflow coordinator test-servers",
     },
+    Crate {
+        name: "tidemill-word-count",
+        contents: "the README's first command: the example `word_count`, without the tests' dependencies",
+        may_use: "client",
+    },
     Crate { name: "tidemill-contract", contents: "the conformance test of connectors", may_use: "client" },
     Crate {
         name: "tidemill-types",
@@ -95,10 +100,10 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-formats",
         contents: "Avro, Protobuf and Debezium messages, with a schema registry",
-        may_use: "client types kafka test-servers",
+        may_use: "client types kafka test-servers test-broker",
     },
     Crate { name: "tidemill-http", contents: "the HTTP sink", may_use: "client test-servers" },
-    Crate { name: "tidemill-kafka", contents: "Kafka's source and sinks", may_use: "client test-servers" },
+    Crate { name: "tidemill-kafka", contents: "Kafka's source and sinks", may_use: "client test-servers test-broker" },
     Crate { name: "tidemill-nats", contents: "the NATS JetStream sink", may_use: "client test-servers" },
     Crate {
         name: "tidemill-postgres",
@@ -114,7 +119,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-sql",
         contents: "the program behind `tidemill sql`: SQL's operators and tables, scripts, the shell",
-        may_use: "client sql-planner types files formats kafka postgres test-servers",
+        may_use: "client sql-planner types files formats kafka postgres test-servers test-broker",
     },
     Crate {
         name: "tidemill-test-servers",
@@ -122,9 +127,19 @@ const CRATES: &[Crate] = &[
         may_use: "",
     },
     Crate {
+        name: "tidemill-test-broker",
+        contents: "a real Kafka broker; it is apart because it needs librdkafka",
+        may_use: "test-servers",
+    },
+    Crate {
+        name: "tidemill-test-features",
+        contents: "no code: gives the build of `make test` the features of the whole workspace",
+        may_use: "storage",
+    },
+    Crate {
         name: "tidemill-connector-tests",
         contents: "the connectors' tests, and snapshots of their releases",
-        may_use: "client contract types files formats http kafka nats postgres redis test-servers",
+        may_use: "client contract types files formats http kafka nats postgres redis test-servers test-broker",
     },
     Crate {
         name: "tidemill-demo",
@@ -148,8 +163,13 @@ const CRATES: &[Crate] = &[
     },
     Crate {
         name: "tidemill-tests",
-        contents: "control plane simulation and invariants, cluster tests, `tidy`",
-        may_use: "model proto security dataflow coordinator taskmanager client demo test-servers",
+        contents: "cluster tests and their jobs, `tidy`",
+        may_use: "model proto security dataflow coordinator taskmanager client demo test-servers test-features",
+    },
+    Crate {
+        name: "tidemill-simulation",
+        contents: "the simulation of the control plane, and its invariants",
+        may_use: "model coordinator taskmanager",
     },
     Crate {
         name: "tidemill-benchmarks",

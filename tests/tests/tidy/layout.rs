@@ -39,7 +39,7 @@ const ROWS: [&[&str]; 12] = [
 const CIRCLE_MAX: usize = 8;
 
 /// The simulation is one `World`. Each actor's file has both its part of that state, and its methods.
-const SIMULATION: (&str, usize) = ("tests/src/", 17);
+const SIMULATION: (&str, usize) = ("tests/simulation/src/", 17);
 
 #[test]
 fn dataflow_imports_follow_the_layer_order() {

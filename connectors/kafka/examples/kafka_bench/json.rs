@@ -7,7 +7,8 @@ use rdkafka::producer::Producer;
 use serde::{Deserialize, Serialize};
 use tidemill::{Json, UserError};
 use tidemill_kafka::{KafkaSink, KafkaSource};
-use tidemill_test_servers::{Broker, Folder};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::Folder;
 
 use crate::{PARTITIONS, RECORDS, TIME, environment, plain_clients, send, write};
 

@@ -16,7 +16,8 @@ use tidemill::{
     Collector, Data, DataStream, Encode, Environment, KeyedContext, KeyedProcessFunction, Pipe, Raw, UserError,
 };
 use tidemill_kafka::{KafkaSink, KafkaSource};
-use tidemill_test_servers::{Broker, Folder, Process, output};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::{Folder, Process, output};
 
 const RECORDS: i32 = 3_000_000;
 const PARTITIONS: i32 = 4;

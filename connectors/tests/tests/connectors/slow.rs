@@ -6,7 +6,8 @@ use rdkafka::admin::{NewTopic, TopicReplication};
 use tidemill::{Json, MarkedSink, Source, SplitReader, SplitStatus, Text};
 use tidemill_contract::{first_splits, take, wait_for_status};
 use tidemill_kafka::{Brokers, KafkaSink, KafkaSource};
-use tidemill_test_servers::{Broker, Folder, output, until};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::{Folder, output, until};
 
 use crate::cluster::Cluster;
 use crate::kafka::ReadCommittedConsumer;

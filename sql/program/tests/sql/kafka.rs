@@ -6,7 +6,8 @@ use std::time::Duration;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use tidemill_test_servers::{Broker, LocalCluster, Postgres, output, until};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::{LocalCluster, Postgres, output, until};
 
 use crate::program::{ended, jdbc_options, program, rows, sorted, submission};
 

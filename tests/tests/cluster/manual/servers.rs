@@ -38,7 +38,7 @@ impl Servers {
 
     /// Starts a broker, defines Kafka's scripts in the shell, and returns the address.
     ///
-    /// `tidemill_test_servers::Broker` would add librdkafka, and so minutes, to the build of `make test`.
+    /// `tidemill_test_broker::Broker` would add librdkafka, and so minutes, to the build of `make test`.
     fn start_kafka(&mut self, shell: &mut Shell) -> Result<String> {
         ensure!(self.kafka.is_none(), "the page exports KAFKA twice");
         let installed = std::env::home_dir().context("a home")?.join(".cache/tidemill/servers/kafka");

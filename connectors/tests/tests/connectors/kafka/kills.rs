@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use tidemill_test_servers::{Broker, until};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::until;
 
 use super::{ReadCommittedConsumer, TIME};
 use crate::cluster::Cluster;

@@ -18,7 +18,8 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::OwnedMessage;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde::de::DeserializeOwned;
-use tidemill_test_servers::{Broker, until};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::until;
 
 /// The broker of all tests that do not kill it. Each test has its own topics.
 pub(crate) static BROKER: LazyLock<Broker> = LazyLock::new(Broker::start);

@@ -8,7 +8,8 @@ use std::sync::{Mutex, Once};
 
 use tidemill::{Json, MarkedSink};
 use tidemill_files::{AvroFiles, FolderSink, Lines, Parquet};
-use tidemill_test_servers::{Broker, Postgres};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::Postgres;
 
 use super::{ALL, EMITTED, Number, files};
 use crate::files::S3;

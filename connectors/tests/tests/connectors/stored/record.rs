@@ -7,7 +7,8 @@ use std::process::Command;
 
 use expect_test::expect;
 use serde_json::Value;
-use tidemill_test_servers::{Broker, Folder, output, until};
+use tidemill_test_broker::Broker;
+use tidemill_test_servers::{Folder, output, until};
 
 use super::destination::SinkDestination;
 use super::input::{Input, KAFKA_ARCHIVE, fill_topic};

@@ -1,5 +1,7 @@
 //! A Kafka broker, with plain clients that fill and read its topics.
 
+#![expect(clippy::unwrap_used, reason = "a helper's failure fails the test")]
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -11,9 +13,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-
-use crate::process::{Folder, Process, free_port, installed, output};
-use crate::wait::until;
+use tidemill_test_servers::{Folder, Process, free_port, installed, output, until};
 
 const TIME: Duration = Duration::from_secs(120);
 

@@ -1,6 +1,8 @@
 //! Seeded simulations of the control plane check every invariant after each step, and eventual recovery.
 
-use tidemill_tests::sim::{FaultPair, Scenario, Sickness, Strike, TraceMode, play, play_pairs, simulate, simulate_all};
+use tidemill_simulation::sim::{
+    FaultPair, Scenario, Sickness, Strike, TraceMode, play, play_pairs, simulate, simulate_all,
+};
 
 /// Commands that leaders propose in simulations. Publishing never fails permanently there.
 const DECISIONS: [&str; 20] = [

@@ -2,7 +2,7 @@
 //! it also checks that known bugs are detected.
 
 use clap::Parser;
-use tidemill_tests::sim::{
+use tidemill_simulation::sim::{
     Failure, FaultPair, Outcome, Scenario, SimulationStats, TraceMode, play, play_pairs, simulate, simulate_all,
 };
 
@@ -82,7 +82,7 @@ fn many((totals, failures): (SimulationStats, Vec<Failure>)) -> anyhow::Result<(
 #[cfg(feature = "mutants")]
 fn matrix(seeds: u64) -> anyhow::Result<()> {
     use tidemill_model::mutant::Mutant;
-    use tidemill_tests::sim::matrix::hunt;
+    use tidemill_simulation::sim::matrix::hunt;
 
     // Silence panics caused by mutants; the matrix reports them.
     std::panic::set_hook(Box::new(|_| {}));

@@ -1,0 +1,1 @@
+//! This crate only selects features of dependencies. Its manifest gives the reason.
