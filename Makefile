@@ -217,10 +217,11 @@ sim-soak: setup ## Simulate 20,000 seeds in a release build; FIRST=n sets the fi
 	$(ENVIRONMENT)
 	cargo run -q --release -p tidemill-simulation -- --first $(or $(FIRST),0) --count $(or $(COUNT),20000)
 
-mutants: setup ## Inject known bugs one at a time and report the invariant or test that detects each.
+KINDS ?= simulation servers dataflow
+mutants: setup ## Inject known bugs one at a time and report the invariant or test that detects each; KINDS=servers.
 	scripts/requirements.sh connectors
 	$(TEST_ENVIRONMENT)
-	exec scripts/contain.sh scripts/mutants.sh $(MUTANTS)
+	exec scripts/contain.sh scripts/mutants.sh '$(KINDS)' $(MUTANTS)
 
 chaos-mutants: setup ## Inject known bugs into real processes and verify that the expected checker detects each.
 	scripts/requirements.sh connectors
