@@ -11,14 +11,18 @@ use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, 
 use tidemill::job_client::{ClusterStatus, JobClient, JobDetails};
 pub use tidemill_demo::observe::{is_alive, sorted_lines};
 use tidemill_model::id::JobId;
-use tidemill_test_servers::{KillOnDrop, http, poll};
+use tidemill_test_servers::{KillOnDrop, Process, http, poll};
+use tokio::sync::OnceCell;
 
 use crate::skip::{is_root_or_skip, skip};
 
 /// Keeps the leader from skipping the rounds of a hand-over when a busy machine delays barriers.
 pub const ALWAYS_WARM: &str = "coordinator.slow-barrier=1h";
 
-/// A cluster of real processes in a temporary folder. All processes are killed on drop.
+/// Enough for all tests that share a cluster at once.
+const SHARED_SLOTS: u32 = 32;
+
+/// A cluster of real processes in a temporary folder. All processes are killed on drop, unless it is shared.
 pub struct TestCluster {
     pub processes: LocalCluster,
     dir: TempDir,
@@ -28,6 +32,19 @@ impl TestCluster {
     /// Starts coordinators and task managers and waits until all slots are registered.
     pub async fn start(coordinators: u32, task_managers: u32, slots: u32, settings: &[&str]) -> Result<Self> {
         Self::start_in(&[], coordinators, task_managers, slots, settings).await
+    }
+
+    /// Returns the cluster that tests without faults share, which saves its start and the upload of their program.
+    ///
+    /// It has one coordinator and one task manager, and lasts until this process ends. A test must end its jobs, and
+    /// must not depend on the cluster's other jobs. Only its [paths](Self::path) are its own.
+    pub async fn shared() -> Result<Self> {
+        static SHARED: OnceCell<(PathBuf, Process)> = OnceCell::const_new();
+        let (folder, _) = SHARED.get_or_try_init(start_shared).await?;
+        let mut dir = tempfile::tempdir_in(folder)?;
+        // The leader may still visit a job's folder after the job has ended.
+        dir.disable_cleanup(true);
+        Ok(Self { processes: LocalCluster::open(&folder.join("cluster"), Programs::find()?)?, dir })
     }
 
     /// Starts a cluster with extra environment variables for every server.
@@ -166,6 +183,26 @@ impl TestCluster {
         };
         self.until_job(job, "records flow in all attempts", flowing).await
     }
+}
+
+/// Returns the shared cluster's folder, and the shell that stops the cluster and removes that folder at the end.
+async fn start_shared() -> Result<(PathBuf, Process)> {
+    let folder = tempfile::tempdir()?.keep();
+    let programs = Programs::find()?;
+    let command_line = programs.coordinator.with_file_name("tidemill").display().to_string();
+    let script = "\"$0\" cluster stop --dir \"$1/cluster\"; rm -rf \"$1\"";
+    let removal = Process::finally(&["sh", "-c", script, &command_line, &folder.display().to_string()]);
+    LocalCluster::start(LocalClusterSpec {
+        dir: folder.join("cluster"),
+        coordinators: Some(1),
+        task_managers: Some(1),
+        slots: Some(SHARED_SLOTS),
+        settings: Vec::new(),
+        programs,
+        kill_on_drop: false,
+    })
+    .await?;
+    Ok((folder, removal))
 }
 
 /// Writes a wrapper script that runs `lines` and then executes `program`.

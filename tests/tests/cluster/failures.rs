@@ -130,7 +130,7 @@ async fn a_killed_task_manager_restarts_the_job_on_the_slots_that_are_left() -> 
 
 #[tokio::test]
 async fn a_panic_reaches_the_client_with_its_message_operator_and_subtask() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let output = cluster.path("sums");
     let submitted = cluster.submit(Path::new(JOB), &["panic", "5001", text(&output)?, "-p", "2"]).await?;
     let job = submitted.job;

@@ -18,7 +18,7 @@ use crate::security::site::first_line;
 
 #[tokio::test]
 async fn ctrl_c_belongs_to_the_program_again_after_execute() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     for coordinators in [cluster.processes.addresses().join(","), String::new()] {
         for name in ["serves", "shuts-down"] {
             // A test that runs in the background inherits an ignored SIGINT.

@@ -88,7 +88,7 @@ async fn two_jobs_share_a_cluster() -> Result<()> {
 
 #[tokio::test]
 async fn a_missing_input_fails_the_job_and_names_the_file() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 1, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let program = word_count()?;
     let input = cluster.path("nowhere.txt");
     let output = cluster.path("counts");

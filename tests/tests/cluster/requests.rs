@@ -291,7 +291,7 @@ async fn hanging_program_leaves_a_planner_for_others() -> Result<()> {
 
 #[tokio::test]
 async fn repeated_rescale_follows_the_one_that_timed_out() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 4, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let program = with_checkpoints(&cluster, Program::at(JOB).args(["counting", "200", &text(&cluster, "out")]));
     let job = cluster.client().submit(program).await?;
     job.until_running().await?;

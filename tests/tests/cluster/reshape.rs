@@ -181,14 +181,14 @@ async fn impossible_changes_leave_the_job_untouched() -> Result<()> {
 
 #[tokio::test]
 async fn a_rescale_that_would_reorder_records_is_refused() -> Result<()> {
-    let job = RunningJob::start(TestCluster::start(1, 1, 3, &[]).await?, "fixed", &[]).await?;
+    let job = RunningJob::start(TestCluster::shared().await?, "fixed", &[]).await?;
     job.change(ReshapeTarget::Parallelism(3), ReshapePhase::Abandoned, "lose their order").await?;
     job.finish().await.map(drop)
 }
 
 #[tokio::test]
 async fn a_fan_in_is_not_dealt_by_a_rescale() -> Result<()> {
-    let job = RunningJob::start(TestCluster::start(1, 1, 3, &[]).await?, "fan-in", &[]).await?;
+    let job = RunningJob::start(TestCluster::shared().await?, "fan-in", &[]).await?;
     job.change(ReshapeTarget::Parallelism(1), ReshapePhase::Completed, "").await?;
     job.change(ReshapeTarget::Parallelism(3), ReshapePhase::Abandoned, "lose their order").await?;
     job.finish().await.map(drop)
@@ -281,7 +281,7 @@ async fn a_crash_loop_on_trial_rolls_back_and_retains_a_rescale() -> Result<()> 
 async fn a_rollback_meets_no_unaligned_checkpoint() -> Result<()> {
     let unaligned =
         ["-Dexecution.checkpointing.unaligned.enabled=true", "-Dexecution.checkpointing.aligned-checkpoint-timeout=0s"];
-    let job = RunningJob::start(TestCluster::start(1, 1, 2, &[]).await?, "first", &unaligned).await?;
+    let job = RunningJob::start(TestCluster::shared().await?, "first", &unaligned).await?;
     let ReshapeTarget::Program(clogged) = job.version("clogged") else { unreachable!() };
     let options = vec!["parallelism.default=1".to_owned()];
     job.change(ReshapeTarget::Program(ProgramChange { options, ..clogged }), ReshapePhase::Completed, "").await?;

@@ -27,7 +27,7 @@ fn in_files(details: &JobDetails) -> bool {
 #[tokio::test]
 async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
     let server = S3Proxy::start(BUCKET);
-    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 200_000)?;
     let client = orders.cluster.client();
     let job = orders.submit("out", 2, &[]).await?.job;

@@ -13,7 +13,7 @@ use crate::JOB;
 
 #[tokio::test]
 async fn repeated_stop_returns_the_same_savepoint() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 60_000)?;
     let client = orders.cluster.client();
     let job = orders.submit("out", 2, &[]).await?.job;

@@ -22,7 +22,7 @@ fn run(cluster: &TestCluster, words: &str) -> Result<(String, String)> {
 
 #[tokio::test]
 async fn variable_travels_on_request_and_is_warned_of_otherwise() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let (_, errors) = run(&cluster, "-- case variable")?;
     ensure!(errors.contains("warning: the program names the variable MIN_AMOUNT,"), "{errors}");
     let advised = [
@@ -50,7 +50,7 @@ async fn variable_travels_on_request_and_is_warned_of_otherwise() -> Result<()> 
 
 #[tokio::test]
 async fn collection_that_differs_in_an_executor_is_warned_of() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     ensure!(run(&cluster, "-- case own-id")?.1.contains("from_collection had other records"));
     ensure!(!run(&cluster, "-- twice 5")?.1.contains("from_collection"));
     for (name, count) in [("own-id", 1), ("report", 0)] {
