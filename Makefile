@@ -33,7 +33,6 @@ BENCHMARKS := $(addprefix -p tidemill-,coordinator taskmanager tests benchmarks 
 # This compiles only Tidemill's own crates again.
 MUTANTS := $(WORKSPACE) $(patsubst %,--features tidemill-%/mutants,coordinator taskmanager jepsen tests simulation)
 
-# With BUILD=all, `make test` and `make demo` use the build of `make test-all`.
 CORE_PROGRAMS := $(addprefix --test ,cluster simulation parsers tidy)
 
 help: ## List the targets.
@@ -135,20 +134,21 @@ fuzz: setup ## Run libFuzzer on each parser; SECONDS=60, FILTER='csv frames' sel
 	$(ENVIRONMENT)
 	scripts/fuzz.sh $(or $(SECONDS),60) $(FILTER)
 
+MATRIX = scripts/contain.sh --strict "$(CARGO_TARGET_DIR)/debug/tidemill-matrix"
 matrix: build-programs ## Compare every operator in every setting with a reference; FILTER='join failure' selects a subset.
-	matrix=(scripts/contain.sh --strict "$(CARGO_TARGET_DIR)/debug/tidemill-matrix")
-	"$${matrix[@]}" $(FILTER)
-	$(if $(FILTER),,for archive in tests/matrix/golden/*; do "$${matrix[@]}" --restore "$$archive"; done)
+	$(MATRIX) $(FILTER)
+	$(if $(FILTER),,$(MAKE) matrix-stored)
+
+matrix-stored: build-programs ## Restore all snapshots of operators that releases have recorded; FILTER=rocksdb selects a subset.
+	for archive in tests/matrix/golden/*; do $(MATRIX) --restore "$$archive" $(FILTER); done
 
 verify: requirements setup ## Run every check that a change must pass, and print each step's time; modifies no file.
 	$(TEST_ENVIRONMENT)
 	checkers=$$(scripts/checkers.sh)
 	PATH="$$PATH:$$checkers" exec scripts/contain.sh scripts/verify.sh $(WORKSPACE)
 
-PARTS ?= verify test-repeats test-benchmarks test-upgrade connectors-slow matrix sim-pairs chaos chaos-proxies mutants \
-  chaos-mutants verify-builds verify-unsafe test-cgroups test-install test-chart test-fresh
-verify-all: ## Run the gate and the longer suites, for hours; each is a target, and PARTS='matrix chaos' selects some.
-	scripts/verify_all.sh $(PARTS)
+verify-all: ## Run the gate and the longer suites, and go on where the last run stopped; MINUTES=30, PARTS='matrix chaos'.
+	scripts/verify_all.sh run $(PARTS)
 
 verify-builds: setup ## Check users' builds: jobs with each feature and the installed programs, with the newest crates.
 	$(ENVIRONMENT)
@@ -188,9 +188,10 @@ SUITES ?= smoke workers reshape sick zones slow
 NET ?= auto
 chaos: build-programs ## Inject faults into real clusters for an hour and check their history; SEED=n repeats the faults.
 	for suite in $(SUITES); do
-	  report="$(CARGO_TARGET_DIR)/chaos/$$suite"
+	  report="$(CARGO_TARGET_DIR)/chaos/$$suite$(if $(SHARD),-$(subst /,-of-,$(SHARD)))"
 	  rm -rf "$$report"
-	  "$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" run --suite $$suite --net $(NET) --out "$$report" $(if $(SEED),--seed $(SEED))
+	  "$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" run --suite $$suite --net $(NET) --out "$$report" $(if $(SEED),--seed $(SEED)) \
+	    $(if $(SHARD),--shard $(SHARD))
 	done
 
 chaos-proxies: ## Run the smoke suite on the network of proxies, which users without root get.
@@ -228,7 +229,7 @@ chaos-mutants: setup ## Inject known bugs into real processes and verify that th
 	$(TEST_ENVIRONMENT)
 	cargo build $(MUTANTS) --profile test --example word_count --bin tidemill --bin=tidemill-{coordinator,taskmanager,jepsen,jepsen-job}
 	cargo build -p tidemill-chaos
-	"$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" mutants
+	"$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" mutants $(if $(SHARD),--shard $(SHARD))
 
 fix: setup ## Apply Clippy's fixes and format the code.
 	scripts/requirements.sh connectors
@@ -307,14 +308,14 @@ golden: ## Rewrite generated code, golden files and expected texts; review the d
 # A part of `make release`. The last line restores what the others have recorded.
 record-snapshots: requirements servers build
 	$(if $(COMMIT),,$(error cannot name the snapshots: set COMMIT))
-	scripts/contain.sh "$(CARGO_TARGET_DIR)/debug/tidemill-matrix" --record tests/matrix/golden/$(COMMIT).tar.xz
+	$(MATRIX) --record tests/matrix/golden/$(COMMIT).tar.xz
 	TIDEMILL_RECORD_DIR=$$PWD/connectors/tests/golden/$(COMMIT) TIDEMILL_RECORD_COMMIT=$(COMMIT) \
 	  $(MAKE) test-all SUITE='extended repeats' FILTER=stored::record
 	$(MAKE) test-all SUITE=extended FILTER=stored
 
 # For the nightly workflow, which gives each part a machine.
 list-parts:
-	@echo 'parts=[$(PARTS:%="%")]' | tr ' ' ,
+	@echo "parts=[$$(scripts/verify_all.sh parts | sed 's/.*/"&"/' | paste -s -d ,)]"
 
 requirements:
 	@scripts/requirements.sh all

@@ -39,6 +39,7 @@ check_release() {
     die "cannot release $version: its section in CHANGELOG.md lists no change"
   { [[ $next =~ ^$NUMBER$ ]] && printf '%s\n' "$version" "$next" | sort --version-sort --unique --check=quiet; } ||
     die "cannot begin the version '$next': give three numbers above $version"
+  scripts/verify_all.sh check || die "cannot release $version: not all checks have passed on this commit; run 'make verify-all'"
 }
 
 # Gives the branch its next number at once, so that no later build claims to be the release.

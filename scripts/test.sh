@@ -3,6 +3,7 @@
 #
 # usage: scripts/test.sh SUITES FILTER 'TARGET_OPTION...' CARGO_ARGUMENT...    (`make test` and `make test-all` call it)
 #   FILTER          a part of the tests' names; empty selects all
+#   SHARD           a variable such as 2/3, which selects every third test, from the second on
 #   TARGET_OPTION   Cargo's options that select the test programs, such as --tests
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,6 +13,8 @@ suites=$1
 filter=$2
 read -r -a targets <<<"$3"
 shift 3
+[[ ${SHARD:=1/1} =~ ^[1-9][0-9]*/[1-9][0-9]*$ ]] && [ "${SHARD%/*}" -le "${SHARD#*/}" ] ||
+  { echo "cannot read SHARD=$SHARD; write the second of three parts as 2/3" && exit 2; }
 
 # A program that hangs is ended, and its output then names the test. The longest needs about half of this.
 limit=30m
@@ -26,12 +29,22 @@ export LD_LIBRARY_PATH
 while IFS=$'\t' read -r _ program; do
   "$program" --list | sed -n "s/^\(.*\): test$/${program##*/} \1/p"
 done <"$steps/programs" >"$steps/all"
-awk -v suites="$suites" -v filter="$filter" -f scripts/select_tests.awk tests/suites.txt "$steps/all" >"$steps/selected"
+awk -v suites="$suites" -v filter="$filter" -f scripts/select_tests.awk tests/suites.txt "$steps/all" |
+  awk -v number="${SHARD%/*}" -v count="${SHARD#*/}" '(NR - 1) % count + 1 == number' >"$steps/selected"
 
 # The option for each test's time is unstable. The variable unlocks it, and names no crate that a test might compile.
 unlock=RUSTC_BOOTSTRAP=no_crate
 timing=(-Zunstable-options --report-time)
 env "$unlock" "$(head -n 1 "$steps/programs" | cut -f 2)" "${timing[@]}" --list &>/dev/null || timing=()
+
+# Many tests provoke warnings, so a program's standard error shows only if it fails. Skipped checks always show.
+without_warnings() {
+  local errors status=0
+  errors=$(mktemp -p "$steps")
+  "$@" 2>"$errors" || status=$?
+  if [ $status = 0 ]; then grep -a -o 'SKIPPED.*' "$errors" || true; else cat "$errors"; fi
+  return $status
+}
 
 # Runs the programs whose names match the pattern, one after another. The lane that comes first takes a program.
 lane() {
@@ -42,23 +55,23 @@ lane() {
     [[ $name == $pattern ]] && mkdir "$steps/taken-${program##*/}" 2>/dev/null || continue
     mapfile -t tests < <(sed -n "s/^${program##*/} //p" "$steps/selected")
     [ ${#tests[@]} -gt 0 ] || continue
-    step "$name" scripts/contain.sh --strict env -C "$folder" CARGO_MANIFEST_DIR="$folder" "$unlock" \
+    step "$name" without_warnings scripts/contain.sh --strict env -C "$folder" CARGO_MANIFEST_DIR="$folder" "$unlock" \
       timeout --foreground "$limit" "$program" "${timing[@]}" --exact "${tests[@]}"
   done <"$steps/programs"
 }
 
-# Idle clusters use processor time too, so more tests at a time would take longer.
+# A cluster test mostly waits, but idle clusters use processor time too, so still more tests at a time would not help.
 others='!(cluster|connectors|replicas|agent)'
 {
-  lane cluster
+  RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))} lane cluster
   for _ in 1 2; do lane "$others" & done
   wait
 } &
 lane '@(connectors|replicas|agent)'
-if [[ " $suites " == *" repeats "* ]]; then
+if [[ " $suites " == *" repeats "* && $SHARD == 1/* ]]; then
   step "documentation tests" nice cargo test --no-fail-fast "$@" --doc -- "$filter"
 fi
-if [[ " $suites " == *" extended "* ]]; then
+if [[ " $suites " == *" extended "* && $SHARD == 1/* ]]; then
   step "without fail points" cargo test -p tidemill-failpoint --lib -- "$filter"
 fi
 lane "$others"

@@ -1,13 +1,107 @@
 #!/usr/bin/env bash
-# Runs make targets one after another, also after a failure, and prints their times.
+# Runs the units of tests/units.txt that have not passed on these sources, also after a failure, and reports on all.
 #
-# usage: scripts/verify_all.sh TARGET...    (`make verify-all` calls it)
+# usage: scripts/verify_all.sh run [PART...]   (`make verify-all`) a PART is a unit, or its name up to the slash
+#        scripts/verify_all.sh check           fails unless all units have passed on these sources
+#        scripts/verify_all.sh parts           prints the parts
+#   MINUTES   starts only the units that fit into this time, those that passed longest ago first
+#
+# The build folder's `verify-all` has each unit's last log, and `results`, with a line for each run:
+#   SOURCES UNIT passed|failed END_TIME SECONDS CPU_SECONDS
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/steps.sh
 
-[ $# -gt 0 ] || { echo "cannot verify: PARTS is empty" && exit 2; }
-for part in "$@"; do step "$part" make "$part" RELEASE=all; done
-step "skipped checks" scripts/check_skips.sh "$steps/log"
-finish
-echo "all parts passed"
+folder=${CARGO_TARGET_DIR:-target}/verify-all
+results=$folder/results
+# The time that a unit is expected to take until it has run once.
+USUAL_SECONDS=600
+
+die() { echo "$*" >&2; exit 1; }
+
+all_units() { awk '/^[a-z]/ { print $1 }' tests/units.txt; }
+
+units_of() { # PART...
+  local part
+  [ $# -gt 0 ] || all_units
+  for part in "$@"; do
+    all_units | awk -v part="$part" '$0 == part || index($0, part "/") == 1 { print; found = 1 } END { exit !found }' ||
+      die "cannot find the part $part; choose from: $(all_units | paste -s -d ' ')"
+  done
+}
+
+# Hashes the names and contents of all files that git has or would add.
+hash_sources() {
+  git ls-files -z --cached --others --exclude-standard | sort -z -u |
+    while IFS= read -r -d '' file; do [ ! -f "$file" ] || printf '%s\0' "$file"; done |
+    xargs -0 sha256sum | sha256sum | cut -c 1-16
+}
+
+# Prints the units that have not passed on these sources, each with its last time. Those that never passed come first.
+due_units() { # UNIT...
+  printf '%s\n' "$@" | awk -v sources="$sources" -v usual=$USUAL_SECONDS '
+    FILENAME != "-" { if ($3 == "passed") { ended[$2] = $4; seconds[$2] = $5; if ($1 == sources) done[$2] = 1 } next }
+    !done[$1] { print ended[$1] + 0, $1, $1 in seconds ? seconds[$1] : usual }' "$results" - |
+    sort -s -n -k 1,1 | cut -d ' ' -f 2-
+}
+
+make_unit() { # UNIT LOG
+  local arguments
+  read -r -a arguments < <(awk -v unit="$1" '$1 == unit { $1 = ""; print }' tests/units.txt)
+  # The variables of this call of make, such as MINUTES, mean something else to other targets.
+  env -u MAKEFLAGS -u MAKEOVERRIDES -u MINUTES make "${arguments[@]}" 2>&1 | tee "$2" && scripts/check_skips.sh "$2"
+}
+
+run_unit() { # UNIT
+  local result=passed wall cpu
+  step "$1" make_unit "$1" "$folder/${1//\//-}.log"
+  if grep -q -x -F "FAILED: $1" "$steps/failed"; then result=failed; fi
+  read -r wall _ cpu _ < <(tail -n 1 "$steps/times")
+  [ "$(hash_sources)" = "$sources" ] || die "cannot record $1: the sources have changed while it ran; run it again"
+  echo "$sources $1 $result $(date +%s) $wall $cpu" >>"$results"
+}
+
+# Prints a line for each unit. Fails unless all have passed.
+report() { # UNIT...
+  printf '%s\n' "$@" | awk -v sources="$sources" '
+    FILENAME != "-" { if ($1 == sources) { tries[$2]++; result[$2] = $3; seconds[$2] = $5; cpu[$2] = $6 } next }
+    !tries[$1] { left++; printf "%21s%s: not run\n", "", $1; next }
+    {
+      left += result[$1] != "passed"
+      retry = result[$1] == "passed" && tries[$1] > 1 ? " ONLY AT TRY " tries[$1] : ""
+      printf "%5d s %5d CPU-s  %s: %s%s\n", seconds[$1], cpu[$1], $1, result[$1], retry
+    }
+    END { print FNR - left " of " FNR " units have passed on these sources"; exit left > 0 }' "$results" -
+}
+
+run() { # UNIT...
+  local due line unit seconds has_run=false
+  [[ ${MINUTES:-1} =~ ^[1-9][0-9]*$ ]] || die "cannot read MINUTES=$MINUTES; give a whole number, such as 30"
+  mapfile -t due < <(due_units "$@")
+  for line in "${due[@]}"; do
+    read -r unit seconds <<<"$line"
+    # The first unit runs in any case, or one that is longer than the limit would never run.
+    if [ -n "${MINUTES:-}" ] && $has_run && [ $((SECONDS + seconds)) -gt $((MINUTES * 60)) ]; then continue; fi
+    run_unit "$unit"
+    has_run=true
+  done
+  cat "$steps/failed"
+  echo "== units"
+  report "$@" || echo "'make verify-all' goes on with the others."
+  [ ! -s "$steps/failed" ]
+}
+
+action=${1:-}
+[[ $action =~ ^(run|check|parts)$ ]] || die "usage: scripts/verify_all.sh run [PART...] | check | parts"
+if [ "$action" = parts ]; then
+  all_units | cut -d / -f 1 | uniq
+  exit
+fi
+
+git rev-parse --git-dir &>/dev/null || die "cannot tell the sources from other files: this is no git checkout"
+selected=$(units_of "${@:2}")
+mapfile -t units < <(awk '!seen[$0]++' <<<"$selected")
+sources=$(hash_sources)
+mkdir -p "$folder"
+touch "$results"
+if [ "$action" = run ]; then run "${units[@]}"; else report "${units[@]}"; fi

@@ -6,7 +6,7 @@ use tidemill_tests::cluster::is_alive;
 
 use super::root;
 
-fn bash(script: &str) -> (bool, String) {
+pub(super) fn bash(script: &str) -> (bool, String) {
     let mut command = Command::new("bash");
     let Output { status, stdout, .. } = command.args(["-euc", script]).current_dir(root()).output().expect("bash");
     (status.success(), String::from_utf8_lossy(&stdout).into_owned())

@@ -17,6 +17,7 @@ mod layout;
 mod links;
 mod operators;
 mod stored_types;
+mod units;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,0 +1,112 @@
+//! `make verify-all` resumes and reports retries, and a mutant counts only if its test passes without it.
+
+use std::fs;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::gate::bash;
+use super::root;
+
+/// A checkout with three units. Each notes its run in `target/ran`, and fails while `target/NAME-fails` exists.
+struct Checkout(TempDir);
+
+impl Checkout {
+    fn new() -> Self {
+        let checkout = Self(tempfile::tempdir().unwrap());
+        let files = "scripts/{verify_all,steps,check_skips}.sh tests/allowed-skips.txt";
+        let folder = checkout.0.path().display();
+        assert!(bash(&format!("cp --parents {files} '{folder}' && cd '{folder}' && mkdir target && git init -q")).0);
+        checkout.write(".gitignore", "target\n");
+        checkout.write("tests/units.txt", "# A comment.\nfirst/a a\nfirst/b b\nsecond c\n");
+        checkout.write(
+            "Makefile",
+            "a b c:\n\t@printf $@ >>target/ran; cat target/$@-prints || true; [ ! -e target/$@-fails ]\n",
+        );
+        checkout
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.0.path().join(name), text).unwrap();
+    }
+
+    /// Returns whether the script passed, the units that ran, and its output.
+    fn run(&self, arguments: &str, minutes: &str) -> (bool, String, String) {
+        self.write("target/ran", "");
+        let mut command = Command::new("bash");
+        command.arg(self.0.path().join("scripts/verify_all.sh")).args(arguments.split(' '));
+        let output = command.env_remove("CARGO_TARGET_DIR").env("MINUTES", minutes).output().unwrap();
+        let ran = fs::read_to_string(self.0.path().join("target/ran")).unwrap();
+        (output.status.success(), ran, String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    #[track_caller]
+    fn assert_runs(&self, arguments: &str, minutes: &str, passes: bool, units: &str) -> String {
+        let (passed, ran, output) = self.run(arguments, minutes);
+        assert_eq!((passed, ran.as_str()), (passes, units), "{output}");
+        output
+    }
+}
+
+#[test]
+fn verify_all_resumes_and_reports_a_second_try() {
+    let checkout = Checkout::new();
+    checkout.write("target/b-fails", "");
+    checkout.assert_runs("run", "", false, "abc");
+    checkout.assert_runs("check", "", false, "");
+
+    fs::remove_file(checkout.0.path().join("target/b-fails")).unwrap();
+    let output = checkout.assert_runs("run", "", true, "b");
+    assert!(output.contains("first/b: passed ONLY AT TRY 2\n") && output.contains("first/a: passed\n"), "{output}");
+    checkout.assert_runs("run", "", true, "");
+    checkout.assert_runs("check", "", true, "");
+
+    checkout.write("new.rs", "");
+    checkout.assert_runs("check", "", false, "");
+    checkout.assert_runs("run first", "", true, "ab");
+    checkout.assert_runs("run third", "", false, "");
+}
+
+#[test]
+fn time_limit_starts_with_the_units_that_passed_longest_ago() {
+    let checkout = Checkout::new();
+    fs::create_dir(checkout.0.path().join("target/verify-all")).unwrap();
+    checkout.write("target/verify-all/results", "old first/a passed 20 5 5\nold first/b passed 10 900 5\n");
+    let output = checkout.assert_runs("run", "10", true, "ca");
+    assert!(output.contains("first/b: not run\n") && output.contains("2 of 3 units"), "{output}");
+    checkout.assert_runs("run", "10", true, "b");
+    checkout.assert_runs("run", "half", false, "");
+}
+
+#[test]
+fn unit_with_an_unlisted_skip_fails() {
+    let checkout = Checkout::new();
+    checkout.write("target/c-prints", "SKIPPED: a::b: no reason\n");
+    checkout.assert_runs("run second", "", false, "c");
+}
+
+#[test]
+fn each_unit_is_a_target_of_make() {
+    let makefile = fs::read_to_string(root().join("Makefile")).unwrap();
+    let units = fs::read_to_string(root().join("tests/units.txt")).unwrap();
+    for unit in units.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let target = unit.split_whitespace().nth(1).unwrap();
+        assert!(makefile.contains(&format!("\n{target}:")), "{unit}");
+    }
+}
+
+#[test]
+fn mutant_counts_only_if_its_test_passes_without_it() {
+    let is_found = |without: &str, with: &str| {
+        let tests = format!("run_tests() {{ if [ -z \"${{TIDEMILL_MUTANT:-}}\" ]; then {without}; else {with}; fi; }}");
+        bash(&format!("source scripts/mutant_test.sh; {tests}; is_found_by bug name")).0
+    };
+    let passes = "echo 'test result: ok. 1 passed'";
+    let fails = "echo 'test result: FAILED. 0 passed'; false";
+    assert!(is_found(passes, fails));
+    assert!(!is_found(passes, passes));
+    assert!(!is_found(fails, fails));
+    assert!(!is_found("echo 'test result: ok. 0 passed'", fails));
+    assert!(!is_found(passes, "echo 'error: could not compile'; false"));
+    assert!(!is_found(passes, &format!("echo 'cannot find mutant'; {fails}")));
+}
