@@ -1,10 +1,10 @@
-# Entry point for building, testing and trying Tidemill. `make` lists the targets.
+# Entry point for building, testing and trying Tidemill. `make` lists the main targets.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help chaos chaos-proxies chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-pairs sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-large-state bench-outage bench-reshape bench-slow bench-sql record-flink \
+.PHONY: help help-all matrix-stored chaos chaos-proxies chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-pairs sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-large-state bench-outage bench-reshape bench-slow bench-sql record-flink \
   package test-install test-chart soak bench-sizing fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories \
   test-all test-repeats test-benchmarks test-upgrade test-fresh verify-all release record-snapshots requirements list-parts
 
@@ -35,13 +35,20 @@ MUTANTS := $(WORKSPACE) $(patsubst %,--features tidemill-%/mutants,coordinator t
 
 CORE_PROGRAMS := $(addprefix --test ,cluster simulation parsers tidy)
 
-help: ## List the targets.
-	@echo "Tidemill: a distributed stream processor. What make can do here:"
+MAIN_TARGETS := demo install package test test-all chaos sim fix verify verify-all bench help-all
+# Prints the comments of the targets whose names match the pattern.
+describe = awk -F ':.*\#\# ' '/^[a-z%-]+:.*\#\# / && $$1 ~ /^($(1))$$/ { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+help:
+	@echo "Tidemill: a distributed stream processor. Start with 'make demo'."
 	@echo
-	@awk -F ':.*## ' '/^[a-z%-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@for target in $(MAIN_TARGETS); do $(call describe,'"$$target"'); done
 	@echo
-	@echo "Start with 'make demo'. Before handing in a change: 'make verify'; green is done."
 	@echo "The first build makes RocksDB: 4 to 10 minutes on two idle cores, once, kept in ~/.cache/tidemill."
+
+help-all: ## List all targets.
+	@$(call describe,.*)
+	@echo
 	@echo "To call cargo yourself: scripts/setup.sh && source $(CARGO_TARGET_DIR)/tidemill-test-env.sh"
 
 demo: setup ## Run a job on a local cluster, and kill the machine of the job and the leader.
