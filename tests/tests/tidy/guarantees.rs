@@ -1,8 +1,9 @@
-//! Comments cite guarantees by names that `docs/guarantees.md` defines, and pages name files that exist.
+//! Comments cite guarantees by names that `docs/guarantees.md` defines, the gate tests each, and pages name files that exist.
 
 use std::collections::BTreeSet;
 use std::fs;
 
+use super::gate::bash;
 use super::{report, root, sources};
 
 /// The page with a row for each guarantee.
@@ -18,6 +19,29 @@ fn guarantees_cited_in_code_match_the_docs() {
     let uncited = defined.iter().filter(|name| !all.contains(&format!("`{name}`")));
     report(&uncited.map(|name| format!("{name}: no comment cites it")).collect::<Vec<_>>());
     report(&missing_files(&page, |file| root().join(file).exists()));
+}
+
+#[test]
+fn each_guarantee_has_a_cluster_test_in_the_gate() {
+    let page = fs::read_to_string(root().join(PAGE)).expect("the page of guarantees");
+    let mut violations = Vec::new();
+    for row in page.lines().filter(|line| line.starts_with("| `")) {
+        let test = row.split('`').skip(1).step_by(2).find(|word| word.contains("::"));
+        if !test.is_some_and(is_in_gate) {
+            violations.push(format!("{PAGE}: the gate runs no test {test:?} of {}", names(row).first().unwrap_or(&"")));
+        }
+    }
+    report(&violations);
+    assert!(!is_in_gate("matrix::recorded_snapshots_have_layers_and_spilled_files") && !is_in_gate("jobs::absent"));
+}
+
+/// Returns whether a cluster test exists, and belongs to a suite of the gate.
+fn is_in_gate(test: &str) -> bool {
+    let (module, name) = test.rsplit_once("::").unwrap_or_default();
+    let file = root().join(format!("tests/tests/cluster/{}.rs", module.replace("::", "/")));
+    let selection = "awk -v suites='core extended' -f scripts/select_tests.awk tests/suites.txt - 2>/dev/null";
+    fs::read_to_string(file).is_ok_and(|text| text.contains(&format!("fn {name}()")))
+        && bash(&format!("echo cluster-0 {test} | {selection}")).1.contains(test)
 }
 
 #[test]

@@ -57,6 +57,25 @@ impl MirroredJob {
         Ok(())
     }
 
+    /// Returns the executors of the zone that has the job's copies, in the order of their ids.
+    fn mirror_processes(&self) -> Result<Vec<i32>> {
+        let (_, workers) = ZONES.into_iter().find(|(zone, _)| *zone == self.zones.copies[0]).context("a known zone")?;
+        let parents = workers.map(|name| Pid::from_child(&self.site.running[name].0).as_raw_nonzero().get());
+        let processes = procfs::process::all_processes()?.flatten().filter_map(|process| process.stat().ok());
+        let mut ids: Vec<i32> =
+            processes.filter(|it| parents.contains(&it.ppid) && it.state != 'Z').map(|it| it.pid).collect();
+        ids.sort_unstable();
+        Ok(ids)
+    }
+
+    async fn until_protected(&self) -> Result<JobZones> {
+        let client = self.site.client();
+        poll("the job is protected", || async {
+            client.get_job(self.job).await.ok()?.zones.filter(|it| it.is_protected)
+        })
+        .await
+    }
+
     async fn until_moved(&self) -> Result<JobDetails> {
         let client = self.site.client();
         let has_moved = |details: &JobDetails| details.zones.as_ref().is_some_and(|it| it.running == self.zones.copies);
@@ -88,9 +107,29 @@ async fn job_leaves_a_frozen_zone_whose_tasks_still_run() -> Result<()> {
     mirrored.signal(&leader, Signal::STOP)?;
     let moved = mirrored.until_moved().await?;
     mirrored.signal(&leader, Signal::CONT)?;
-    let client = mirrored.site.client();
-    let protected = || async { client.get_job(mirrored.job).await.ok()?.zones.filter(|it| it.is_protected) };
-    assert_eq!(poll("the returned zone has copies", protected).await?.copies, mirrored.zones.running);
+    assert_eq!(mirrored.until_protected().await?.copies, mirrored.zones.running);
     assert_eq!(mirrored.site.finish_orders(mirrored.job).await?.restarts, moved.restarts);
+    Ok(())
+}
+
+#[tokio::test]
+async fn mirrors_outlast_the_leader_and_their_loss_restarts_no_task() -> Result<()> {
+    let mirrored = MirroredJob::start().await?;
+    let site = &mirrored.site;
+    let mirrors = mirrored.mirror_processes()?;
+    assert!(!mirrors.is_empty());
+
+    kill_process(Pid::from_child(&site.running[site.leader().await?.as_str()].0), Signal::KILL)?;
+    site.until_checkpoint(mirrored.job).await?;
+    mirrored.until_protected().await?;
+    assert_eq!(mirrored.mirror_processes()?, mirrors);
+
+    for mirror in &mirrors {
+        kill_process(Pid::from_raw(*mirror).context("a process id")?, Signal::KILL)?;
+    }
+    let are_new = |now: &Vec<i32>| !now.is_empty() && now.iter().all(|id| !mirrors.contains(id));
+    poll("the mirrors are replaced", || async { mirrored.mirror_processes().ok().filter(are_new) }).await?;
+    mirrored.until_protected().await?;
+    assert_eq!(site.finish_orders(mirrored.job).await?.restarts, 0);
     Ok(())
 }
