@@ -13,7 +13,7 @@ struct Checkout(TempDir);
 
 impl Checkout {
     fn new() -> Self {
-        let checkout = Self(tempfile::tempdir().unwrap());
+        let checkout = Self(tempfile::tempdir().expect("a folder"));
         let files = "scripts/{verify_all,steps,check_skips}.sh tests/allowed-skips.txt";
         let folder = checkout.0.path().display();
         assert!(bash(&format!("cp --parents {files} '{folder}' && cd '{folder}' && mkdir target && git init -q")).0);
@@ -27,7 +27,7 @@ impl Checkout {
     }
 
     fn write(&self, name: &str, text: &str) {
-        fs::write(self.0.path().join(name), text).unwrap();
+        fs::write(self.0.path().join(name), text).expect("a file");
     }
 
     /// Returns whether the script passed, the units that ran, and its output.
@@ -35,8 +35,8 @@ impl Checkout {
         self.write("target/ran", "");
         let mut command = Command::new("bash");
         command.arg(self.0.path().join("scripts/verify_all.sh")).args(arguments.split(' '));
-        let output = command.env_remove("CARGO_TARGET_DIR").env("MINUTES", minutes).output().unwrap();
-        let ran = fs::read_to_string(self.0.path().join("target/ran")).unwrap();
+        let output = command.env_remove("CARGO_TARGET_DIR").env("MINUTES", minutes).output().expect("bash");
+        let ran = fs::read_to_string(self.0.path().join("target/ran")).expect("the units that ran");
         (output.status.success(), ran, String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
