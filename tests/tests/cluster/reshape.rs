@@ -411,7 +411,9 @@ async fn an_overloaded_job_takes_the_free_slots_and_asks_for_more() -> Result<()
 
 #[tokio::test]
 async fn an_overloaded_job_is_rescaled_at_one_barrier() -> Result<()> {
-    let job = RunningJob::start(TestCluster::start(1, 1, 4, &[]).await?, "slow", &[]).await?;
+    // The default lies near the time that these barriers take.
+    let cluster = TestCluster::start(1, 1, 4, &["coordinator.slow-barrier=100ms"]).await?;
+    let job = RunningJob::start(cluster, "slow", &[]).await?;
     let is_congested = |job: &JobDetails| {
         let mut figures = job.attempts.iter().flat_map(|attempt| &attempt.figures);
         figures.any(|figures| figures.recent.back_pressured_ms > figures.recent.period_ms() / 4 * 3)
