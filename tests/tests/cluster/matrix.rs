@@ -33,6 +33,6 @@ fn recorded_snapshots_have_layers_and_spilled_files() {
     let folder = tempfile::tempdir().unwrap();
     let archive = folder.path().join("new.tar.xz").display().to_string();
     let printed = matrix(&["--record", &archive, "join tumbling heap"]);
-    assert!(printed.contains("index version 4") && printed.contains("index version 5"), "{printed}");
-    assert!(matrix(&["--restore", &archive]).ends_with("\n12 passed, 0 failed\n"));
+    assert!([4, 5, 7].iter().all(|version| printed.contains(&format!("index version {version}"))), "{printed}");
+    assert!(matrix(&["--restore", &archive]).ends_with("\n20 passed, 0 failed\n"));
 }
