@@ -68,12 +68,20 @@ struct ChainWithSink<P, K> {
 impl<P: Pipe, K: Sink<P::Out>> SubtaskFactory for ChainWithSink<P, K> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let (pipe, sink) = &*self.chain;
-        let end = if self.is_parted {
-            EitherChainEnd::Other(UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup)?)
+        let exchange = || UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup);
+        // A debug build compiles the chain once, for both ends. A release build saves the branch per record instead.
+        if cfg!(debug_assertions) {
+            let end = if self.is_parted {
+                EitherChainEnd::Other(exchange()?)
+            } else {
+                EitherChainEnd::Usual(sink.open(setup)?)
+            };
+            pipe.fuse(end, setup)
+        } else if self.is_parted {
+            pipe.fuse(exchange()?, setup)
         } else {
-            EitherChainEnd::Usual(sink.open(setup)?)
-        };
-        pipe.fuse(end, setup)
+            pipe.fuse(sink.open(setup)?, setup)
+        }
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
