@@ -60,13 +60,11 @@ lane() {
   done <"$steps/programs"
 }
 
-# A cluster test mostly waits, but idle clusters use processor time too, so still more tests at a time would not help.
-others='!(cluster|connectors|replicas|agent)'
-{
-  RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))} lane cluster
-  for _ in 1 2; do lane "$others" & done
-  wait
-} &
+# A running cluster uses processor time even while its test waits. Beside other programs, the cluster tests would wait
+# longer, and so need more of it in all.
+RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))} lane cluster
+others='!(connectors|replicas|agent)'
+lane "$others" &
 lane '@(connectors|replicas|agent)'
 if [[ " $suites " == *" repeats "* && $SHARD == 1/* ]]; then
   step "documentation tests" nice cargo test --no-fail-fast "$@" --doc -- "$filter"
