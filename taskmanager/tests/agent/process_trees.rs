@@ -129,6 +129,9 @@ async fn jobs_daemon_survives_another_executors_exit() {
     rustix::process::kill_process(other, rustix::process::Signal::KILL).expect("it runs");
     while !matches!(session.state_of(&attempt(1)).await, State::Failed(_)) {}
     assert!(runs(daemon));
+    // Without the test's environment, nothing else would find it.
+    let daemon = rustix::process::Pid::from_raw(daemon.cast_signed()).expect("a number");
+    rustix::process::kill_process(daemon, rustix::process::Signal::KILL).expect("it runs");
 }
 
 #[tokio::test(flavor = "multi_thread")]
