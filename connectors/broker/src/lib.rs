@@ -27,13 +27,15 @@ pub struct Broker {
     folder: Folder,
 }
 
-fn java(arguments: &[&str]) -> Vec<String> {
+fn java(folder: &Folder, arguments: &[&str]) -> Vec<String> {
+    // Java ignores TMPDIR, and a killed broker leaves its unpacked compression libraries behind.
+    let temporary = format!("-Djava.io.tmpdir={}", folder.path(""));
     let libraries = format!("{}/*", installed("kafka").display());
     // These options make the start cheap.
     let java =
         ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", &libraries];
     java.iter()
-        .chain(&["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"])
+        .chain(&["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", &temporary])
         .chain(arguments)
         .map(|word| (*word).into())
         .collect()
@@ -112,7 +114,7 @@ impl Broker {
         if let Some(archive) = archive {
             folder.unpack_data(archive);
         } else {
-            let format = java(&["kafka.tools.StorageTool", "format", "-t", "tidemill", "-c", &settings]);
+            let format = java(&folder, &["kafka.tools.StorageTool", "format", "-t", "tidemill", "-c", &settings]);
             output(Command::new(&format[0]).args(&format[1..]).args((id == 1).then_some("--standalone")));
         }
         let mut broker = Self { address, secure_address, certificate, process: None, folder };
@@ -126,7 +128,7 @@ impl Broker {
 
     /// Runs one of Kafka's tools against this broker.
     pub fn tool(&self, class: &str, arguments: &str) -> String {
-        let words = java(&[class, "--bootstrap-server", &self.address]);
+        let words = java(&self.folder, &[class, "--bootstrap-server", &self.address]);
         output(Command::new(&words[0]).args(&words[1..]).args(arguments.split(' ')))
     }
 
@@ -137,7 +139,7 @@ impl Broker {
 
     pub fn kill_and_restart(&mut self) {
         self.kill();
-        let words = java(&["kafka.Kafka", &self.folder.path("server.properties")]);
+        let words = java(&self.folder, &["kafka.Kafka", &self.folder.path("server.properties")]);
         self.process = Some(Process::start(&words, &self.folder.path("log"), "KILL"));
         let client = self.producer();
         until("the broker answers", || client.client().fetch_metadata(None, Duration::from_secs(1)).is_ok());
