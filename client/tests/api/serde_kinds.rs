@@ -48,6 +48,7 @@ data! {
     struct Secret { id: u64, #[serde(skip_serializing, default)] token: String }
     struct Cents { #[serde(deserialize_with = "to_cents")] price: u64 }
     #[serde(tag = "type")] enum TaggedCents { Sale { #[serde(deserialize_with = "to_cents")] amount: u64 } }
+    #[serde(tag = "type")] enum LateCents { Sale { #[serde(deserialize_with = "to_cents")] fee: u64 } }
     struct SkippingInList(Vec<Skipping>);
 }
 
@@ -59,6 +60,8 @@ struct Kind {
     shown: Box<dyn Fn(u64) -> String>,
     /// The words of the warning. `None`: the type loses nothing.
     warning: Option<&'static str>,
+    /// The words of a warning that the type could lose something, although these values do not.
+    doubt: Option<&'static str>,
 }
 
 fn kind<T: Data + Debug>(warning: Option<&'static str>, make: fn(u64) -> T) -> Kind {
@@ -69,7 +72,16 @@ fn kind<T: Data + Debug>(warning: Option<&'static str>, make: fn(u64) -> T) -> K
         let held = keys.key_by(|key| *key).fold(None, keep).uid("held");
         held.map(|(key, held)| (key, format!("{held:?}"))).boxed()
     };
-    Kind { holder: Box::new(holder), shown: Box::new(move |key| format!("{:?}", Some(make(key)))), warning }
+    Kind {
+        holder: Box::new(holder),
+        shown: Box::new(move |key| format!("{:?}", Some(make(key)))),
+        warning,
+        doubt: None,
+    }
+}
+
+fn doubted<T: Data + Debug>(doubt: &'static str, make: fn(u64) -> T) -> Kind {
+    Kind { doubt: Some(doubt), ..kind(None, make) }
 }
 
 fn time(key: u64) -> DateTime<Utc> {
@@ -91,7 +103,7 @@ fn skipping(key: u64) -> Skipping {
 fn kinds() -> Vec<Kind> {
     vec![
         kind(None, |key| Profile { name: key.to_string(), seen: Some(time(key)), visits: key, is_vip: true }),
-        kind(None, |key| Millis { id: 1, at: time(key) }),
+        doubted("the field `at` of", |key| Millis { id: 1, at: time(key) }),
         kind(None, money),
         kind(None, gaps),
         kind(None, |key| Renamed { paid_cents: -i128::from(key) << 70, share: 0.1 }),
@@ -116,10 +128,9 @@ fn kinds() -> Vec<Kind> {
         }),
         kind(None, |paid| if paid.is_multiple_of(2) { Internal::Closed } else { Internal::Open { paid } }),
         kind(None, |key| if key.is_multiple_of(2) { Adjacent::Closed } else { Adjacent::Open(key) }),
-        kind(
-            None,
-            |id| if id.is_multiple_of(2) { Untagged::Sale { id } } else { Untagged::Refund { id, refunded: 5 } },
-        ),
+        doubted("is an untagged enum", |id| {
+            if id.is_multiple_of(2) { Untagged::Sale { id } } else { Untagged::Refund { id, refunded: 5 } }
+        }),
         kind(None, |key| TaggedStruct { name: key.to_string(), count: 1 }),
         kind(Some("Skipping has a field that serde skips"), skipping),
         kind(Some("Skipping has a field that serde skips"), |key| SkippingInList(vec![skipping(key)])),
@@ -178,6 +189,9 @@ fn check_all_kinds() -> Result<(), Box<dyn std::error::Error>> {
         }
         assert_eq!(kind.restore()?, is_whole, "{name} after a restore");
     }
+    // A mere doubt under this option must not end the search for a loss that only real values show.
+    let late = kind(None, |key| LateCents::Sale { fee: key + 1 });
+    assert!(late.run(&[STREAMING, LITTLE_MEMORY, "-Dstate.reset-skipped-fields=false"])?.0);
     Ok(())
 }
 
@@ -192,11 +206,14 @@ fn each_kind_stays_the_same_or_is_named() -> Result<(), Box<dyn std::error::Erro
     assert!(ended.status.success(), "{log}");
 
     let kinds = kinds();
-    let expected: Vec<&str> = kinds.iter().filter_map(|kind| kind.warning).collect();
-    let warnings: Vec<&str> = log.lines().filter(|line| line.contains("values change")).collect();
-    assert!(expected.iter().all(|words| warnings.iter().any(|line| line.contains(words))), "{log}");
-    assert!(warnings.iter().all(|line| expected.iter().any(|words| line.contains(words))), "{log}");
-    let moved = if cfg!(feature = "rocksdb") { kinds.len() - expected.len() } else { 0 };
+    let moved = kinds.iter().filter(|kind| cfg!(feature = "rocksdb") && kind.warning.is_none()).count();
+    let expected: Vec<&str> = kinds.iter().filter_map(|kind| kind.warning).chain(["the field `fee` of"]).collect();
+    let doubts: Vec<&str> = kinds.iter().filter_map(|kind| kind.doubt).collect();
+    for (expected, start) in [(&expected, "values change"), (&doubts, "values may change")] {
+        let warnings: Vec<&str> = log.lines().filter(|line| line.contains(start)).collect();
+        assert!(expected.iter().all(|words| warnings.iter().any(|line| line.contains(words))), "{log}");
+        assert!(warnings.iter().all(|line| expected.iter().any(|words| line.contains(words))), "{log}");
+    }
     assert_eq!(log.matches("moves to RocksDB").count(), moved, "{log}");
     Ok(())
 }

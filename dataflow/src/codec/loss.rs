@@ -4,7 +4,8 @@
 //! of each value that is stored by name, although it is then too late to do more than warn. serde does
 //! not mention a skipped field, but while it reads, it names the Rust type of each struct and of each field. A struct
 //! with more room than its fields and their padding has a further one. A skipped field that fits into the padding, or
-//! into an enum's variant, leaves no evidence.
+//! into an enum's variant, leaves no evidence. Nor does what a type never writes, but its [requests](super::requests)
+//! may raise a doubt.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,16 +16,13 @@ use tidemill_model::config::STATE_RESET_SKIPPED_FIELDS;
 
 use super::census::Census;
 use super::inventor::{EMPTY, HOLLOW, STYLES, SampleGenerator};
+use super::requests::Room;
 use super::texts::SampleStrings;
-use super::trial::{VALUES_MAX, catching, leaves_out};
+use super::trial::{VALUES_MAX, catching, leaves_out, serialize};
+use super::type_names::{is_of_whole_crates, outer_name};
 use super::typed::{AnyType, AnyValue};
 use super::{TypeEncoding, named};
 use crate::erased::StructRead;
-
-/// Crates whose types are known to return whole, although some have padding or a cache.
-const WHOLE_CRATES: &str = "alloc bytes chrono core rust_decimal serde_json smallvec smol_str std \
-                            tidemill_dataflow tidemill_kafka tidemill_postgres tidemill_sql tidemill_sql_planner \
-                            tidemill_types uuid";
 
 /// So many real values of a type are examined, and from then on one in so many.
 const EXAMINED_VALUES: usize = 64;
@@ -37,6 +35,8 @@ const EXAMINED_BYTES_MAX: usize = 256 * 1024;
 pub(super) enum LossKind {
     /// There is no evidence, but room for a skipped field.
     Possible,
+    /// There is no evidence, but a field can hold more than it stores.
+    Unwritten,
     /// A field returns as its default.
     Reset,
     /// A field returns with another value.
@@ -55,7 +55,7 @@ impl Loss {
     /// Returns whether such state must not go to disk, under the job's `state.reset-skipped-fields`.
     pub(crate) fn holds_state(&self, resets: Option<bool>) -> bool {
         match self.kind {
-            LossKind::Possible => resets == Some(false),
+            LossKind::Possible | LossKind::Unwritten => resets == Some(false),
             LossKind::Reset => resets != Some(true),
             LossKind::Altered => true,
         }
@@ -63,7 +63,7 @@ impl Loss {
 
     /// Returns whether such records must not spill. The option does not concern them.
     pub(crate) fn holds_records(&self) -> bool {
-        self.kind != LossKind::Possible
+        self.kind >= LossKind::Reset
     }
 
     pub(crate) fn finding(&self) -> &str {
@@ -75,23 +75,26 @@ impl Loss {
         let option = STATE_RESET_SKIPPED_FIELDS.key();
         let remedy = match self.kind {
             LossKind::Possible => format!("if it has none, do not set {option} = false"),
+            LossKind::Unwritten => format!("store it in full, or set {option} = true if the job loses nothing by that"),
             LossKind::Reset => format!("serialize the field, or set {option} = true if the job can do without it"),
             LossKind::Altered => "let the type read back what it writes, and convert values in a `map`".to_owned(),
         };
         format!("{}; {remedy}", self.finding)
     }
 
-    /// Warns of evidence once in each process, unless the job has accepted the loss.
+    /// Warns once in each process, unless the job has accepted the loss.
     pub(crate) fn warn(&self, resets: Option<bool>) {
         static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-        if self.kind != LossKind::Possible
-            && self.holds_state(resets)
-            && WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(self.finding.clone())
-        {
-            tracing::warn!(
-                "values change in a restore, in RocksDB and between processes, and do not spill: {}",
-                self.advice()
-            );
+        let effect = match self.kind {
+            LossKind::Possible => return,
+            LossKind::Unwritten | LossKind::Reset if resets == Some(true) => return,
+            LossKind::Unwritten => "may change in a restore, on disk and between processes",
+            LossKind::Reset | LossKind::Altered => {
+                "change in a restore, in RocksDB and between processes, and do not spill"
+            }
+        };
+        if WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(self.finding.clone()) {
+            tracing::warn!("values {effect}: {}", self.advice());
         }
     }
 }
@@ -99,21 +102,28 @@ impl Loss {
 /// The findings about one type.
 #[derive(Debug, Default)]
 pub(super) struct LossFindings {
-    generated: OnceLock<Option<Loss>>,
+    generated: OnceLock<GeneratedFindings>,
     real: OnceLock<Loss>,
     real_values: AtomicUsize,
+}
+
+#[derive(Debug, Default)]
+struct GeneratedFindings {
+    loss: Option<Loss>,
+    may_merge: bool,
 }
 
 thread_local! {
     static IN_STATE: Cell<Option<&'static Loss>> = const { Cell::new(None) };
 }
 
-/// Returns the worst evidence in the values that this thread's task has shown to [`AnyType::examine_stored`].
-pub(crate) fn loss_in_state() -> Option<&'static Loss> {
-    IN_STATE.get()
+/// Returns the worst finding in these types, and in the values that this thread's task has shown to
+/// [`AnyType::examine_stored`].
+pub(crate) fn worst_in_state(types: &[AnyType]) -> Option<&'static Loss> {
+    worst(types.iter().filter_map(|of| of.loss()).chain(IN_STATE.get()))
 }
 
-pub(crate) fn worst(losses: impl IntoIterator<Item = &'static Loss>) -> Option<&'static Loss> {
+fn worst(losses: impl IntoIterator<Item = &'static Loss>) -> Option<&'static Loss> {
     losses.into_iter().max_by_key(|loss| loss.kind)
 }
 
@@ -123,9 +133,27 @@ type TakenFields = BTreeMap<&'static str, Vec<&'static str>>;
 impl AnyType {
     /// Returns the worst finding in generated values, and in the real ones so far.
     pub(crate) fn loss(self) -> Option<&'static Loss> {
-        let findings = self.loss_findings();
-        let generated = findings.generated.get_or_init(|| self.examine_generated());
-        worst(findings.real.get().into_iter().chain(generated))
+        worst(self.loss_findings().real.get().into_iter().chain(&self.generated_findings().loss))
+    }
+
+    /// Returns whether the type may drop elements that an earlier version with the same name and digest has stored.
+    pub(crate) fn may_merge(self) -> bool {
+        self.generated_findings().may_merge
+    }
+
+    /// Returns whether the type reads fewer elements than are `stored` by position.
+    pub(crate) fn drops_elements(self, stored: &[u8]) -> bool {
+        let is_shortened = || {
+            let again = serialize(&*(self.from_position)(stored).ok()?)?;
+            // Counting is slow, and mostly nothing but the order of a hash set has changed.
+            let is_same = again == stored || named::has_same_bytes(&again, stored);
+            Some(!is_same && (self.count_elements)(&again)? < (self.count_elements)(stored)?)
+        };
+        self.may_merge() && is_shortened() == Some(true)
+    }
+
+    fn generated_findings(self) -> &'static GeneratedFindings {
+        self.loss_findings().generated.get_or_init(|| self.examine_generated())
     }
 
     /// Returns whether the type has a part of which nothing is known beforehand.
@@ -156,7 +184,7 @@ impl AnyType {
     /// Warns if a stored value, which was `written` by name, is altered in `back`. Samples miss rare values.
     pub(super) fn examine_written(self, written: &[u8], back: &dyn AnyValue) {
         let findings = self.loss_findings();
-        if findings.real.get().is_some() || self.loss().is_none_or(|known| known.kind != LossKind::Possible) {
+        if findings.real.get().is_some() || self.loss().is_none_or(|known| known.kind >= LossKind::Reset) {
             return;
         }
         let Ok(again) = named::encode(back, Vec::with_capacity(written.len())) else { return };
@@ -169,10 +197,11 @@ impl AnyType {
         }
     }
 
-    fn examine_generated(self) -> Option<Loss> {
+    fn examine_generated(self) -> GeneratedFindings {
         if !self.is_of_program() {
-            return None;
+            return GeneratedFindings::default();
         }
+        let mut may_merge = false;
         // Only the values of a type with a digest cover all its parts.
         let mut found = self.digest().is_none().then(|| possible(self.name));
         let texts = SampleStrings::default();
@@ -184,6 +213,7 @@ impl AnyType {
             let mut is_covered = false;
             for _ in 0..VALUES_MAX {
                 inventor.begin();
+                inventor.room = Some(Room::Field(self.layout));
                 let examined = catching(|| {
                     let value = (self.from_format)(&mut inventor)?;
                     Ok(self.examine(&*value, Some(&inventor.taken_fields)))
@@ -200,13 +230,16 @@ impl AnyType {
                     break;
                 }
             }
+            may_merge |= inventor.requests.may_merge;
+            let doubt = inventor.requests.unwritten.map(|(field, reason)| unwritten(field, self.name, reason));
+            found = doubt.into_iter().chain(found).max_by_key(|loss| loss.kind);
             // The second of `STYLES` inverts the booleans, which may be tested too.
             covered += usize::from(is_covered && number >= 2);
             if covered == 2 {
                 break;
             }
         }
-        found
+        GeneratedFindings { loss: found, may_merge }
     }
 
     /// Examines one value. `taken` is `None` for a real one.
@@ -272,21 +305,21 @@ fn examine_struct(read: &StructRead, written: &[u8], has_gaps: bool, taken: Opti
 }
 
 fn altered(field: &str, name: &str) -> Loss {
-    let part = if field.is_empty() { String::new() } else { format!("the field `{field}` of ") };
-    Loss { kind: LossKind::Altered, finding: format!("{part}{name} is read as another value than was written") }
+    Loss {
+        kind: LossKind::Altered,
+        finding: format!("{} is read as another value than was written", part(field, name)),
+    }
+}
+
+fn unwritten(field: &str, name: &str, reason: &str) -> Loss {
+    let part = if field.is_empty() { format!("a value in {name}") } else { part(field, name) };
+    Loss { kind: LossKind::Unwritten, finding: format!("{part} {reason}") }
+}
+
+fn part(field: &str, name: &str) -> String {
+    if field.is_empty() { name.to_owned() } else { format!("the field `{field}` of {name}") }
 }
 
 fn possible(name: &str) -> Loss {
     Loss { kind: LossKind::Possible, finding: format!("{name} may have a field with #[serde(skip)]") }
-}
-
-/// Returns a type's name without its parameters. It is empty for tuples and arrays.
-fn outer_name(name: &str) -> &str {
-    name.split(['<', '(', '[']).next().unwrap_or_default()
-}
-
-fn is_of_whole_crates(name: &str) -> bool {
-    let paths = name.split(|it: char| !it.is_alphanumeric() && !"_:".contains(it));
-    let mut crates = paths.filter_map(|path| path.split_once("::"));
-    crates.all(|(first, rest)| !rest.contains("tests::") && WHOLE_CRATES.split(' ').any(|known| known == first))
 }

@@ -17,8 +17,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::numbers::{WholeNumber, convert};
 use super::{
-    ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Item,
-    RequestedKind, TypeLayout, VisitedType,
+    ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error,
+    Expectation, Item, RequestedKind, TypeLayout, VisitedType,
 };
 
 /// What the adapters have seen of one value.
@@ -135,15 +135,6 @@ impl ReadTrace {
                 self.mix(&[u8::from(whole.is_negative)]);
             }
         }
-    }
-}
-
-/// What a visitor says that it reads.
-struct Expectation<'a, 'de>(&'a dyn ErasedVisitor<'de>);
-
-impl fmt::Display for Expectation<'_, '_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.expecting(f)
     }
 }
 

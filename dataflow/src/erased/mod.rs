@@ -11,6 +11,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "what was not asked for is refused, whatever it is")]
 
+mod counting;
 mod format;
 mod lossless;
 mod numbers;
@@ -19,6 +20,7 @@ mod reader;
 use std::cell::Cell;
 use std::fmt::{self, Display};
 
+pub(crate) use self::counting::ElementCount;
 pub(crate) use self::format::{FieldNameRequest, SeedAdapter};
 pub(crate) use self::lossless::{LosslessSeed, ReadReport, StructRead};
 pub(crate) use self::numbers::rounding;
@@ -96,9 +98,19 @@ pub(crate) enum RequestedKind {
 
 impl RequestedKind {
     pub(crate) fn is_number(self) -> bool {
-        let is_signed = matches!(self, Self::I8 | Self::I16 | Self::I32 | Self::I64 | Self::I128);
-        let is_float = matches!(self, Self::F32 | Self::F64);
-        is_signed || is_float || matches!(self, Self::U8 | Self::U16 | Self::U32 | Self::U64 | Self::U128)
+        self.number_bytes().is_some()
+    }
+
+    /// Returns `None` unless a number is requested.
+    pub(crate) fn number_bytes(self) -> Option<usize> {
+        match self {
+            Self::I8 | Self::U8 => Some(1),
+            Self::I16 | Self::U16 => Some(2),
+            Self::I32 | Self::U32 | Self::F32 => Some(4),
+            Self::I64 | Self::U64 | Self::F64 => Some(8),
+            Self::I128 | Self::U128 => Some(16),
+            _ => None,
+        }
     }
 }
 
@@ -129,6 +141,8 @@ pub(crate) enum Item<'a, 'de> {
     Unit,
     Newtype(&'a mut dyn ErasedDeserializer<'de>),
     Seq(&'a mut dyn ErasedSeqAccess<'de>),
+    /// The fields of a struct by their position. A stored list must not pass for them.
+    Fields(&'a mut dyn ErasedSeqAccess<'de>),
     Map(&'a mut dyn ErasedMapAccess<'de>),
     Enum(&'a mut dyn ErasedEnumAccess<'de>),
 }
@@ -143,7 +157,7 @@ pub(crate) struct TypeLayout {
 }
 
 /// A constant adds no function for each type.
-trait HasLayout: Sized {
+pub(crate) trait HasLayout: Sized {
     const LAYOUT: TypeLayout = TypeLayout {
         bytes: size_of::<Self>(),
         align: align_of::<Self>(),
@@ -172,6 +186,15 @@ pub(crate) trait ErasedVisitor<'de> {
     fn value_type(&self) -> VisitedType;
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result;
     fn visit(&mut self, item: Item<'_, 'de>) -> Result<(), Error>;
+}
+
+/// What a visitor says that it reads.
+pub(crate) struct Expectation<'a, 'de>(pub(crate) &'a dyn ErasedVisitor<'de>);
+
+impl Display for Expectation<'_, '_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.expecting(f)
+    }
 }
 
 /// Reads a value out of a format, and keeps it.

@@ -141,6 +141,14 @@ fn entries<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::V
     }
 }
 
+fn fields<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value, Error> {
+    match item {
+        Item::Map(entries) => visitor.visit_map(EntryReader(entries)),
+        Item::Fields(fields) => visitor.visit_seq(ElementReader(fields)),
+        _ => Err(unexpected()),
+    }
+}
+
 fn variant<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value, Error> {
     match item {
         Item::Enum(variant) => visitor.visit_enum(VariantReader(variant)),
@@ -227,7 +235,7 @@ impl<'de> Deserializer<'de> for Reader<'_, 'de> {
         deserialize_tuple(len: usize) => RequestedKind::Tuple(len), elements;
         deserialize_tuple_struct(name: &'static str, len: usize) => RequestedKind::TupleStruct(name, len), elements;
         deserialize_map() => RequestedKind::Map, entries;
-        deserialize_struct(name: &'static str, fields: &'static [&'static str]) => RequestedKind::Struct(name, fields), entries;
+        deserialize_struct(name: &'static str, names: &'static [&'static str]) => RequestedKind::Struct(name, names), fields;
         deserialize_enum(name: &'static str, variants: &'static [&'static str]) => RequestedKind::Enum(name, variants), variant;
     }
 
@@ -304,8 +312,8 @@ impl<'de> VariantAccess<'de> for VariantReader<'_, 'de> {
         self.fields(RequestedKind::Tuple(len), elements, visitor)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value, Error> {
-        self.fields(RequestedKind::Struct("", fields), entries, visitor)
+    fn struct_variant<V: Visitor<'de>>(self, names: &'static [&'static str], visitor: V) -> Result<V::Value, Error> {
+        self.fields(RequestedKind::Struct("", names), fields, visitor)
     }
 }
 

@@ -225,6 +225,7 @@ mod idleness;
 mod inheritance;
 mod large_records;
 mod long_split;
+mod merged_elements;
 mod quiet_enumerator;
 mod savepoints;
 mod split_times;

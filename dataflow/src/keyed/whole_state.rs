@@ -5,7 +5,7 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
 use super::layout::{MovableLayout, StateLayout};
-use crate::codec::Loss;
+use crate::codec::{Loss, worst_in_state};
 use crate::function::KeyedOperatorServices;
 use crate::push::TaskStopped;
 use crate::record;
@@ -34,7 +34,7 @@ impl<K: Key> WholeState<'_, K> {
 
     /// Warns of a loss that the job has not accepted. Real values may show one at any time.
     pub(super) fn warn_of_loss(&self) {
-        if let Some(loss) = self.services.holding_loss() {
+        if let Some(loss) = worst_in_state(self.services.states.types()) {
             loss.warn(self.services.budget.resets_skipped_fields);
         }
     }

@@ -128,6 +128,11 @@ impl<'a> KeyedRestore<'a> {
             log.copy_to(panes.entry(log.location.pane).or_insert_with(new).copy_of(log.location.id)?, budget, id)
         });
         copied.map_err(|error| self.setup.context().restore_failure(&error))?;
+        if self.setup.reads_foreign_base() {
+            for pane in panes.values() {
+                pane.read_unproven().map_err(|error| self.setup.context().restore_failure(&error.into()))?;
+            }
+        }
         if self.setup.continues_own_checkpoint() && !logs.is_empty() {
             self.setup.context().reuse_files(logs.iter().flat_map(RestoredLog::named_pieces).collect());
         }

@@ -33,8 +33,8 @@ use crate::network::local_channel::SharedProducerState;
 use crate::network::wiring::{ChannelRegistry, ReceivingHalf, SendingHalf};
 use crate::push::TaskStopped;
 use crate::record::{ControlElement, Timestamp};
-use crate::state::StateBackend;
 use crate::state::spill::SpillBudget;
+use crate::state::{ForeignRead, StateBackend};
 
 /// Lead over the leader's clock at which a watermark does not count as lying in the future yet.
 const CLOCK_SKEW_MS: Timestamp = 60_000;
@@ -66,6 +66,8 @@ pub struct TaskSetup {
     former_parallelism_max: u32,
     /// Whether the restore fails if a changed type drops stored values.
     refuses_losses: bool,
+    /// `None` if this very program has written the snapshot, or there is none.
+    foreign_read: Option<ForeignRead>,
 }
 
 pub(crate) struct TaskResources {
@@ -176,6 +178,7 @@ impl TaskSetup {
             future: None,
             former_parallelism_max,
             refuses_losses: false,
+            foreign_read: None,
         };
         if let Some(source) = restore {
             setup.open_snapshot(source)?;
@@ -186,6 +189,7 @@ impl TaskSetup {
     fn open_snapshot(&mut self, source: RestoreSource) -> Result<(), Failure> {
         let RestoreSource { earlier, storage, origin, predecessor, refuses_losses } = source;
         self.refuses_losses = refuses_losses;
+        self.foreign_read = (origin != RestoreSourceKind::Checkpoint || predecessor.is_some()).then(ForeignRead::begin);
         FailPoint::RestorePre.hit();
         let context = &self.context;
         let place = (context.subtask().0, context.parallelism());

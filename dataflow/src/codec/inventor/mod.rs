@@ -8,6 +8,7 @@ use serde::de::Error as _;
 use tidemill_model::key::KeyBytes;
 
 use self::parts::{ElementAccess, SampleEnumAccess, SampleFieldAccess};
+use super::requests::{RequestFindings, Room};
 use super::texts::{SampleStrings, lengths};
 use crate::erased::{ErasedDeserializer, ErasedSeed, ErasedVisitor, Error, Item, RequestedKind};
 
@@ -83,6 +84,9 @@ pub(super) struct SampleGenerator<'a> {
     pub(super) offers_texts: bool,
     /// The fields that each struct has taken, by its Rust name. An alias may stand for its field.
     pub(super) taken_fields: BTreeMap<&'static str, Vec<&'static str>>,
+    pub(super) requests: RequestFindings,
+    /// Where the value of the next request goes. `None`: serde has not told it.
+    pub(super) room: Option<Room>,
     /// Whether a list has zero-sized elements, whose number the codec limits.
     pub(super) is_thin: bool,
     /// The requests for the current value. `None` unless a digest is being computed.
@@ -120,6 +124,8 @@ impl<'a> SampleGenerator<'a> {
             asks: false,
             offers_texts: false,
             taken_fields: BTreeMap::new(),
+            requests: RequestFindings::default(),
+            room: None,
             is_thin: false,
             trace: None,
             asked: 0,
@@ -326,6 +332,7 @@ impl<'a> SampleGenerator<'a> {
 impl ErasedDeserializer<'static> for SampleGenerator<'_> {
     fn read(&mut self, wanted: RequestedKind, into: &mut dyn ErasedVisitor<'static>) -> Result<(), Error> {
         self.note(|| without_type_name(wanted));
+        self.requests.see(self.field, wanted, into, self.room.take());
         let has_no_room = matches!(
             wanted,
             RequestedKind::Unit
@@ -361,10 +368,14 @@ impl ErasedDeserializer<'static> for SampleGenerator<'_> {
             }
             RequestedKind::Option if !self.style.has_options => into.visit(Item::None),
             RequestedKind::Option => self.filled(into, |inventor, into, is_filled| {
+                inventor.room = is_filled.then(|| Room::Optional(into.value_type().layout));
                 into.visit(if is_filled { Item::Some(inventor) } else { Item::None })
             }),
             RequestedKind::Unit | RequestedKind::UnitStruct(_) => into.visit(Item::Unit),
-            RequestedKind::NewtypeStruct(_) => into.visit(Item::Newtype(self)),
+            RequestedKind::NewtypeStruct(_) => {
+                self.room = Some(Room::Field(into.value_type().layout));
+                into.visit(Item::Newtype(self))
+            }
             RequestedKind::Seq => self.filled(into, |inventor, into, is_filled| {
                 let asked = inventor.asked;
                 into.visit(Item::Seq(&mut ElementAccess { inventor, next: 0, count: usize::from(is_filled) }))?;

@@ -1,9 +1,10 @@
 //! Access to the elements, fields and variants of a generated value.
 
 use super::SampleGenerator;
+use crate::codec::requests::Room;
 use crate::erased::{
     ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error, Item,
-    RequestedKind,
+    RequestedKind, TypeLayout,
 };
 
 /// The elements of a list, or the keys and values of a map.
@@ -14,6 +15,10 @@ pub(super) struct ElementAccess<'a, 'b> {
 }
 
 impl ErasedSeqAccess<'static> for ElementAccess<'_, '_> {
+    fn announce(&mut self, element: TypeLayout) {
+        self.inventor.room = (self.next < self.count).then_some(Room::Field(element));
+    }
+
     fn next(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<bool, Error> {
         if self.next >= self.count {
             return Ok(false);
@@ -31,6 +36,10 @@ impl ErasedSeqAccess<'static> for ElementAccess<'_, '_> {
 impl ErasedMapAccess<'static> for ElementAccess<'_, '_> {
     fn next_key(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<bool, Error> {
         ErasedSeqAccess::next(self, seed)
+    }
+
+    fn announce(&mut self, value: TypeLayout) {
+        ErasedSeqAccess::announce(self, value);
     }
 
     fn next_value(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {
@@ -63,6 +72,10 @@ impl ErasedMapAccess<'static> for SampleFieldAccess<'_, '_> {
             }
         }
         Ok(false)
+    }
+
+    fn announce(&mut self, value: TypeLayout) {
+        self.inventor.room = Some(Room::Field(value));
     }
 
     fn next_value(&mut self, seed: &mut dyn ErasedSeed<'static>) -> Result<(), Error> {

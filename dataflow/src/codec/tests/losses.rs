@@ -8,7 +8,7 @@ use rust_decimal::Decimal;
 use serde::Deserializer;
 
 use super::*;
-use crate::codec::loss::LossKind::{self, Altered, Possible, Reset};
+use crate::codec::loss::LossKind::{self, Altered, Possible, Reset, Unwritten};
 
 macro_rules! data {
     ($($item:item)*) => { $(#[allow(dead_code, reason = "some fields are only written")] #[derive(Clone, Serialize, Deserialize)] $item)* };
@@ -23,6 +23,7 @@ data! {
     struct Padded { name: String, #[serde(alias = "count")] visits: u32, is_vip: bool, at: Option<DateTime<Utc>> }
     struct Money { total: Decimal, #[serde(default, skip_serializing_if = "Option::is_none")] coupon: Option<String> }
     struct Millis { id: u8, #[serde(with = "chrono::serde::ts_milliseconds")] at: DateTime<Utc> }
+    struct Nanos { id: u8, #[serde(with = "chrono::serde::ts_nanoseconds")] at: DateTime<Utc> }
     #[serde(tag = "type")] struct TaggedStruct { name: String, count: u8 }
     #[serde(tag = "t", content = "c")] enum Adjacent { Closed, Open(String) }
     struct Flat<T> { id: u8, #[serde(flatten)] rest: T }
@@ -51,7 +52,7 @@ fn whole_types_leave_no_evidence() {
     let kinds = [
         kind::<Padded>(),
         kind::<Money>(),
-        kind::<Millis>(),
+        kind::<Nanos>(),
         kind::<TaggedStruct>(),
         kind::<Adjacent>(),
         kind::<Flat<Padded>>(),
@@ -93,7 +94,7 @@ fn real_value_shows_a_loss_in_a_tagged_enum() {
     assert_eq!(kind::<TaggedCents>(), Some(Possible));
     AnyType::of::<TaggedCents>().examine_stored(&TaggedCents::Sale { price: 300 });
     assert_found::<TaggedCents>(Altered, "the field `price` of");
-    assert_eq!(loss_in_state(), AnyType::of::<TaggedCents>().loss());
+    assert_eq!(worst_in_state(&[]), AnyType::of::<TaggedCents>().loss());
 }
 
 #[test]
@@ -137,4 +138,78 @@ fn rare_value_is_found_when_it_is_stored() {
     events.push(Event::Sold(Cents { price: 3 }));
     encode_named_checked(&events, AnyType::of::<Vec<Event>>()).unwrap();
     assert_found::<Vec<Event>>(Altered, "the field `price` of");
+}
+
+#[test]
+fn fields_that_hold_more_than_they_store_raise_a_doubt() {
+    data! {
+        struct Seen { #[serde(with = "chrono::serde::ts_seconds_option")] last: Option<DateTime<Utc>> }
+        #[serde(untagged)] enum Payment { Card { id: u64 }, Cash { id: u64 } }
+        struct Order { total: Decimal, payment: Option<Payment> }
+        struct Stored { name: String }
+        #[serde(from = "Stored", into = "Stored")] struct Cached { name: String, hits: u64 }
+    }
+    impl From<Stored> for Cached {
+        fn from(Stored { name }: Stored) -> Self {
+            Self { name, hits: 0 }
+        }
+    }
+    impl From<Cached> for Stored {
+        fn from(cached: Cached) -> Self {
+            Self { name: cached.name }
+        }
+    }
+    assert_found::<Millis>(Unwritten, "the field `at` of");
+    assert_found::<Vec<Seen>>(Unwritten, "the field `last` of");
+    assert_found::<Payment>(Unwritten, "untagged enum");
+    assert_found::<Order>(Unwritten, "the field `payment` of");
+    assert_found::<Cached>(Unwritten, "smaller type");
+    assert_found::<Option<Cached>>(Unwritten, "smaller type");
+    assert_found::<BTreeMap<u8, Cached>>(Unwritten, "smaller type");
+}
+
+#[test]
+fn wrappers_and_pointers_raise_no_doubt() {
+    data! {
+        struct Id(u32);
+        #[serde(transparent)] struct Name(String);
+        struct Wrapped {
+            small: Option<Box<Id>>,
+            pair: Option<(u8, u16)>,
+            twice: Option<Option<u64>>,
+            name: Name,
+            text: Box<str>,
+            since: std::time::SystemTime,
+            host: std::net::SocketAddr,
+            id: uuid::Uuid,
+            free: serde_json::Value,
+            share: std::num::NonZeroU16,
+        }
+    }
+    assert_eq!(kind::<Wrapped>(), Some(Possible));
+}
+
+#[test]
+fn only_sets_and_keys_of_the_program_may_merge() {
+    data! {
+        #[derive(PartialEq, Eq, PartialOrd, Ord)] struct Id(u32);
+        struct Plain { ids: Vec<Id>, by_day: BTreeMap<(u8, String), Id> }
+        enum Rare { Empty, Seen(Option<HashSet<u64>>) }
+    }
+    assert!(!AnyType::of::<Plain>().may_merge());
+    assert!(AnyType::of::<Rare>().may_merge());
+    assert!(AnyType::of::<BTreeMap<(u8, Id), u8>>().may_merge());
+}
+
+#[test]
+fn dropped_elements_are_counted_below_variants_and_aliases() {
+    data! {
+        enum Event<T> { Closed, Open { #[serde(alias = "since")] wait: Duration, tags: Option<T> } }
+    }
+    let stored = |tags: Vec<u64>| {
+        bitcode::serialize(&[Event::Closed, Event::Open { wait: Duration::ZERO, tags: Some(tags) }]).unwrap()
+    };
+    let hashed = AnyType::of::<[Event<HashSet<u64>>; 2]>();
+    assert!(!hashed.drops_elements(&stored((0..15).collect())));
+    assert!(hashed.drops_elements(&stored((0..15).chain([3]).collect())));
 }

@@ -23,7 +23,10 @@ pub(super) struct Generation {
 impl Generation {
     /// Creates the attempts. Each number after 0 inherits the checkpoint with that id.
     pub(super) fn new(folder: &Path, flow: FlowBuilder, attempt: u32) -> Self {
-        let flow = flow.build(RuntimeMode::Streaming).unwrap();
+        Self::of(folder, flow.build(RuntimeMode::Streaming).unwrap(), attempt)
+    }
+
+    pub(super) fn of(folder: &Path, flow: Flow, attempt: u32) -> Self {
         let mut deployment = deployment(&flow, AttemptNumber(attempt));
         deployment.inheritance.checkpoint = (attempt > 0).then_some(CheckpointId(attempt.into()));
         let ((executor, events), threads) = (executor(flow), WaitGroup::new());

@@ -6,9 +6,13 @@
 //!
 //! A dropped field counts as *removed* if the type has gained nothing that could have been meant to replace it, and has
 //! given up no part of the value. All other losses need the user's consent in an upgrade.
+//!
+//! Values that are stored by position have their digest. It lets a list become a set, and keys become equal, so their
+//! elements are counted instead.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
+use std::marker::PhantomData;
 use std::sync::{Mutex, PoisonError};
 
 use crate::codec::{AnyType, AnyValue, Census, Outline, census_after_reading, has_same_bytes, leaves_out};
@@ -80,6 +84,38 @@ pub(crate) fn with_sample<R>(check: impl FnOnce() -> R) -> (R, TypeChanges) {
     let result = check();
     IS_SAMPLING.set(false);
     (result, take_type_changes())
+}
+
+thread_local! {
+    static FOREIGN_READS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Exists while its thread reads values that another program may have written. Other reads skip the count of elements.
+pub(crate) struct ForeignRead(PhantomData<*const ()>);
+
+impl ForeignRead {
+    pub(crate) fn begin() -> Self {
+        FOREIGN_READS.set(FOREIGN_READS.get() + 1);
+        Self(PhantomData)
+    }
+}
+
+impl Drop for ForeignRead {
+    fn drop(&mut self) {
+        FOREIGN_READS.set(FOREIGN_READS.get() - 1);
+    }
+}
+
+/// Reports the elements that a type drops of a value `stored` by position, during a [`ForeignRead`].
+pub(super) fn check_elements(owner: &'static str, of: AnyType, stored: &[u8]) {
+    const NAME: &str = "merged elements";
+    if FOREIGN_READS.get() > 0 && !is_reported(owner, NAME, true) && of.drops_elements(stored) {
+        let finding = format!(
+            "{owner} drops stored elements, because a list has become a set or keys have become equal; keep its earlier \
+             type"
+        );
+        report(DroppedValue { owner, name: NAME.to_owned(), is_removed: false, finding });
+    }
 }
 
 pub(super) fn note_rewritten() {

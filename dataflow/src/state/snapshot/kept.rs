@@ -23,7 +23,7 @@ use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
 use super::changes::{EncodedChanges, PaneProgress};
-use super::dropped::{RestoredValue, note_rewritten};
+use super::dropped::{RestoredValue, check_elements, note_rewritten};
 use super::frozen::LENGTH_BYTES;
 use super::originals::OriginalEntries;
 use crate::codec::{self, AnyType, AnyValue, TypeEncoding, ValueSamples, borrowed};
@@ -153,6 +153,8 @@ impl ValueEncoding {
             let entries = borrowed(&entries);
             let entries = entries.as_slice();
             read.check(type_name::<V>(), AnyType::of_entries::<K, V>(), &entries, bytes, &|| with_shape(&entries))?;
+        } else if let Some(bytes) = self.by_position(bytes, true) {
+            check_elements(type_name::<(K, V)>(), AnyType::of_entries::<K, V>(), bytes);
         }
         Ok(entries)
     }
@@ -173,11 +175,13 @@ pub(in crate::state) fn encode_wire_entries<K: Key, V: Data>(
 pub(crate) fn decode_stored_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
     let errors = read_errors();
     let batch = decode_batch::<T>(bytes)?;
+    let of = AnyType::of::<(Vec<T>, Vec<Timestamp>)>();
     if codec::is_named(bytes) {
         let restored = (&batch.records[..], &batch.times[..]);
-        let of = AnyType::of::<(Vec<T>, Vec<Timestamp>)>();
         NamedRead::since(errors, ReadReport::default())
             .check(type_name::<T>(), of, &restored, bytes, &|| Ok(Vec::new()))?;
+    } else {
+        check_elements(type_name::<T>(), of, bytes);
     }
     Ok(batch)
 }
@@ -266,6 +270,8 @@ impl EncodedOperatorState {
         let (value, read) = self.form.decode_watched::<T>(&self.bytes, false, type_name::<T>())?;
         if let Some(read) = read {
             read.check(type_name::<T>(), AnyType::of::<T>(), &value, &self.bytes, &|| with_shape(&value))?;
+        } else if let Some(bytes) = self.form.by_position(&self.bytes, false) {
+            check_elements(type_name::<T>(), AnyType::of::<T>(), bytes);
         }
         Ok(value)
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::codec::{AnyType, Loss, loss_in_state, worst};
+use crate::codec::{AnyType, Loss, worst_in_state};
 use crate::engine::memory_gauge::MemoryGauge;
 use crate::figures::{StateMeter, resident_bytes};
 use crate::record::Data;
@@ -50,8 +50,7 @@ impl SpillBudget {
 
     /// Returns the loss that keeps state of these types in memory, by all evidence of this task so far.
     pub(crate) fn holding_loss(&self, types: &[AnyType]) -> Option<&'static Loss> {
-        let loss = worst(types.iter().filter_map(|of| of.loss()).chain(loss_in_state()));
-        loss.filter(|loss| loss.holds_state(self.resets_skipped_fields))
+        worst_in_state(types).filter(|loss| loss.holds_state(self.resets_skipped_fields))
     }
 
     /// Returns the limit of tables, beyond which records of the type `T` go to disk.

@@ -12,7 +12,7 @@ use crate::codec::{AnyType, EncodingPurpose, encode_list, heap_bytes, stored_car
 use crate::engine::snapshot::ValueEncoding;
 use crate::record::{Data, Timestamp, not_encoded};
 use crate::state::heap::table::Table;
-use crate::state::snapshot::frozen::encode_entries;
+use crate::state::snapshot::frozen::{decode_chunks, encode_entries};
 
 /// A segment of entries ends at about this much memory. A reader holds one segment at a time.
 const SEGMENT_MEMORY_BYTES: usize = 256 * 1024;
@@ -166,6 +166,21 @@ impl<K: Key, V: Data, T: Data> Spill<K, V, T> {
 
     pub(crate) fn logs(&self) -> &[SpillLog] {
         &self.logs
+    }
+
+    /// Decodes all segments if their types have sets or keys that a changed program may merge.
+    pub(crate) fn read_unproven(&self) -> Result<(), Error> {
+        if !AnyType::of_entries::<K, V>().may_merge() && !AnyType::of::<T>().may_merge() {
+            return Ok(());
+        }
+        for partition in self.partitions.clone() {
+            for chunk in self.partition(partition).chunks::<T>() {
+                if let SpilledChunk::Entries(section) = chunk? {
+                    decode_chunks::<K, V>(ValueEncoding::Wire, &section, |_| Ok(()))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the log that copies the restored log `origin`, which is empty at the first call.

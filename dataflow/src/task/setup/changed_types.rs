@@ -17,21 +17,34 @@ impl TaskSetup {
         if is_savepoint {
             drop(take_type_changes());
         }
-        // A standby loads state only if it is proven to be the same.
-        #[cfg(feature = "rocksdb")]
-        if let Some(store) = self.backend.store()
-            && (is_savepoint || self.reshaped_at.is_some() && !self.skips_layers)
-            && restored.has_store()
-        {
-            store.read_unproven().map_err(|(id, error)| {
-                let state = crate::checkpoint::StateName(id);
-                self.context.failure(error.kind(), None, format!("cannot restore {state} from checkpoint: {error}"))
-            })?;
+        // A standby has read what it loaded.
+        if self.reads_foreign_base() {
+            self.read_store()?;
         }
         let Some(losses) = take_type_changes().unexpected_losses().filter(|_| self.refuses_losses) else {
             return Ok(());
         };
         let message = format!("cannot restore state: {losses}; otherwise pass --allow-non-restored-state");
         Err(self.context.failure(FailureKind::InvalidInput, None, message))
+    }
+
+    /// Returns whether this setup loads a whole snapshot that another program may have written.
+    pub(in crate::task) fn reads_foreign_base(&self) -> bool {
+        self.foreign_read.is_some() && !self.skips_layers
+    }
+
+    /// Reads those values in restored RocksDB files that a changed program may misread.
+    #[cfg_attr(not(feature = "rocksdb"), expect(clippy::unnecessary_wraps, clippy::unused_self, reason = "no store"))]
+    pub(super) fn read_store(&self) -> Result<(), Failure> {
+        #[cfg(feature = "rocksdb")]
+        if let Some(store) = self.backend.store()
+            && self.restored.as_ref().is_some_and(crate::checkpoint::RestoredSnapshots::has_store)
+        {
+            store.read_unproven(self.is_standby).map_err(|(id, error)| {
+                let state = crate::checkpoint::StateName(id);
+                self.context.failure(error.kind(), None, format!("cannot restore {state} from checkpoint: {error}"))
+            })?;
+        }
+        Ok(())
     }
 }

@@ -28,7 +28,8 @@ impl TaskSetup {
         Ok(())
     }
 
-    /// Returns an edge's restored in-flight elements, by producer index. Without a digest, each batch must pass `check`.
+    /// Returns an edge's restored in-flight elements, by producer index. Each batch that this program has not
+    /// written must pass `check`.
     pub(crate) fn restored_in_flight(
         &self,
         edge: u32,
@@ -44,7 +45,7 @@ impl TaskSetup {
             })?;
             for (ChannelId { from, .. }, element) in elements {
                 if let WireElement::Batch(bytes) = &element
-                    && record_type.digest.is_none()
+                    && self.foreign_read.is_some()
                 {
                     check(bytes).map_err(|source| {
                         self.context.restore_failure(&Error::Record { state: StateName(id.clone()), source })

@@ -44,6 +44,7 @@ impl TaskSetup {
         setup.open_keyed(&place, parked.map(|parked| (parked, load)))?;
         if !setup.skips_layers {
             setup.load(load)?;
+            setup.read_store()?;
         }
         let (layers, meter) = (setup.layers(), context.meter().state());
         Ok(ParkedState { layers, meter, operators: setup.parked.into_inner(), backend: setup.backend })

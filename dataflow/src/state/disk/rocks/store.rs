@@ -20,6 +20,7 @@ use super::key::{end_of, hash_of, key, renumber};
 use super::options::{FILE_BYTES, cache_bytes, options};
 use super::table::{RocksTable, scan};
 use super::timers::RocksTimers;
+use crate::codec::AnyType;
 use crate::engine::snapshot::StateId;
 use crate::figures::StateMeter;
 use crate::record::{self, Data};
@@ -44,7 +45,13 @@ pub(crate) struct StoreObserver<'a> {
 
 type SeeEncoded<'a> = &'a mut dyn FnMut(EntryChange, KeyHash, &[u8]) -> Result<(), record::Error>;
 
-type EntryCheck = fn(&[u8]) -> Result<(), record::Error>;
+/// The type of a table's entries.
+struct TableType {
+    entries: AnyType,
+    has_digest: bool,
+    /// Decodes the entries of one hash.
+    read: fn(&[u8]) -> Result<(), record::Error>,
+}
 
 /// A database and its folder, shared by the subtask and the snapshot writer.
 pub(super) struct OpenDatabase {
@@ -63,8 +70,7 @@ pub(crate) struct RocksStore {
     pub(in crate::state) scope: SharedScope,
     pub(super) memory: Rc<CacheMemoryBudget>,
     numbers: RefCell<BTreeMap<StateId, u32>>,
-    /// The tables that no digest vouches for, each with a function that decodes the entries of one hash.
-    unproven: RefCell<BTreeMap<StateId, EntryCheck>>,
+    types: RefCell<BTreeMap<StateId, TableType>>,
     next_state: Cell<u32>,
     next_unlisted: Cell<u32>,
     /// The hashes that were looked up in the database.
@@ -99,7 +105,7 @@ impl RocksStore {
             max_parallelism,
             memory: CacheMemoryBudget::new(cache_bytes(memory_bytes)),
             numbers: RefCell::new(numbers),
-            unproven: RefCell::default(),
+            types: RefCell::default(),
             next_state: Cell::new(next_state),
             next_unlisted: Cell::new(FIRST_UNLISTED),
             misses: Cell::new(0),
@@ -123,17 +129,22 @@ impl RocksStore {
     }
 
     pub(crate) fn table<K: Key, V: Data>(self: &Rc<Self>, id: &StateId) -> KeyedTable<K, V> {
-        if id.is_of_pages() || record::digest::<K>().and(record::digest::<V>()).is_none() {
-            self.unproven.borrow_mut().insert(id.clone(), |bytes| decode::<K, V>(bytes).map(drop));
-        }
+        let has_digest = record::digest::<K>().and(record::digest::<V>()).is_some();
+        let read = |bytes: &[u8]| decode::<K, V>(bytes).map(drop);
+        self.types
+            .borrow_mut()
+            .insert(id.clone(), TableType { entries: AnyType::of_entries::<K, V>(), has_digest, read });
         KeyedTable::with_cache(&self.range, self.max_parallelism, self.cache(id, EntryLayout::of::<K, V>()))
     }
 
-    /// Decodes all values of types without a digest, and all pages, which depend on the order of their keys. Nothing else
-    /// shows that a changed program can read them, and a quiet key may not be looked up for weeks.
-    pub(crate) fn read_unproven(&self) -> Result<(), (StateId, Error)> {
-        for (id, check) in self.unproven.borrow().iter() {
-            let read = scan(&self.opened.db, self.number(id), KeyHash(0), usize::MAX, &mut |_, bytes| check(bytes));
+    /// Decodes all values whose type has no digest, or has sets or keys that the program orders. Nothing else shows that a
+    /// changed program can read them, and a quiet key may not be looked up for weeks. Types without a digest are
+    /// unchanged in a standby, because their upgrades are cold.
+    pub(crate) fn read_unproven(&self, is_standby: bool) -> Result<(), (StateId, Error)> {
+        let types = self.types.borrow();
+        for (id, table) in types.iter().filter(|(_, it)| !(it.has_digest || is_standby) || it.entries.may_merge()) {
+            let read =
+                scan(&self.opened.db, self.number(id), KeyHash(0), usize::MAX, &mut |_, bytes| (table.read)(bytes));
             read.inspect_err(|error| self.opened.distrust_copies(error)).map_err(|error| (id.clone(), error))?;
         }
         Ok(())
@@ -209,6 +220,10 @@ impl RocksStore {
     ) -> Result<(), Error> {
         let numbers: BTreeMap<u32, u32> = states.iter().map(|(id, from)| (*from, self.number(id))).collect();
         let observed = observer.as_ref().map(|observer| self.number(observer.state));
+        // A standby has read the base with `read_unproven`, and reads these changes of it.
+        let types = self.types.borrow();
+        let unproven = types.iter().filter(|(_, table)| table.entries.may_merge());
+        let unproven: BTreeMap<u32, &TableType> = unproven.map(|(id, table)| (self.number(id), table)).collect();
         let (mut batch, mut key) = (WriteBatch::default(), Vec::new());
         while !file.is_empty() {
             let value = next_write(&mut file, &mut key).ok_or(Error::JournalDamaged)?;
@@ -230,6 +245,9 @@ impl RocksStore {
             if value.is_empty() {
                 batch.delete(&key);
             } else {
+                if let Some(table) = unproven.get(&to) {
+                    (table.read)(value)?;
+                }
                 batch.put(&key, value);
             }
             if batch.size_in_bytes() >= BATCH_BYTES {
