@@ -396,6 +396,8 @@ fn each_spelling_of_a_tombstone_deletes_its_key() {
         "null".to_owned(),
         r#"{"payload": null, "schema": null}"#.to_owned(),
         enveloped(&schema, &Json::Null),
+        format!(r#"{{ "schema": {schema}, "payload": null }}"#),
+        format!(r#"{{"payload":null,"schema":{schema}}}"#),
     ];
     let topic = |name: &str, format: &str, value: &dyn Fn(Json) -> Json| {
         let key = |id: usize| enveloped(&schema, &json!({ "id": id })).into_bytes();
@@ -406,14 +408,18 @@ fn each_spelling_of_a_tombstone_deletes_its_key() {
     let folder = Folder::default();
     let columns = "id INT PRIMARY KEY NOT ENFORCED, v INT";
     let options = topic("spelled-changes", "debezium-json", &|row| json!({ "op": "c", "after": row }));
-    assert_eq!(select(&folder, columns, &options).unwrap(), "4 7");
-    assert_eq!(select(&folder, &format!("{columns}, `offset` BIGINT METADATA"), &options).unwrap(), "4 4 7");
+    assert_eq!(select(&folder, columns, &options).unwrap(), "6 7");
+    assert_eq!(select(&folder, &format!("{columns}, `offset` BIGINT METADATA"), &options).unwrap(), "6 6 7");
 
     let options = topic("spelled-upserts", "json", &|row| json!({ "schema": schema, "payload": row }));
     let options = as_upserts(&options, "json");
-    assert_eq!(select(&folder, columns, &options).unwrap(), "4 7");
+    assert_eq!(select(&folder, columns, &options).unwrap(), "6 7");
     let outbox = "id INT PRIMARY KEY NOT ENFORCED, payload ROW<v INT>";
-    assert_eq!(select(&folder, outbox, &options).unwrap(), r#"4 {"v":7}"#);
+    assert_eq!(select(&folder, outbox, &options).unwrap(), r#"6 {"v":7}"#);
+    assert_eq!(
+        select(&folder, "id INT PRIMARY KEY NOT ENFORCED, payload STRING", &options).unwrap(),
+        r#"6 {"id":6,"v":7}"#
+    );
 }
 
 #[test]

@@ -7,8 +7,15 @@ use tidemill_sql_planner::data::{Cells, Row};
 
 use crate::connectors::table_format::MessageReader;
 
-/// An envelope of `null` without a schema is no longer than this, however it is spaced.
-const BARE_ENVELOPE_BYTES: usize = 48;
+/// Returns whether the first or the last member of an object is a `payload` of `null`, however the text is spaced.
+#[inline]
+fn has_null_payload(json: &[u8]) -> bool {
+    const MEMBER: [&[u8]; 3] = [br#""payload""#, b":", b"null"];
+    let first = |rest| MEMBER.iter().try_fold(rest, |rest: &[u8], word| rest.trim_ascii_start().strip_prefix(*word));
+    let last = |rest| MEMBER.iter().try_rfold(rest, |rest: &[u8], word| rest.trim_ascii_end().strip_suffix(*word));
+    let json = json.trim_ascii();
+    json.strip_prefix(b"{").and_then(first).is_some() || json.strip_suffix(b"}").and_then(last).is_some()
+}
 
 /// Reads the values of one partition.
 #[derive(Clone)]
@@ -58,9 +65,7 @@ impl Decode<Row> for ValueReader {
         let row = self.format.decode(bytes);
         // A table with a column `payload` makes a row even of an empty envelope.
         self.was_tombstone = self.has_spelled_tombstones
-            && (!matches!(row, Ok(Some(_)))
-                || bytes.len() <= BARE_ENVELOPE_BYTES
-                || bytes.ends_with(br#""payload":null}"#))
+            && (!matches!(row, Ok(Some(_))) || has_null_payload(bytes))
             && DebeziumReader::is_tombstone(bytes);
         if self.was_tombstone {
             return Ok(None);
