@@ -13,7 +13,7 @@ use crate::function::OutputTag;
 use crate::record::Data;
 use crate::source::{Boundedness, Reading, Source, SourceOutput, SplitReader};
 use crate::support::counter::Counter;
-use crate::user_error::UserError;
+use crate::user_error::{UserError, remedy};
 
 /// The policy for lines that cannot be decoded.
 #[derive(Debug, Clone, Default)]
@@ -99,9 +99,10 @@ impl<T: Data, F: LineFormat<T>> Source for RecordSource<T, F> {
 pub(super) fn too_long(line: LocatedLine<'_>, bytes_max: u64) -> BadLine {
     if line.text.contains(&b'\n') {
         let limit = bytes_max.min(RECORD_BYTES_MAX as u64);
+        let skip = remedy("a policy for bad records", "'tidemill.errors-table' or 'csv.ignore-parse-errors'");
         return BadLine::new(
             None,
-            format!("the record has several lines, and is longer than their limit of {limit} bytes"),
+            format!("the record has several lines, and is longer than their limit of {limit} bytes; {skip} skips it"),
         );
     }
     BadLine::new(None, format!("the line is longer than {bytes_max} bytes"))

@@ -306,6 +306,7 @@ fn long_csv_record_is_one_bad_record() {
     let remedy = "'csv.multiline' = 'false'";
     let error = count("long", "").unwrap_err();
     assert!(error.contains("limit of 1048576 bytes") && error.contains(remedy), "{error}");
+    assert!(error.contains("'csv.ignore-parse-errors' skips it"), "{error}");
     assert!(error.contains("quotes join 110001 lines of 1100004 bytes"), "{error}");
     assert_eq!(count("long", &format!("{skip}, {remedy}")).unwrap(), "110000 769995");
     assert_eq!(count("long", skip).unwrap(), "1 2");
