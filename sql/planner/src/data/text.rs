@@ -134,6 +134,9 @@ fn unreadable(text: &str, ty: &Type) -> Error {
     let reason = match ty {
         Type::Timestamp(_) if time::parse_timestamp(text.trim()).is_some() => "a time with a zone needs TIMESTAMP_LTZ",
         Type::Time(_) => "the form is 10:20:30",
+        _ if ty.is_temporal() && text.trim().trim_start_matches('-') == "infinity" => {
+            "the type has no infinite value; STRING takes it"
+        }
         _ if ty.is_temporal() => "the form is 2026-03-01 10:20:30; TO_TIMESTAMP and TO_DATE read other forms",
         _ if ty.is_integer() && text.trim().parse::<f64>().is_ok_and(|number| number.fract().abs() > 0.0) => {
             "the number has a fraction"

@@ -509,3 +509,11 @@ fn envelope_of_kafka_connect_follows_the_options_of_json() {
     );
     assert_eq!(read("payload ROW<d DECIMAL(5, 2)>", "fail-on-missing-field").unwrap(), r#"{"d":7.9}"#);
 }
+
+#[test]
+fn error_of_an_infinite_time_advises_string() {
+    SERVER.sql("CREATE VIEW endless AS SELECT timestamp '-infinity' AS t");
+    let error = select(&Folder::default(), "t TIMESTAMP(6)", &jdbc("endless")).unwrap_err();
+    assert!(error.contains("STRING takes it"), "{error}");
+    assert_eq!(select(&Folder::default(), "t STRING", &jdbc("endless")).unwrap(), "-infinity");
+}
