@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use tidemill::{Data, Decode, DecodeError, Encode, UserError, permanent};
 use tidemill_types::{RecordTypeInfo, Schema, TimeUnit, Type, Value, from_value, read_long};
 
+use crate::DebeziumOmissions;
 use crate::registry::{Registry, SchemaType, SubjectWriter, unframe};
 
 /// Bare Avro messages, all of one schema.
@@ -18,6 +19,8 @@ pub struct Avro<T> {
     /// Whether a schema of plain bytes leaves out their length, as in Confluent's messages.
     has_raw_bytes: bool,
     conversion: OnceLock<RecordTypeInfo>,
+    /// Empty until a program names its columns, or decodes a record.
+    omissions: OnceLock<DebeziumOmissions>,
     records: PhantomData<T>,
 }
 
@@ -46,6 +49,7 @@ impl<T> Avro<T> {
             integer_times: None,
             has_raw_bytes: false,
             conversion: OnceLock::new(),
+            omissions: OnceLock::new(),
             records: PhantomData,
         }
     }
@@ -54,6 +58,12 @@ impl<T> Avro<T> {
     #[must_use]
     pub fn integer_times(self, unit: TimeUnit) -> Self {
         Self { integer_times: Some(unit), ..self }
+    }
+
+    /// Lets `omissions` examine each message of [`Avro::value`], which may be a flattened row of Debezium.
+    #[must_use]
+    pub fn watch(self, omissions: DebeziumOmissions) -> Self {
+        Self { omissions: omissions.with_arrays_of(&self.schema).into(), ..self }
     }
 
     fn is_raw(&self) -> bool {
@@ -80,6 +90,9 @@ impl<T> Avro<T> {
         if !bytes.is_empty() {
             return Err(malformed(&format_args!("{} bytes follow the value", bytes.len())));
         }
+        if let Some(omissions) = self.omissions.get() {
+            omissions.note_record(&value);
+        }
         if let Some(schema) = &self.reader_schema {
             value = schema.resolve(value).map_err(|error| malformed(&error))?;
         }
@@ -90,6 +103,7 @@ impl<T> Avro<T> {
 impl<T: Data> Decode<T> for Avro<T> {
     fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
         let conversion = self.conversion.get_or_init(|| RecordTypeInfo::of::<T>().counting(self.integer_times));
+        self.omissions.get_or_init(|| DebeziumOmissions::of::<T>().with_arrays_of(&self.schema));
         from_value(self.value(bytes)?, conversion).map(Some).map_err(|error| malformed(&error))
     }
 }
@@ -116,6 +130,8 @@ pub struct AvroReader<T> {
     registry: Registry,
     reader_schema: Option<Arc<Schema>>,
     integer_times: Option<TimeUnit>,
+    /// `None`: the record's type names the columns.
+    omissions: Option<DebeziumOmissions>,
     formats: BTreeMap<u32, Avro<T>>,
 }
 
@@ -132,6 +148,12 @@ impl<T> AvroReader<T> {
     #[must_use]
     pub fn integer_times(self, unit: TimeUnit) -> Self {
         Self { integer_times: Some(unit), ..self }
+    }
+
+    /// Does what [`Avro::watch`] does.
+    #[must_use]
+    pub fn watch(self, omissions: DebeziumOmissions) -> Self {
+        Self { omissions: Some(omissions), ..self }
     }
 
     /// Does what [`Avro::value`] does.
@@ -151,7 +173,8 @@ impl<T> AvroReader<T> {
                 let schema = Schema::avro(&found.text, &found.references)
                     .map_err(|error| DecodeError::Failed(permanent(format!("cannot parse schema {id}: {error}"))))?;
                 let (reader_schema, integer_times) = (self.reader_schema.clone(), self.integer_times);
-                new.insert(Avro { reader_schema, integer_times, has_raw_bytes: true, ..Avro::with(Arc::new(schema)) })
+                let format = Avro { reader_schema, integer_times, has_raw_bytes: true, ..Avro::with(Arc::new(schema)) };
+                new.insert(self.omissions.iter().cloned().fold(format, Avro::watch))
             }
         })
     }
@@ -176,7 +199,13 @@ impl<T> SubjectWriter<Avro<T>> {
 impl Registry {
     /// Creates a format that reads Avro messages of any schema in this registry.
     pub fn avro_reader<T>(&self) -> AvroReader<T> {
-        AvroReader { registry: self.clone(), reader_schema: None, integer_times: None, formats: BTreeMap::new() }
+        AvroReader {
+            registry: self.clone(),
+            reader_schema: None,
+            integer_times: None,
+            omissions: None,
+            formats: BTreeMap::new(),
+        }
     }
 
     /// Puts a schema's id before the Avro that a format of the program's own writes.

@@ -3,6 +3,7 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "a match names the kinds that Debezium spells in its own way")]
 
 mod json;
+mod omissions;
 mod reader;
 mod types;
 
@@ -11,6 +12,7 @@ use std::marker::PhantomData;
 use tidemill::{Data, Decode, DecodeError};
 use tidemill_types::{Change, FieldNames, RecordTypeInfo, Shape, Value, from_value};
 
+pub use self::omissions::DebeziumOmissions;
 pub use self::reader::{DebeziumEvent, DebeziumReader};
 pub use self::types::DebeziumType;
 use crate::Registry;
@@ -20,6 +22,7 @@ use crate::Registry;
 #[must_use]
 pub struct Debezium<T> {
     reader: DebeziumReader,
+    omissions: DebeziumOmissions,
     conversion: RecordTypeInfo,
     takes_upserts: bool,
     /// Whether the last change was a delete, which a tombstone may follow.
@@ -47,8 +50,10 @@ impl<T: Data> Debezium<T> {
     }
 
     fn with(reader: DebeziumReader) -> Self {
+        let omissions = DebeziumOmissions::of::<T>();
         Self {
-            reader,
+            reader: reader.watch(omissions.clone()),
+            omissions,
             conversion: RecordTypeInfo::of::<T>(),
             takes_upserts: false,
             has_deleted: false,
@@ -87,6 +92,9 @@ impl<T: Data> Decode<Change<T>> for Debezium<T> {
         if event.is_upsert && !self.takes_upserts {
             let advice = "give the table REPLICA IDENTITY FULL, or use Debezium::upserts";
             return Err(DecodeError::Malformed(format!("an update lacks its old row; {advice}")));
+        }
+        if let (Change::Insert(row), true) = (&event.change, event.is_upsert) {
+            self.omissions.note_update(row);
         }
         let record = |row: Value<'_>| {
             let given = || reader::members(&row).map(|(name, _)| name);

@@ -2,6 +2,7 @@
 
 use tidemill::{Data, Decode, DecodeError, Json};
 
+use crate::DebeziumOmissions;
 use crate::registry::{Registry, SchemaType, SubjectWriter, unframe};
 
 /// Reads JSON messages that begin with a schema's id. The record's type, not the schema, validates them.
@@ -11,6 +12,8 @@ pub struct JsonReader<T> {
     format: Json<T>,
     /// The last message's id, which is known to be a JSON Schema's.
     checked: Option<u32>,
+    /// `None` before the first message.
+    omissions: Option<DebeziumOmissions>,
 }
 
 impl<T: Data> Decode<T> for JsonReader<T> {
@@ -20,6 +23,7 @@ impl<T: Data> Decode<T> for JsonReader<T> {
             self.registry.schema(id, SchemaType::Json)?;
             self.checked = Some(id);
         }
+        self.omissions.get_or_insert_with(DebeziumOmissions::of::<T>).note_json(bytes);
         self.format.decode(bytes)
     }
 }
@@ -27,7 +31,7 @@ impl<T: Data> Decode<T> for JsonReader<T> {
 impl Registry {
     /// Creates a format that reads the messages of any JSON Schema in this registry.
     pub fn json_reader<T>(&self) -> JsonReader<T> {
-        JsonReader { registry: self.clone(), format: Json::new(), checked: None }
+        JsonReader { registry: self.clone(), format: Json::new(), checked: None, omissions: None }
     }
 
     /// Creates a format that writes JSON behind the id of a JSON Schema. Records are not validated against it.

@@ -11,7 +11,7 @@ mod protobuf;
 mod registry;
 
 pub use avro::{Avro, AvroReader};
-pub use debezium::{Debezium, DebeziumEvent, DebeziumReader, DebeziumType};
+pub use debezium::{Debezium, DebeziumEvent, DebeziumOmissions, DebeziumReader, DebeziumType};
 pub use json::JsonReader;
 pub use protobuf::{Protobuf, ProtobufReader};
 pub use registry::{Registry, SubjectWriter};

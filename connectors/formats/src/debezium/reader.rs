@@ -7,15 +7,16 @@ use serde_json::value::RawValue;
 use tidemill::DecodeError;
 use tidemill_types::{Change, DecimalText, Value};
 
+use super::DebeziumOmissions;
 use super::json::{self, ConnectEnvelope, CopyMark, Envelope};
 use super::types::{ColumnTypes, DebeziumType, apply_schema};
 use crate::registry::{SchemaType, unframe};
 use crate::{AvroReader, Registry};
 
 /// What Debezium sends for a large value that PostgreSQL's log leaves out, because an update has not changed it.
-const PLACEHOLDER: &str = "__debezium_unavailable_value";
+pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
 /// Its forms in Base64, in `hstore`, and in an array of UUIDs.
-const FURTHER_PLACEHOLDERS: [&str; 3] = [
+pub(super) const FURTHER_PLACEHOLDERS: [&str; 3] = [
     "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
     r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
     "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
@@ -52,6 +53,7 @@ pub struct DebeziumReader {
     assumed: ColumnTypes,
     /// The last schema's text or id, and its types.
     last: (Vec<u8>, ColumnTypes),
+    omissions: DebeziumOmissions,
 }
 
 fn malformed(reason: impl std::fmt::Display) -> DecodeError {
@@ -85,6 +87,11 @@ impl DebeziumReader {
     /// Also reads [`DebeziumEvent::source`].
     pub fn with_source(self) -> Self {
         Self { reads_source: true, ..self }
+    }
+
+    /// Tells `omissions` which columns are arrays, and lets it examine the flattened rows of Kafka Connect's JSON.
+    pub fn watch(self, omissions: DebeziumOmissions) -> Self {
+        Self { omissions, ..self }
     }
 
     /// Returns whether the last change was a row of Debezium's snapshot, other than the last row of its table.
@@ -156,8 +163,10 @@ impl DebeziumReader {
         }
         if self.last.0 != schema.as_bytes() {
             self.last = (schema.into(), ColumnTypes::of_row(&schema.parse().map_err(malformed)?));
+            self.last.1.tell_arrays(&self.omissions);
         }
         interpret(&mut row, if self.last.1.columns.is_empty() { &self.assumed } else { &self.last.1 });
+        self.omissions.note_flattened(&row, self.last.1.is_debezium_value);
         Ok(row)
     }
 
@@ -185,6 +194,7 @@ impl DebeziumReader {
             let (id, _) = unframe(bytes)?;
             if self.last.0 != id.to_be_bytes() {
                 self.last = (id.to_be_bytes().into(), registered_types(registry, id)?);
+                self.last.1.tell_arrays(&self.omissions);
             }
             let mut envelope = reader.value(bytes)?;
             let take = |wanted: &str| {
@@ -195,7 +205,7 @@ impl DebeziumReader {
             let [op, _, _, source, _] = &parts;
             let mark = || members(source).find(|(name, _)| *name == "snapshot").map(|(_, mark)| text(mark));
             self.is_in_copy = text(op) == "r" && !ends_copy(mark());
-            return event(parts, &self.last.1);
+            return event(parts, &self.last.1, &self.omissions);
         }
         // serde would take an array's elements for the envelope's members.
         if bytes.trim_ascii_start().starts_with(b"[") {
@@ -207,6 +217,7 @@ impl DebeziumReader {
             if let Some(schema) = schema.map(RawValue::get) {
                 if self.last.0 != schema.as_bytes() {
                     self.last = (schema.into(), ColumnTypes::of_envelope(&schema.parse().map_err(malformed)?));
+                    self.last.1.tell_arrays(&self.omissions);
                 }
                 if !self.last.1.columns.is_empty() {
                     types = &self.last.1;
@@ -222,6 +233,7 @@ impl DebeziumReader {
         event(
             [value(op)?, value(before)?, value(after)?, value(source.filter(|_| self.reads_source))?, value(ts_ms)?],
             types,
+            &self.omissions,
         )
     }
 }
@@ -252,12 +264,14 @@ fn registered_types(registry: &Registry, id: u32) -> Result<ColumnTypes, DecodeE
 fn event<'a>(
     [op, mut before, mut after, source, read_at]: [Value<'a>; 5],
     types: &ColumnTypes,
+    omissions: &DebeziumOmissions,
 ) -> Result<Option<DebeziumEvent<'a>>, DecodeError> {
     let Value::Text(op) = op else {
         return Err(malformed("\"op\" is missing; read flattened rows as plain JSON or Avro"));
     };
     interpret(&mut before, types);
     interpret(&mut after, types);
+    omissions.note_values(&after);
     for (name, value) in members_mut(&mut after) {
         if matches!(value, Value::Unreadable(what) if what == DebeziumEvent::UNCHANGED)
             && let Some((_, old)) = members(&before).find(|(own, old)| *own == name && is_filled(old))
@@ -290,7 +304,7 @@ fn is_filled(value: &Value<'_>) -> bool {
     }
 }
 
-fn is_placeholder(value: &Value<'_>) -> bool {
+pub(super) fn is_placeholder(value: &Value<'_>) -> bool {
     match value {
         Value::Text(text) => text == PLACEHOLDER || FURTHER_PLACEHOLDERS.contains(&&**text),
         Value::Bytes(bytes) => **bytes == *PLACEHOLDER.as_bytes(),
@@ -299,6 +313,7 @@ fn is_placeholder(value: &Value<'_>) -> bool {
             DecimalText::text_of_bytes(PLACEHOLDER.as_bytes(), 0) == Some(text.replace('.', ""))
         }
         Value::Map(entries) if entries.len() == 1 => is_placeholder(&entries[0].0),
+        Value::Row(_, values) if values.len() != 2 => false,
         Value::Map(_) | Value::Row(..) => {
             let mut parts = members(value);
             matches!([parts.next(), parts.next()], [Some(("scale", _)), Some(("value", digits))] if is_placeholder(digits))

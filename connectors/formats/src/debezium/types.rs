@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 use tidemill::remedy;
 use tidemill_types::{DecimalText, TimeUnit, Value};
 
+use super::DebeziumOmissions;
 use super::reader::{members, members_mut};
 
 /// The meanings of a row's values, by a schema or by a program's assumptions.
@@ -18,6 +19,10 @@ pub(super) struct ColumnTypes {
     nested: BTreeMap<String, Json>,
     /// The assumed types of such parts, each with its path from the row.
     pub(super) parts: Vec<(Vec<Option<String>>, DebeziumType)>,
+    /// The columns that the schema declares as arrays.
+    arrays: Vec<String>,
+    /// Whether the schema has the name that Debezium gives to a table's rows.
+    pub(super) is_debezium_value: bool,
 }
 
 impl ColumnTypes {
@@ -31,7 +36,8 @@ impl ColumnTypes {
     }
 
     pub(super) fn of_row(schema: &Json) -> Self {
-        let mut types = Self::default();
+        let is_debezium_value = schema["name"].as_str().is_some_and(|name| name.ends_with(".Value"));
+        let mut types = Self { is_debezium_value, ..Self::default() };
         types.add_row(schema);
         types
     }
@@ -42,6 +48,15 @@ impl ColumnTypes {
             if is_nested(schema) {
                 self.nested.insert(name.to_owned(), schema.clone());
             }
+            if schema["type"] == "array" {
+                self.arrays.push(name.to_owned());
+            }
+        }
+    }
+
+    pub(super) fn tell_arrays(&self, omissions: &DebeziumOmissions) {
+        for name in &self.arrays {
+            omissions.expect_array(name);
         }
     }
 

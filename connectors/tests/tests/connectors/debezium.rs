@@ -1,10 +1,13 @@
 //! Reads the messages that `debezium/record.py` has recorded from a real Debezium.
 
+use std::process::Command;
+
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, Utc};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
-use tidemill::{Data, Decode, DecodeError};
-use tidemill_formats::{Change, Debezium, DebeziumType, TimeUnit};
+use tidemill::{Data, Decode, DecodeError, Encode};
+use tidemill_formats::{Avro, Change, Debezium, DebeziumType, Registry, TimeUnit};
+use tidemill_test_servers::Service;
 
 use crate::assert_fails;
 
@@ -98,4 +101,49 @@ fn damage_at_any_byte_is_at_most_a_bad_record() {
     assert!(refused > 100);
     assert_fails(format.decode(b"[0, null, 0, 0, 0, 0, 0]"), &["array"]);
     assert_eq!(format.decode(&message).unwrap(), first_row());
+}
+
+/// Reads rows with a placeholder and a null array in each format. Each format has its own names for them.
+fn read_omitted_values() -> Result<(), tidemill::UserError> {
+    #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    struct Large {
+        #[serde(alias = "avro_text", alias = "json_text")]
+        text: String,
+        #[serde(alias = "avro_list", alias = "json_list", alias = "changed_list")]
+        list: Option<Vec<f64>>,
+    }
+    const PLACEHOLDER: &str = "__debezium_unavailable_value";
+    let schema = r#"{"type": "record", "name": "Value", "fields": [{"name": "avro_text", "type": "string"},
+        {"name": "avro_list", "type": ["null", {"type": "array", "items": "double"}]}]}"#;
+    Avro::<Large>::new(schema)?.decode(format!("\x38{PLACEHOLDER}\0").as_bytes())?;
+    Debezium::<Large>::json().upserts().decode(br#"{"op":"u","after":{"changed_list":null}}"#)?;
+    let (_server, url) = Service::schema_registry();
+    let registry = Registry::new(&url).auto_register();
+    let schema = r#"{"$schema": "http://json-schema.org/draft-07/schema#", "type": "object"}"#;
+    let row = serde_json::json!({ "json_text": PLACEHOLDER, "json_list": null, "unused": PLACEHOLDER, "__op": "u" });
+    let mut message = Vec::new();
+    registry.json_writer("omitted", schema).encode(&row, &mut message)?;
+    registry.json_reader::<Large>().decode(&message)?;
+    Ok(())
+}
+
+/// The warnings go to the process's log, so the test starts itself again.
+#[test]
+fn readers_warn_of_the_values_that_debezium_leaves_out() {
+    const IS_READER: &str = "TIDEMILL_TEST_READER";
+    if std::env::var_os(IS_READER).is_some() {
+        return read_omitted_values().unwrap();
+    }
+    let mut again = Command::new(std::env::current_exe().unwrap());
+    again.args(["--exact", "debezium::readers_warn_of_the_values_that_debezium_leaves_out"]);
+    let output = again.env(IS_READER, "1").output().unwrap();
+    let log = String::from_utf8(output.stderr).unwrap();
+    let columns = log.lines().filter_map(|line| line.strip_prefix("warning: ")?.split(' ').next());
+    let printed = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(
+        Vec::from_iter(columns),
+        ["avro_text", "avro_list", "changed_list", "json_text", "json_list"],
+        "{printed}"
+    );
 }

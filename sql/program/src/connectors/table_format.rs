@@ -157,9 +157,12 @@ impl TableFormat<'_> {
     pub(super) fn message_reader(&self, runtime: &Runtime) -> Result<MessageReader> {
         let rows = self.typed_rows(runtime);
         Ok(match self.name {
-            "avro" => MessageReader::Avro(Avro::new(&self.avro_schema()?).map_err(refusal)?, rows),
+            "avro" => {
+                let format = Avro::new(&self.avro_schema()?).map_err(refusal)?;
+                MessageReader::Avro(format.watch(rows.omissions().clone()), rows)
+            }
             "avro-confluent" => {
-                let mut reader = self.registry(&runtime.env)?.avro_reader();
+                let mut reader = self.registry(&runtime.env)?.avro_reader().watch(rows.omissions().clone());
                 if let Some(schema) = self.get("schema") {
                     reader = reader.reader_schema(schema).map_err(refusal)?;
                 }

@@ -16,7 +16,6 @@ pub(super) struct ColumnWarnings {
     absent: Once,
     absent_part: Once,
     rounded: Once,
-    null_array: Once,
 }
 
 fn warn(once: &Once, text: impl FnOnce() -> String) {
@@ -26,13 +25,7 @@ fn warn(once: &Once, text: impl FnOnce() -> String) {
 
 impl ColumnWarnings {
     pub(super) fn new(column: &str) -> Self {
-        Self {
-            column: column.to_owned(),
-            absent: Once::new(),
-            absent_part: Once::new(),
-            rounded: Once::new(),
-            null_array: Once::new(),
-        }
+        Self { column: column.to_owned(), absent: Once::new(), absent_part: Once::new(), rounded: Once::new() }
     }
 
     pub(super) fn note_absent(&self) {
@@ -41,16 +34,6 @@ impl ColumnWarnings {
 
     pub(super) fn note_absent_part(&self, field: &str) {
         warn(&self.absent_part, || format!("{field} within {} is NULL in records that lack this field", self.column));
-    }
-
-    pub(super) fn note_null_array(&self) {
-        warn(&self.null_array, || {
-            format!(
-                "{} is NULL in an update without its old row, but Debezium also sends NULL for an unchanged large array \
-                 of PostgreSQL; give the table REPLICA IDENTITY FULL",
-                self.column
-            )
-        });
     }
 
     /// Warns if a value that was read as `ty` has lost digits.

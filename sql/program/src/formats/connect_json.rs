@@ -9,7 +9,7 @@ use super::TypedRows;
 use super::scalar::IgnoredValues;
 use super::typed::member;
 
-const PAYLOAD: &str = "payload";
+pub(super) const PAYLOAD: &str = "payload";
 const NULL_PAYLOAD: &str =
     "the payload of Kafka Connect's envelope is null, which marks a delete; only 'upsert-kafka' applies deletes";
 
@@ -31,7 +31,8 @@ impl ConnectJson {
         let declares_schema = column("schema").is_some();
         let types_payload = !declares_schema && column(PAYLOAD).is_some_and(|it| matches!(it.field.ty, Type::Row(_)));
         let has_others = rows.columns.len() > usize::from(declares_payload) + usize::from(declares_schema);
-        let json = Self { reader: DebeziumReader::json(), rows, declares_payload, types_payload };
+        let reader = DebeziumReader::json().watch(rows.omissions().clone());
+        let json = Self { reader, rows, declares_payload, types_payload };
         (has_others || types_payload).then(|| json.into())
     }
 

@@ -132,7 +132,7 @@ impl ChangeReader {
             .collect();
         Ok(Self {
             key_reader: reader.clone(),
-            reader,
+            reader: reader.watch(rows.omissions().clone()),
             watched,
             layout: ChangeLayout { rows, keys, key, metadata },
             outdated: None,
@@ -158,19 +158,19 @@ impl ChangeLayout {
                 .or_else(|error| if self.key.is_empty() { Err(error) } else { self.keys.by_name(row) })
         };
         // The stored row replaces the old side, which only tells an update from an insert.
-        let upsert = |cells: Cells| {
-            self.rows.note_null_arrays(&cells);
-            Row::update(cells.clone(), cells)
+        let upsert = |row: &Typed<'_>| {
+            self.rows.omissions().note_update(row);
+            self.new_row(row, event).map(|cells| Row::update(cells.clone(), cells))
         };
         let row = match &event.change {
             Change::Insert(_) if event.is_upsert && self.key.is_empty() => {
                 return Err("an update lacks its old row; declare a PRIMARY KEY, or use REPLICA IDENTITY FULL".into());
             }
-            Change::Insert(row) if event.is_upsert => upsert(self.new_row(row, event)?),
+            Change::Insert(row) if event.is_upsert => upsert(row)?,
             Change::Insert(row) => Row::insert(self.new_row(row, event)?),
             Change::Update { before, after } => match old(before)? {
                 before if self.has_key(&before) => Row::update(before, self.new_row(after, event)?),
-                _ => upsert(self.new_row(after, event)?),
+                _ => upsert(after)?,
             },
             Change::Delete(row) => Row::delete(old(row)?),
             Change::Truncate => return Err("cannot retract the rows of a TRUNCATE; results keep them".into()),

@@ -19,6 +19,7 @@ use super::connect_json::ConnectJson;
 use super::csv::CsvStyle;
 use super::json_reader::{Members, Reading};
 use super::json_writer::JsonWriter;
+use super::omissions::LargeColumns;
 use super::{TypedRows, raw, scalar};
 
 const REGISTRY_OPTIONS: &str = "url subject schema schema-registry.url schema-registry.subject \
@@ -179,6 +180,7 @@ pub(crate) struct Reader {
     /// The column whose bad value makes the whole line bad, even if errors are ignored.
     time_column: Option<String>,
     absent: AbsentFields,
+    large: LargeColumns,
     /// `None` unless the format is JSON, and the table needs the envelope of Kafka Connect opened.
     connect: Option<Box<ConnectJson>>,
     /// Why JSON with none of the columns is bad. `None`: it is a row of NULL.
@@ -210,6 +212,7 @@ impl Reader {
         let is_json = matches!(style, Style::Json { .. }) && !columns.is_empty();
         let mut rows = TypedRows::new(columns.clone(), width, zone);
         rows.needs_all = matches!(style, Style::Json { needs_all: true, .. });
+        let large = rows.large.clone();
         let connect = ConnectJson::new(rows).filter(|_| is_json);
         let multiline = format!("{prefix}{name}.multiline");
         let is_multiline = options.get(&multiline).map_or(Ok(true), |text| parse_flag(&multiline, text))?;
@@ -236,6 +239,7 @@ impl Reader {
             ignored: None,
             time_column: None,
             absent: AbsentFields::default(),
+            large,
             connect,
             foreign_reason,
             buffer,
@@ -258,7 +262,11 @@ impl Reader {
     }
 
     fn read_one(&mut self, bytes: &[u8]) -> Result<Option<Row>, BadLine> {
-        with_arena(|arena| self.read_in(bytes, arena))
+        let row = with_arena(|arena| self.read_in(bytes, arena));
+        if let Ok(Some(row)) = &row {
+            self.large.note(&row.cells, bytes);
+        }
+        row
     }
 
     pub(crate) fn watch_fields(&mut self, env: &tidemill::Environment) {

@@ -10,6 +10,7 @@ mod debezium;
 mod format;
 mod json_reader;
 mod json_writer;
+mod omissions;
 mod raw;
 mod records;
 mod scalar;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidemill::UserError;
 use tidemill_files::RowMapping;
-use tidemill_formats::{DebeziumEvent, DebeziumType};
+use tidemill_formats::{DebeziumEvent, DebeziumOmissions, DebeziumType};
 use tidemill_sql_planner::Bump;
 use tidemill_sql_planner::data::time::{self, DAY};
 use tidemill_sql_planner::data::{Cells, CellsWriter, Field, Row, Type, Value, Zone, cast, text, with_arena};
@@ -13,6 +13,7 @@ use tidemill_types::{Error, FieldNames, TimeUnit, Value as Typed};
 
 use super::column_warnings::ColumnWarnings;
 use super::format::{FormatColumn, partition_values};
+use super::omissions::LargeColumns;
 use super::scalar::{IgnoredValues, bad};
 use super::spelling::spelled;
 use super::{ChangeWarning, MISSING, UNCHANGED};
@@ -34,6 +35,7 @@ pub(crate) struct TypedRows {
     repeats_hours: bool,
     /// One for each column.
     warnings: Arc<[ColumnWarnings]>,
+    pub(super) large: LargeColumns,
     /// Whether values that Debezium has left out become [`UNCHANGED`] or [`MISSING`].
     pub(super) marks_unchanged: bool,
     /// Whether a record that lacks a column, or a field within one, is bad.
@@ -46,6 +48,7 @@ impl TypedRows {
     pub(crate) fn new(columns: Vec<FormatColumn>, width: usize, zone: &Zone) -> Self {
         Self {
             warnings: columns.iter().map(|column| ColumnWarnings::new(&column.field.name)).collect(),
+            large: LargeColumns::new(&columns),
             columns: columns.into(),
             partitions: [].into(),
             blank: Cells::nulls(width),
@@ -87,13 +90,9 @@ impl TypedRows {
         self.cells(|index| member(row, &self.columns[index].field.name, index), ignored)
     }
 
-    /// Warns of the arrays that are NULL in an update without its old row.
-    pub(super) fn note_null_arrays(&self, cells: &Cells) {
-        for (FormatColumn { position, field, reads, .. }, warnings) in self.columns.iter().zip(&*self.warnings) {
-            if matches!(field.ty, Type::Array(_)) && *reads != Reads::Nothing && cells.view().is_null(*position) {
-                warnings.note_null_array();
-            }
-        }
+    /// Returns the watch over the values that Debezium may have left out of these columns.
+    pub(crate) fn omissions(&self) -> &DebeziumOmissions {
+        &self.large.omissions
     }
 
     /// Reads one value for each column.
@@ -347,6 +346,7 @@ impl RowMapping<Row> for TypedRows {
     }
 
     fn record(&self, row: Typed<'_>) -> Result<Row, Error> {
+        self.omissions().note_record(&row);
         self.by_name(&row).map(Row::insert).map_err(|error| Error { reason: error.reason + self.advice, ..error })
     }
 }

@@ -17,6 +17,7 @@ mod kafka_options;
 mod large_state;
 mod launch;
 mod nexmark;
+mod omissions;
 mod postgres;
 mod program;
 mod queries;

@@ -12,7 +12,7 @@ use crate::postgres::{SERVER, jdbc};
 use crate::program::{folder_with, program, rows, run, sorted};
 
 /// Returns the warnings of a script that succeeds.
-fn warnings(folder: &Folder, script: &str) -> String {
+pub(crate) fn warnings(folder: &Folder, script: &str) -> String {
     let output = program(&folder.path("")).args(["-e", script]).output().unwrap();
     let log = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{log}");
@@ -27,7 +27,7 @@ fn select(folder: &Folder, columns: &str, options: &str) -> Result<String, Strin
 }
 
 /// Writes `in.avro` with fastavro. The fields and the records are Python's literals.
-fn avro_file(fields: &str, records: &str) -> Folder {
+pub(crate) fn avro_file(fields: &str, records: &str) -> Folder {
     let folder = Folder::default();
     let script = format!(
         "import fastavro
@@ -165,7 +165,7 @@ fn avro_has_long_decimals_and_those_of_debezium() {
 }
 
 /// Returns Kafka Connect's schema of a record.
-fn connect_record(fields: &[(&str, Json)]) -> Json {
+pub(crate) fn connect_record(fields: &[(&str, Json)]) -> Json {
     let field = |(name, schema): &(&str, Json)| {
         let mut schema = schema.clone();
         schema["field"] = (*name).into();
@@ -174,7 +174,7 @@ fn connect_record(fields: &[(&str, Json)]) -> Json {
     json!({ "type": "struct", "fields": fields.iter().map(field).collect::<Vec<_>>() })
 }
 
-fn enveloped(schema: &Json, payload: &Json) -> String {
+pub(crate) fn enveloped(schema: &Json, payload: &Json) -> String {
     format!(r#"{{"schema":{schema},"payload":{payload}}}"#)
 }
 
@@ -325,7 +325,7 @@ fn skipped_csv_record_tells_its_lines_and_bytes() {
 }
 
 /// Sends messages to a new topic, and returns its options. An empty value is a tombstone.
-fn topic_with(name: &str, format: &str, messages: &[(Vec<u8>, Vec<u8>)]) -> String {
+pub(crate) fn topic_with(name: &str, format: &str, messages: &[(Vec<u8>, Vec<u8>)]) -> String {
     let options = new_topic(name, format);
     let producer = BROKER.producer();
     for (key, value) in messages {
@@ -337,7 +337,7 @@ fn topic_with(name: &str, format: &str, messages: &[(Vec<u8>, Vec<u8>)]) -> Stri
 }
 
 /// Turns the options of [`topic_with`] into those of `upsert-kafka`.
-fn as_upserts(options: &str, key_format: &str) -> String {
+pub(crate) fn as_upserts(options: &str, key_format: &str) -> String {
     options
         .replace("'kafka'", &format!("'upsert-kafka', 'key.format' = '{key_format}'"))
         .replace("'scan.startup.mode' = 'earliest-offset', ", "")
@@ -346,7 +346,7 @@ fn as_upserts(options: &str, key_format: &str) -> String {
 }
 
 /// Registers a schema of Avro, and puts its id before a value.
-fn framed(schema: &Json, bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn framed(schema: &Json, bytes: &[u8]) -> Vec<u8> {
     let registry = Registry::new(&REGISTRY.1).auto_register();
     let mut format = registry.avro_writer_with(schema["name"].as_str().unwrap(), &schema.to_string(), Raw).unwrap();
     let mut message = Vec::new();

@@ -18,13 +18,7 @@ use crate::connectors::event_time::{SourceSteps, undecodable};
 use crate::connectors::table::{Table, TableSource, TableUse};
 use crate::connectors::table_format::MessageReader;
 use crate::connectors::table_format::refusal;
-use crate::formats::{ChangeWarning, UNCHANGED};
 use crate::operators::{BadRow, Label, Runtime};
-
-/// A format without a schema cannot tell that Debezium has written the row, so it takes the text as a value.
-static PLACEHOLDER: ChangeWarning = ChangeWarning::new(
-    "an upsert has Debezium's placeholder instead of an unchanged large value; give its table REPLICA IDENTITY FULL",
-);
 
 /// Where a column's value comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -245,12 +239,7 @@ impl TopicSource {
             .iter()
             .map(|field| matches!(field.ty, Type::Timestamp(_)).then(|| runtime.zone.clone()))
             .collect();
-        let is_upsert = self.is_upsert;
         let row = move |key: Option<&Row>, message: &Message<Row>| {
-            let has_placeholder = |row: &Row| row.cells.values().any(|value| matches!(value, Value::Bytes(UNCHANGED)));
-            if is_upsert && message.value.as_ref().is_some_and(has_placeholder) {
-                PLACEHOLDER.give();
-            }
             let cells = |value| assemble(value, &origins, &local, key, message);
             match message.value.as_ref().map_or((None, None), Row::sides) {
                 (before, None) => Row::delete(cells(before)),
