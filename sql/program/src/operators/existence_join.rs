@@ -1,10 +1,15 @@
 //! Emits left rows by whether they have a partner, for `EXISTS`, `IN`, `INTERSECT` and `EXCEPT`.
 //!
 //! Both sides count the copies of each row. Only a right row's first copy and its last one can change a result.
+//!
+//! If left rows expire and right rows can be retracted, each key also counts its left rows that have a partner, for as
+//! long as it stores right rows. If fewer are stored when a right row goes, a forgotten row may have lost its last
+//! partner. The join cannot change that row's result, and so reports the retraction.
 
 use serde::{Deserialize, Serialize};
 use tidemill::{
     BoxedStream, Collector, KeyedCoProcessFunction, MapState, StateDescriptor, StateRegistry, Timer, UserError,
+    ValueState,
 };
 use tidemill_sql_planner::Result;
 use tidemill_sql_planner::data::{Cells, Row};
@@ -33,9 +38,11 @@ struct ExistenceJoin {
     /// Whether a reader needs renewals.
     repeats: bool,
     deadline: Option<DeadlineTimer>,
-    descriptors: [StateDescriptor; 2],
+    descriptors: [StateDescriptor; 3],
     left: MapState<Cells, LeftRow>,
     right: MapState<Cells, i64>,
+    /// The number of left rows with a partner, which includes forgotten rows.
+    partnered: ValueState<i64>,
     unmatched: UnmatchedRetractions,
 }
 
@@ -53,9 +60,14 @@ pub(crate) fn existence_join(
         expires: inputs[0].time_to_live.is_some(),
         repeats: runtime.repeats(label),
         deadline: join.until.map(|deadline| runtime.timer(deadline)),
-        descriptors: [inputs[0].state("left", join.until), inputs[1].state("right", join.until)],
+        descriptors: [
+            inputs[0].state("left", join.until),
+            inputs[1].state("right", join.until),
+            inputs[1].state("rows with partners", join.until),
+        ],
         left: MapState::default(),
         right: MapState::default(),
+        partnered: ValueState::default(),
         unmatched: runtime.unmatched(),
     };
     Ok(process_both(inputs, join, function, label))
@@ -100,6 +112,40 @@ impl ExistenceJoin {
         }
     }
 
+    fn counts_partnered(&self) -> bool {
+        self.expires && self.retracts[1] && self.deadline.is_none()
+    }
+
+    fn stored_partnered(&self, context: &mut Context<'_>) -> i64 {
+        self.left.iter(context).filter(|(_, row)| row.has_partner).map(|(_, row)| row.copies).sum()
+    }
+
+    /// Follows a change of the stored left rows with a partner, and renews their number.
+    fn add_partnered(&self, gained: i64, context: &mut Context<'_>) {
+        if !self.counts_partnered() {
+            return;
+        }
+        if let Some(partnered) = self.partnered.get_mut(context) {
+            *partnered += gained;
+        } else if gained > 0 {
+            let stored = self.stored_partnered(context);
+            self.partnered.set(context, stored);
+        }
+    }
+
+    /// Reports a right row whose last copy has gone, if it may have been the last partner of a forgotten row.
+    fn check_partnered(&self, context: &mut Context<'_>) {
+        let has_others = self.right.iter(context).next().is_some();
+        let partnered = match has_others {
+            true if self.pairing.needs_only_keys() => None,
+            true => self.partnered.get(context).copied(),
+            false => self.partnered.clear(context),
+        };
+        if partnered.is_some_and(|partnered| partnered > self.stored_partnered(context)) {
+            self.unmatched.count();
+        }
+    }
+
     /// Adds or removes a copy of a left row. Returns its result.
     fn count_left(&self, left: &Cells, sign: i64, context: &mut Context<'_>) -> Result<Option<Cells>, UserError> {
         let row = match self.left.get(context, left).copied() {
@@ -111,6 +157,9 @@ impl ExistenceJoin {
             }
         };
         self.store(left, row, context);
+        if row.has_partner {
+            self.add_partnered(sign, context);
+        }
         Ok(self.current(left, row.has_partner))
     }
 
@@ -142,12 +191,16 @@ impl ExistenceJoin {
         }
         if copies > 0 {
             self.right.put(context, right.clone(), copies);
+            self.add_partnered(0, context);
         } else {
             self.right.remove(context, right);
         }
         let appears = sign > 0;
         if copies > i64::from(appears) {
             return Ok(());
+        }
+        if copies == 0 && self.counts_partnered() {
+            self.check_partnered(context);
         }
         let mut affected = Vec::new();
         for (left, row) in self.left.iter(context) {
@@ -158,6 +211,7 @@ impl ExistenceJoin {
         for (left, copies) in affected {
             if appears || !self.has_partner(&left, context)? {
                 self.store(&left, LeftRow { copies, has_partner: appears }, context);
+                self.add_partnered(sign * copies, context);
                 emit(self.current(&left, !appears), self.current(&left, appears), copies, out);
             }
         }
@@ -171,6 +225,9 @@ impl KeyedCoProcessFunction<Cells, Row, Row> for ExistenceJoin {
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
         self.left = states.map(self.descriptors[0].clone())?;
         self.right = states.map(self.descriptors[1].clone())?;
+        if self.retracts[1] {
+            self.partnered = states.value(self.descriptors[2].clone())?;
+        }
         Ok(())
     }
 
@@ -206,6 +263,7 @@ impl KeyedCoProcessFunction<Cells, Row, Row> for ExistenceJoin {
         let (before, after) = row.sides();
         if let Some(renewed) = before.filter(|_| !self.retracts[1] || before == after) {
             if self.right.get_mut(context, renewed).is_some() || !self.retracts[1] {
+                self.add_partnered(0, context);
                 return Ok(());
             }
             self.unmatched.count();

@@ -1,8 +1,10 @@
 //! Regular joins, which retain both sides and emit each change.
 //!
 //! A stored row has the number of its partners. On an outer side that number is exact, and includes forgotten partners.
-//! On an inner side it omits the partners that have arrived later, which spares a write for each pair. So a retraction
-//! that finds fewer partners than that number has results which it cannot take back.
+//! On an inner side it is the number at the row's arrival, which spares a write for each pair. If such a row can be
+//! retracted and its partners can expire, a further state counts the partners that come and go later. That count stands
+//! apart, because a write to the row would renew it, so that the rows of a busy key would never expire. A retraction
+//! that finds fewer partners than it should has results which it cannot take back, and is reported.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +36,10 @@ struct RegularJoin {
     pairing: Pairing,
     descriptors: [StateDescriptor; 2],
     sides: [Rows; 2],
+    /// For each side, how the number of a row's partners has changed since its arrival. `None`: the side is outer, or
+    /// never retracts.
+    later_partners: [Option<MapState<Cells, i64>>; 2],
+    later_descriptors: [StateDescriptor; 2],
     retracts: [bool; 2],
     /// For each side, whether it has a time to live.
     expires: [bool; 2],
@@ -69,15 +75,24 @@ pub(crate) fn join(inputs: [Input<'_>; 2], join: &Join, runtime: &Runtime, label
     let expires = inputs.each_ref().map(|input| input.time_to_live.is_some());
     let repeats = runtime.repeats(label);
     let descriptors = [inputs[0].state("left", None), inputs[1].state("right", None)];
-    Ok(match join.until {
-        Some(deadline) => process_both(inputs, join, BufferedJoin::new(pairing, runtime.timer(deadline)), label),
-        None => process_both(
-            inputs,
-            join,
-            RegularJoin { pairing, descriptors, sides, retracts, expires, repeats, unmatched: runtime.unmatched() },
-            label,
-        ),
-    })
+    if let Some(deadline) = join.until {
+        return Ok(process_both(inputs, join, BufferedJoin::new(pairing, runtime.timer(deadline)), label));
+    }
+    let function = RegularJoin {
+        pairing,
+        descriptors,
+        sides,
+        later_partners: [0, 1].map(|side| (retracts[side] && !join.is_outer[side]).then(MapState::default)),
+        later_descriptors: [
+            inputs[0].state("later partners of left", None),
+            inputs[1].state("later partners of right", None),
+        ],
+        retracts,
+        expires,
+        repeats,
+        unmatched: runtime.unmatched(),
+    };
+    Ok(process_both(inputs, join, function, label))
 }
 
 pub(super) fn emit(before: Option<Cells>, after: Option<Cells>, copies: i64, out: &mut Collector<Row>) {
@@ -86,15 +101,40 @@ pub(super) fn emit(before: Option<Cells>, after: Option<Cells>, copies: i64, out
 }
 
 impl RegularJoin {
+    /// Returns the counts of a side's later partners. `None`: the join keeps no such counts.
+    fn later(&self, side: usize) -> Option<MapState<Cells, i64>> {
+        self.later_partners[side].filter(|_| self.expires[1 - side])
+    }
+
+    /// Stores a copy of a row that has just met `found` partners.
+    fn add(&self, side: usize, own: &Cells, found: i64, context: &mut Context<'_>) {
+        let rows = match self.sides[side] {
+            Rows::List(rows) => return rows.add(context, own.clone()),
+            Rows::Counted(rows) => rows,
+        };
+        let later = self.later(side).and_then(|later| later.remove(context, own)).unwrap_or(0);
+        let (copies, known) = rows.get(context, own).map_or((0, 0), |(copies, partners)| (*copies, partners + later));
+        // The earlier copies may have results with forgotten partners.
+        let mut partners = if self.expires[1 - side] { found.max(known) } else { found };
+        if self.pairing.is_outer[side] && found == 0 && partners > 0 {
+            // Only the new copy is padded, but all copies share one number.
+            self.unmatched.count();
+            partners = 0;
+        }
+        rows.put(context, own.clone(), (copies + 1, partners));
+    }
+
     /// Removes one copy of a row.
     fn remove<'a>(&self, side: usize, own: &'a Cells, context: &mut Context<'_>) -> Result<Retraction<'a>, UserError> {
         let Rows::Counted(rows) = self.sides[side] else { unreachable!("a side with retractions is counted") };
+        let later = self.later(side).and_then(|later| later.remove(context, own)).unwrap_or(0);
         let partners = match rows.get_mut(context, own) {
             Some((copies @ 2.., partners)) => {
                 *copies -= 1;
+                *partners += later;
                 Some(*partners)
             }
-            Some(_) => rows.remove(context, own).map(|(_, partners)| partners),
+            Some(_) => rows.remove(context, own).map(|(_, partners)| partners + later),
             None => None,
         };
         let Some(partners) = partners else { return self.forgotten(side, own, context) };
@@ -141,6 +181,8 @@ impl RegularJoin {
         let mut found = 0;
         let mut missing = old.partners;
         let mut recounted = Vec::new();
+        let later = self.later(1 - side);
+        let mut gains = Vec::new();
         let mut visit = |other: &Cells, (copies, partners): Counts| -> Result<(), UserError> {
             let joined = |own: Option<&Cells>| own.map_or(Ok(None), |own| pairing.joined(side, own, other));
             let mut before = joined(old.row.filter(|_| !old.unmet.contains(other)))?;
@@ -156,8 +198,8 @@ impl RegularJoin {
                     _ => {}
                 }
                 recounted.push((other.clone(), (copies, (partners + gained).max(0))));
-            } else if gained < 0 && partners > 0 && self.expires[side] {
-                recounted.push((other.clone(), (copies, partners - 1)));
+            } else if gained != 0 && later.is_some() {
+                gains.push((other.clone(), gained));
             }
             emit(before, after, copies, out);
             Ok(())
@@ -167,6 +209,12 @@ impl RegularJoin {
             Rows::Counted(rows) => {
                 rows.iter(context).try_for_each(|(other, counts)| visit(other, *counts))?;
                 recounted.into_iter().for_each(|(other, counts)| rows.put(context, other, counts));
+            }
+        }
+        if let Some(later) = later {
+            for (other, gained) in gains {
+                let earlier = later.get(context, &other).copied().unwrap_or(0);
+                later.put(context, other, earlier + gained);
             }
         }
         if missing > 0 && self.expires[1 - side] {
@@ -208,13 +256,8 @@ impl RegularJoin {
         }
         let partners = self.pair(side, &old, after, context, out)?;
         emit(was_padded, padded(after.filter(|_| partners == 0)), 1, out);
-        match (self.sides[side], after) {
-            (Rows::List(rows), Some(after)) => rows.add(context, after.clone()),
-            (Rows::Counted(rows), Some(after)) => {
-                let copies = rows.get(context, after).map_or(0, |(copies, _)| *copies);
-                rows.put(context, after.clone(), (copies + 1, partners));
-            }
-            (_, None) => {}
+        if let Some(after) = after {
+            self.add(side, after, partners, context);
         }
         if let Some(own) = renewed.and(old.row) {
             // Even a sink needs this renewal, as it lacks the pairs with rows that have arrived meanwhile.
@@ -237,6 +280,9 @@ impl RegularJoin {
             Rows::Counted(rows) => rows.get_mut(context, own).map(|(_, partners)| *partners),
             Rows::List(_) => None,
         };
+        if let Some(later) = self.later(side) {
+            later.get_mut(context, own);
+        }
         if repeats && partners == Some(0) && self.pairing.is_outer[side] {
             repeat(self.pairing.padded(side, own), out);
         } else if repeats && partners.is_some() {
@@ -280,6 +326,9 @@ impl KeyedCoProcessFunction<Cells, Row, Row> for RegularJoin {
                 Rows::List(_) => Rows::List(states.list(descriptor)?),
                 Rows::Counted(_) => Rows::Counted(states.map(descriptor)?),
             };
+        }
+        for (later, descriptor) in self.later_partners.iter_mut().zip(self.later_descriptors.clone()) {
+            *later = later.map(|_| states.map(descriptor)).transpose()?;
         }
         Ok(())
     }

@@ -34,6 +34,11 @@ impl Pairing {
         condition.holds(&Input::pair(left, self.widths[0], right), &Bump::new()).map_err(permanent)
     }
 
+    /// Returns whether all rows of one key match.
+    pub(super) fn needs_only_keys(&self) -> bool {
+        self.condition.is_none()
+    }
+
     /// Returns whether rows with this key can have partners.
     pub(super) fn is_joinable(&self, key: &Cells) -> bool {
         self.joins_null.iter().enumerate().all(|(index, joins_null)| *joins_null || !key.view().is_null(index))

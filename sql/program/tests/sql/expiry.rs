@@ -4,6 +4,7 @@ mod cases;
 mod model;
 mod pairs;
 mod queries;
+mod stale;
 mod steps;
 mod upserts;
 mod versions;
