@@ -62,6 +62,8 @@ struct TaskManager {
 pub struct ResourceManager {
     settings: FailureDetectorSettings,
     task_managers: BTreeMap<TaskManagerId, TaskManager>,
+    /// The task manager of each session, until a newer session or the loss of the task manager.
+    sessions: BTreeMap<SessionId, TaskManagerId>,
     /// Jobs that have a master, each with the task managers that reported hosting it.
     jobs: BTreeMap<JobId, BTreeSet<TaskManagerId>>,
     /// Draining task managers, connected or not.
@@ -97,6 +99,7 @@ impl ResourceManager {
         Self {
             settings,
             task_managers,
+            sessions: BTreeMap::new(),
             jobs,
             draining,
             pool,
@@ -290,12 +293,19 @@ impl ResourceManager {
             has_checks: None,
         };
         self.task_managers.insert(id, known);
+        self.sessions.retain(|_, owner| *owner != id);
+        self.sessions.insert(session, id);
         actions.push(ResourceManagerAction::Send { session, task_manager: id, command: TaskManagerCommand::Welcome });
     }
 
+    /// Returns a session's task manager; `None` if the session is over.
+    fn of_session(&mut self, session: SessionId) -> Option<(TaskManagerId, &mut TaskManager)> {
+        let id = *self.sessions.get(&session)?;
+        Some((id, self.task_managers.get_mut(&id).filter(|known| known.link.session() == Some(session))?))
+    }
+
     fn session_closed(&mut self, now: Instant, session: SessionId) {
-        let known = self.task_managers.iter_mut().find(|(_, known)| known.link.session() == Some(session));
-        if let Some((&id, known)) = known {
+        if let Some((id, known)) = self.of_session(session) {
             known.break_off(now);
             self.pool.suspend(id);
         }
@@ -314,6 +324,7 @@ impl ResourceManager {
     fn lose(&mut self, id: TaskManagerId, reason: &str, actions: &mut Vec<ResourceManagerAction>) {
         let Some(port) = self.ports.remove(&id) else { return };
         self.pool.withdraw(id);
+        self.sessions.retain(|_, owner| *owner != id);
         self.roll_call.tick_off(id);
         let session = self.task_managers.remove(&id).and_then(|known| known.link.session());
         actions.extend(session.map(|session| ResourceManagerAction::Close { session }));
@@ -322,7 +333,7 @@ impl ResourceManager {
     }
 
     fn grant(&mut self, actions: &mut Vec<ResourceManagerAction>) {
-        let lacks_verdict = self.lacks_first_verdict();
+        let lacks_verdict = self.pool.has_requests() && self.lacks_first_verdict();
         let awaits_reports = |job: JobId| {
             lacks_verdict && !self.folders.contains_key(&job)
                 || self.task_managers.values().any(|known| known.asked.contains_key(&job))

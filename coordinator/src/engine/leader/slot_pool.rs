@@ -2,11 +2,14 @@
 
 mod choice;
 mod forecast;
+mod holdings;
+mod index;
 mod order;
 mod reclaiming;
 mod room;
 #[cfg(test)]
 mod tests;
+mod vacancies;
 mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,13 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidemill_model::execution::{AttemptReport, ExecutionState, TerminalState};
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::job_graph::SlotRequirements;
-use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::sharing::Priority;
 use tidemill_model::slot::SlotId;
 
 pub use self::forecast::DisturbedJob;
+use self::holdings::{Holdings, SlotRequester};
 pub use self::reclaiming::SlotReclaim;
 pub use self::room::PackingRoom;
+use self::vacancies::Vacancies;
 pub use self::waits::SlotWait;
 use super::message::CopyHosts;
 use crate::engine::replicated::JobStanding;
@@ -57,7 +61,7 @@ pub struct SlotWish {
     pub movable: Vec<Option<TaskManagerId>>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct PendingSlotRequest {
     request: SlotRequestId,
     /// The number of earlier requests of all jobs.
@@ -74,15 +78,8 @@ impl PendingSlotRequest {
     }
 }
 
-/// The job and request that hold a slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct SlotRequester {
-    job: JobId,
-    request: SlotRequestId,
-}
-
 /// Registered task managers' slots, allocations, and waiting jobs.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SlotPool {
     placement: SlotPlacement,
     /// Slot counts of the connected, registered task managers.
@@ -107,10 +104,10 @@ pub struct SlotPool {
     /// Number of slots to which each job that has run is entitled. Other jobs leave the lacking slots free.
     entitlements: BTreeMap<JobId, usize>,
     /// May name slots of task managers that have not registered with this leader yet.
-    allocated: BTreeMap<SlotId, SlotRequester>,
+    allocated: Holdings,
     standings: BTreeMap<JobId, JobStanding>,
-    /// The number of standings with each priority. Invariant: no number is zero.
-    priorities: BTreeMap<Priority, usize>,
+    /// The jobs whose standings have each priority. Invariant: no entry is empty.
+    priorities: BTreeMap<Priority, BTreeSet<JobId>>,
     /// Invariant: no entry is empty.
     copies: BTreeMap<JobId, CopyHosts>,
     /// Each job's slots that are only meant for a successor.
@@ -126,11 +123,20 @@ pub struct SlotPool {
     retries_all: bool,
     /// Whether a request was tried since slots were last reclaimed.
     is_plan_due: bool,
+    /// The free slots of task managers that are neither draining nor withheld.
+    vacancies: Vacancies,
+    /// The usable slots that each job lacks of those to which it is entitled. Invariant: no number is zero.
+    lacking: BTreeMap<JobId, usize>,
+    /// The jobs that wait for slots or lack some. Invariant: no entry is empty.
+    wanting: BTreeMap<Priority, BTreeSet<JobId>>,
 }
 
 impl SlotPool {
     pub fn set_placement(&mut self, placement: SlotPlacement) {
         self.placement = placement;
+        for host in self.offers.keys().copied().collect::<Vec<_>>() {
+            self.index_host(host);
+        }
     }
 
     pub fn set_shrinking(&mut self, shrinks_jobs: bool) {
@@ -139,12 +145,17 @@ impl SlotPool {
 
     pub fn set_zone(&mut self, task_manager: TaskManagerId, zone: &str) {
         self.zones.insert(task_manager, zone.to_owned());
+        self.index_host(task_manager);
     }
 
     /// Replaces the task managers that get no new work because they may be gone.
     pub fn withhold(&mut self, task_managers: BTreeSet<TaskManagerId>) {
-        self.retries_all |= self.withheld != task_managers;
+        let changed: Vec<TaskManagerId> = self.withheld.symmetric_difference(&task_managers).copied().collect();
+        self.retries_all |= !changed.is_empty();
         self.withheld = task_managers;
+        for host in changed {
+            self.index_host(host);
+        }
     }
 
     pub fn standing(&self, job: JobId) -> Option<&JobStanding> {
@@ -155,16 +166,17 @@ impl SlotPool {
     pub fn set_standing(&mut self, job: JobId, standing: Option<JobStanding>) {
         let was_mixed = self.has_mixed_priorities();
         if let Some(earlier) = self.standings.remove(&job) {
-            self.priorities.entry(earlier.priority).and_modify(|count| *count -= 1);
-            self.priorities.retain(|_, count| *count > 0);
+            self.priorities.entry(earlier.priority).or_default().remove(&job);
+            self.priorities.retain(|_, jobs| !jobs.is_empty());
         }
         if standing.as_ref().is_some_and(|standing| !standing.gives_way) {
             self.forget_reclaims(job);
         }
         if let Some(standing) = standing {
-            *self.priorities.entry(standing.priority).or_default() += 1;
+            self.priorities.entry(standing.priority).or_default().insert(job);
             self.standings.insert(job, standing);
         }
+        self.index_job(job);
         self.retries_all |= was_mixed || self.has_mixed_priorities();
     }
 
@@ -187,16 +199,19 @@ impl SlotPool {
     }
 
     fn forget_reclaims(&mut self, job: JobId) {
-        self.reclaimed.retain(|slot| self.allocated.get(slot).is_some_and(|holder| holder.job != job));
+        for slot in self.allocated.of_job(job) {
+            self.reclaimed.remove(&slot);
+        }
     }
 
     /// Records an allocation from the replicated schedule.
     pub fn adopt(&mut self, slot: SlotId, job: JobId) {
-        self.allocated.insert(slot, SlotRequester { job, request: SlotRequestId::default() });
+        self.allocate(&[slot], SlotRequester { job, request: SlotRequestId::default() });
     }
 
     pub fn offer(&mut self, task_manager: TaskManagerId, count: u32) {
         self.offers.insert(task_manager, count);
+        self.index_host_and_jobs(task_manager);
         self.retries_all = true;
     }
 
@@ -207,6 +222,7 @@ impl SlotPool {
         } else if self.draining.remove(&task_manager) {
             self.retries_all = true;
         }
+        self.index_host(task_manager);
     }
 
     /// Updates from an attempt's report whether the task manager can run the job.
@@ -249,11 +265,13 @@ impl SlotPool {
     /// Replaces the task managers whose slots a job must not get.
     pub fn exclude(&mut self, job: JobId, task_managers: BTreeSet<TaskManagerId>) {
         self.excluded.insert(job, task_managers);
+        self.index_job(job);
         self.retries_all = true;
     }
 
     pub fn entitle(&mut self, job: JobId, count: usize) {
         self.entitlements.insert(job, count);
+        self.index_job(job);
         self.retries_all = true;
     }
 
@@ -264,14 +282,14 @@ impl SlotPool {
     }
 
     pub fn jobs_on(&self, task_manager: TaskManagerId) -> BTreeSet<JobId> {
-        let here = self.allocated.iter().filter(|(slot, _)| slot.task_manager == task_manager);
-        here.map(|(_, holder)| holder.job).collect()
+        self.allocated.on(task_manager).map(|(_, job)| job).collect()
     }
 
     /// Stops granting a disconnected task manager's slots until it reports again. A job master might not know the task
     /// manager yet and would return them. Existing allocations stay.
     pub fn suspend(&mut self, task_manager: TaskManagerId) {
         self.offers.remove(&task_manager);
+        self.index_host_and_jobs(task_manager);
         self.retries_all |= self.has_mixed_priorities();
     }
 
@@ -279,8 +297,8 @@ impl SlotPool {
     pub fn withdraw(&mut self, task_manager: TaskManagerId) {
         self.suspend(task_manager);
         self.zones.remove(&task_manager);
-        self.reclaimed.retain(|slot| slot.task_manager != task_manager);
-        self.allocated.retain(|slot, _| slot.task_manager != task_manager);
+        let slots: Vec<SlotId> = self.allocated.on(task_manager).map(|(slot, _)| slot).collect();
+        self.deallocate(&slots);
         self.unfit.retain(|(_, unfit), _| *unfit != task_manager);
         self.departures.retain(|(_, left), _| *left != task_manager);
         self.cuts.retain(|(_, one, other)| *one != task_manager && *other != task_manager);
@@ -294,12 +312,18 @@ impl SlotPool {
             self.arrivals += 1;
             let arrival = self.arrivals;
             self.waiting.insert(job, PendingSlotRequest { request, arrival, at_least: None, requirements, wish });
+            self.index_job(job);
             self.untried.insert(job);
         }
     }
 
+    pub fn has_requests(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     fn withdraw_request(&mut self, job: JobId) -> Option<SlotRequestId> {
         let withdrawn = self.waiting.remove(&job)?;
+        self.index_job(job);
         self.retries_all |= self.has_mixed_priorities();
         Some(withdrawn.request)
     }
@@ -315,8 +339,8 @@ impl SlotPool {
     /// Discards a restarted job master's pending request. Returns the job's slots, each with the request that obtained
     /// it, and the last known request id.
     pub fn begin_again(&mut self, job: JobId) -> (BTreeMap<SlotId, SlotRequestId>, SlotRequestId) {
-        let held = self.allocated.iter().filter(|(_, holder)| holder.job == job);
-        let held: BTreeMap<SlotId, SlotRequestId> = held.map(|(slot, holder)| (*slot, holder.request)).collect();
+        let with_request = |slot| Some((slot, self.allocated.holder(slot)?.request));
+        let held: BTreeMap<SlotId, SlotRequestId> = self.allocated.of_job(job).filter_map(with_request).collect();
         let last = held.values().copied().chain(self.withdraw_request(job)).max().unwrap_or_default();
         // The new master has not heard of them.
         self.forget_reclaims(job);
@@ -329,21 +353,16 @@ impl SlotPool {
     /// Frees returned slots whose request id matches. The job keeps a slot that was granted again after its task
     /// manager came back.
     pub fn give_back(&mut self, job: JobId, slots: &BTreeMap<SlotId, SlotRequestId>) {
-        let held = self.allocated.len();
-        let returned =
-            |slot: &SlotId, holder: &SlotRequester| holder.job == job && slots.get(slot) == Some(&holder.request);
-        self.allocated.retain(|slot, holder| !returned(slot, holder));
-        if held != self.allocated.len() {
-            self.reclaimed.retain(|slot| self.allocated.contains_key(slot));
-            self.retries_all = true;
-        }
+        let is_held = |slot: &SlotId| self.allocated.holder(*slot) == Some(SlotRequester { job, request: slots[slot] });
+        let returned: Vec<SlotId> = slots.keys().copied().filter(is_held).collect();
+        self.deallocate(&returned);
+        self.retries_all |= !returned.is_empty();
     }
 
     /// Frees all of a job's slots and withdraws its request.
     pub fn release(&mut self, job: JobId) {
-        let held = self.allocated.len();
-        self.forget_reclaims(job);
-        self.allocated.retain(|_, holder| holder.job != job);
+        let held: Vec<SlotId> = self.allocated.of_job(job).collect();
+        self.deallocate(&held);
         self.withdraw_request(job);
         self.spare.remove(&job);
         self.unfit.retain(|(concerned, _), _| *concerned != job);
@@ -351,42 +370,42 @@ impl SlotPool {
         self.departures.retain(|(concerned, _), _| *concerned != job);
         self.excluded.remove(&job);
         let was_entitled = self.entitlements.remove(&job).is_some();
-        self.retries_all |= was_entitled || held != self.allocated.len();
+        self.index_job(job);
+        self.retries_all |= was_entitled || !held.is_empty();
     }
 
-    fn admits(&self, job: JobId, slot: &SlotId) -> bool {
-        self.excluded.get(&job).is_none_or(|excluded| !excluded.contains(&slot.task_manager))
+    fn admits(&self, job: JobId, task_manager: TaskManagerId) -> bool {
+        self.excluded.get(&job).is_none_or(|excluded| !excluded.contains(&task_manager))
     }
 
     /// Tells whether a job could get a slot of this task manager, if it were free.
     fn stays_usable(&self, job: JobId, task_manager: TaskManagerId) -> bool {
         let is_open = !self.draining.contains(&task_manager) && !self.withheld.contains(&task_manager);
-        is_open && self.offers.contains_key(&task_manager) && self.admits(job, &SlotId { task_manager, index: 0 })
+        is_open && self.offers.contains_key(&task_manager) && self.admits(job, task_manager)
     }
 
-    fn free(&self) -> impl Iterator<Item = SlotId> + '_ {
-        self.offers
-            .iter()
-            .flat_map(|(&task_manager, &count)| (0..count).map(move |index| SlotId { task_manager, index }))
-            .filter(|slot| !self.allocated.contains_key(slot))
-    }
-
-    /// Returns the free slots of task managers that are neither draining nor withheld.
-    fn grantable(&self) -> impl Iterator<Item = SlotId> + '_ {
-        let drains = |slot: &SlotId| self.draining.contains(&slot.task_manager);
-        let free = self.free().filter(|slot| !self.withheld.contains(&slot.task_manager));
-        free.filter(move |slot| !drains(slot) || mutant::active(Mutant::DrainingGivesSlots))
+    /// Lists a task manager's free slots, even if it is draining or withheld.
+    fn free_on(&self, task_manager: TaskManagerId) -> impl Iterator<Item = SlotId> {
+        let offered = self.offers.get(&task_manager).copied().unwrap_or_default();
+        let slots = (0..offered).map(move |index| SlotId { task_manager, index });
+        let mut held = self.allocated.on(task_manager).peekable();
+        slots.filter(move |slot| held.next_if(|(held, _)| held == slot).is_none())
     }
 
     pub fn free_of(&self, task_manager: TaskManagerId) -> u32 {
-        let free = self.free().filter(|slot| slot.task_manager == task_manager).count();
-        u32::try_from(free).unwrap_or(u32::MAX)
+        u32::try_from(self.free_on(task_manager).count()).unwrap_or(u32::MAX)
+    }
+
+    /// Counts the slots that can be granted to a job, if no other comes first.
+    fn vacant_for(&self, job: JobId) -> usize {
+        let excluded = self.excluded.get(&job).into_iter().flatten();
+        self.vacancies.total() - excluded.map(|host| self.vacancies.on(*host)).sum::<usize>()
     }
 
     /// Counts the slots that jobs hold or wait for. Slots of draining task managers count through the requests that
     /// replace them.
     pub fn demand(&self) -> u64 {
-        let held = self.allocated.keys().filter(|slot| !self.draining.contains(&slot.task_manager)).count();
+        let held = self.allocated.len() - self.draining.iter().flat_map(|host| self.allocated.on(*host)).count();
         let requested: u64 = self.waiting.values().map(|waiting| u64::from(waiting.requirements.total())).sum();
         held as u64 + requested
     }
@@ -394,14 +413,9 @@ impl SlotPool {
     /// Counts a job's slots on each of its task managers.
     fn hosts_of(&self, job: JobId) -> BTreeMap<TaskManagerId, usize> {
         let mut hosts = BTreeMap::new();
-        for (slot, _) in self.allocations().filter(|(_, holder)| *holder == job) {
+        for slot in self.allocated.of_job(job) {
             *hosts.entry(slot.task_manager).or_default() += 1;
         }
         hosts
-    }
-
-    /// Lists each allocated slot with its job.
-    fn allocations(&self) -> impl Iterator<Item = (SlotId, JobId)> {
-        self.allocated.iter().map(|(slot, holder)| (*slot, holder.job))
     }
 }

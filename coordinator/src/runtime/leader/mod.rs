@@ -13,6 +13,8 @@ mod pinger;
 mod quota_gate;
 mod resource_manager;
 mod run;
+#[cfg(test)]
+mod slot_growth;
 pub(crate) mod storage;
 mod time;
 

@@ -41,8 +41,7 @@ impl ResourceManager {
         actions: &mut Vec<ResourceManagerAction>,
     ) {
         let lacked_verdict = self.lacks_first_verdict();
-        let found = self.task_managers.iter_mut().find(|(_, known)| known.link.session() == Some(session));
-        let Some((&id, known)) = found else { return };
+        let Some((id, known)) = self.of_session(session) else { return };
         known.has_checks = Some(true);
         let before = std::mem::replace(&mut known.health, health);
         if before.failures().any(|(subject, _)| subject.is_storage() && known.health.passes(subject)) {

@@ -20,9 +20,7 @@ impl ResourceManager {
         message: TaskManagerMessage,
         actions: &mut Vec<ResourceManagerAction>,
     ) {
-        let Some((&id, _)) = self.task_managers.iter().find(|(_, known)| known.link.session() == Some(session)) else {
-            return;
-        };
+        let Some((id, _)) = self.of_session(session) else { return };
         self.note_message(id);
         let Some(known) = self.task_managers.get_mut(&id) else { return };
         known.heard = now;

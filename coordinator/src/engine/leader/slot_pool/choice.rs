@@ -3,6 +3,9 @@
 //! A job's subtasks exchange records and fail together, so a job that spans zones is exposed to each zone's loss. The
 //! choice therefore first looks for one zone that can hold the whole job. Task managers without a named zone count as
 //! one zone here, so a cluster without zones spreads its jobs over its machines.
+//!
+//! Most task managers are nothing special to a job: it has no slot, wish or bad experience there. Within a zone they differ
+//! only in their rank, so the choice looks at no more of them than it needs slots.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -30,7 +33,7 @@ impl SlotPool {
     }
 
     /// Ranks an amount of free slots by the placement policy; the lowest is the best.
-    fn rank_of_room(&self, free: usize) -> usize {
+    pub(super) fn rank_of_room(&self, free: usize) -> usize {
         match self.placement {
             SlotPlacement::Spread => usize::MAX - free,
             SlotPlacement::Pack => free,
@@ -45,10 +48,9 @@ impl SlotPool {
     pub(super) fn choose(&self, job: JobId, count: usize, available: usize, wish: &SlotWish) -> Vec<SlotId> {
         let hosts: BTreeSet<TaskManagerId> = self.hosts_of(job).into_keys().collect();
         let awaited = self.awaited_mirrors(job);
-        let mut free = FreeSlots::new();
-        for slot in self.grantable().filter(|slot| self.admits(job, slot)) {
-            free.entry(slot.task_manager).or_default().push_back(slot);
-        }
+        let wished = wish.missing.iter().chain(&wish.movable).flatten();
+        let special = hosts.iter().chain(&awaited).chain(wished).copied().chain(self.bad_hosts(job)).collect();
+        let (mut free, mut room) = self.candidates(job, &special, count + wish.movable.len());
         let is_unfit = |id: TaskManagerId| self.unfit.contains_key(&(job, id));
         let fewest = free.keys().map(|id| self.departures_from(job, *id)).min();
         let is_sound = |id: TaskManagerId| {
@@ -56,7 +58,6 @@ impl SlotPool {
         };
         let sound: BTreeMap<TaskManagerId, usize> =
             free.iter().filter(|(id, _)| is_sound(**id)).map(|(id, slots)| (*id, slots.len())).collect();
-        let mut room: BTreeMap<ZoneName<'_>, usize> = BTreeMap::new();
         for (id, slots) in &sound {
             *room.entry(self.zone_of(*id)).or_default() += slots;
         }
@@ -92,6 +93,39 @@ impl SlotPool {
             zones.insert(self.zone_of(*id));
         }
         chosen.into_iter().flatten().collect()
+    }
+
+    /// Lists the task managers that a job must not get, or with which it has had trouble.
+    fn bad_hosts(&self, job: JobId) -> impl Iterator<Item = TaskManagerId> {
+        let cuts = self.cuts.iter().map(|(job, host, _)| (*job, *host));
+        let troubles = self.unfit.keys().chain(self.departures.keys()).copied().chain(cuts);
+        let own = troubles.filter(move |(concerned, _)| *concerned == job).map(|(_, host)| host);
+        own.chain(self.excluded.get(&job).into_iter().flatten().copied())
+    }
+
+    /// Returns the free slots of the `special` task managers, and of the best `count` others in each zone. Also returns
+    /// the number of further free slots in each zone that has some.
+    fn candidates(
+        &self,
+        job: JobId,
+        special: &BTreeSet<TaskManagerId>,
+        count: usize,
+    ) -> (FreeSlots, BTreeMap<ZoneName<'_>, usize>) {
+        let mut hosts: Vec<TaskManagerId> = special.iter().copied().filter(|id| self.vacancies.on(*id) > 0).collect();
+        let mut further = BTreeMap::new();
+        for (name, zone) in self.vacancies.zones() {
+            hosts.extend(zone.hosts().filter(|id| !special.contains(id)).take(count));
+            further.insert(name, zone.slots);
+        }
+        let mut free = FreeSlots::new();
+        for id in hosts {
+            *further.entry(self.zone_of(id)).or_default() -= self.vacancies.on(id);
+            if self.admits(job, id) {
+                free.insert(id, self.free_on(id).collect());
+            }
+        }
+        further.retain(|_, slots| *slots > 0);
+        (free, further)
     }
 
     /// Finds a zone that can hold the whole job, and the number of slots that the job needs there. That is `count`, or

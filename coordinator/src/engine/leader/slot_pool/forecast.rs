@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::job_graph::{SlotRequirements, SlotSharingGroup};
+use tidemill_model::slot::SlotId;
 
 use super::{SlotPool, SlotRequestId, SlotWish};
 
@@ -21,22 +22,24 @@ pub struct DisturbedJob {
 impl SlotPool {
     pub fn after_loss(&self, lost: &BTreeSet<TaskManagerId>) -> BTreeMap<JobId, DisturbedJob> {
         let mut pool = self.clone();
-        pool.allocated.retain(|slot, holder| self.spare.get(&holder.job).is_none_or(|spare| !spare.contains(slot)));
+        let holds = |job: &JobId, slot: &SlotId| self.allocated.holder(*slot).is_some_and(|holder| holder.job == *job);
+        let spare = self.spare.iter().flat_map(|(job, slots)| slots.iter().filter(move |slot| holds(job, slot)));
+        pool.deallocate(&spare.copied().collect::<Vec<_>>());
         pool.reclaimed.clear();
-        let mut before: BTreeMap<JobId, usize> = BTreeMap::new();
+        let before: BTreeMap<JobId, usize> = pool.allocated.counts().collect();
         // For each lost slot, a task manager with its copy.
         let mut wishes: BTreeMap<JobId, Vec<Option<TaskManagerId>>> = BTreeMap::new();
-        for (slot, job) in pool.allocations() {
-            *before.entry(job).or_default() += 1;
-            if lost.contains(&slot.task_manager) {
-                let wish = wishes.entry(job).or_default();
-                let mirrors = self.copies.get(&job).and_then(|copies| copies.get(&slot.task_manager));
-                wish.push(
-                    mirrors.filter(|it| it.is_disjoint(lost)).and_then(|it| it.iter().cycle().nth(wish.len())).copied(),
-                );
-            }
+        for (slot, job) in lost.iter().flat_map(|host| pool.allocated.on(*host)) {
+            let wish = wishes.entry(job).or_default();
+            let mirrors = self.copies.get(&job).and_then(|copies| copies.get(&slot.task_manager));
+            wish.push(
+                mirrors.filter(|it| it.is_disjoint(lost)).and_then(|it| it.iter().cycle().nth(wish.len())).copied(),
+            );
         }
-        pool.waiting.retain(|job, _| !before.contains_key(job));
+        for job in self.waiting.keys().filter(|job| before.contains_key(job)) {
+            pool.waiting.remove(job);
+            pool.index_job(*job);
+        }
         for task_manager in lost {
             pool.withdraw(*task_manager);
         }
@@ -63,7 +66,8 @@ impl SlotPool {
                 pool.ask_for_rest(grant.job, before[&grant.job], wish);
             }
             for order in orders {
-                let slots = order.slots.iter().map(|slot| (*slot, pool.allocated[slot].request)).collect();
+                let with_request = |slot: &SlotId| Some((*slot, pool.allocated.holder(*slot)?.request));
+                let slots = order.slots.iter().filter_map(with_request).collect();
                 pool.give_back(order.job, &slots);
                 if let Some(count) = before.get(&order.job) {
                     warm.insert(order.job, false);
@@ -73,7 +77,7 @@ impl SlotPool {
         }
         let outcome = |(job, is_warm): (JobId, bool)| {
             let slots_before = before[&job];
-            let slots_after = pool.hosts_of(job).values().sum();
+            let slots_after = pool.allocated.count_of(job);
             let runs = slots_after >= self.fewest_slots(job, slots_before);
             (job, DisturbedJob { slots_before, slots_after, runs, is_warm })
         };
@@ -92,7 +96,7 @@ impl SlotPool {
     }
 
     fn ask_for_rest(&mut self, job: JobId, needed: usize, mirrors: &[Option<TaskManagerId>]) {
-        let held: usize = self.hosts_of(job).values().sum();
+        let held = self.allocated.count_of(job);
         let missing = needed.saturating_sub(held);
         let count = u32::try_from(missing).unwrap_or(u32::MAX);
         let requirements = SlotRequirements([(SlotSharingGroup::default(), count)].into());

@@ -5,12 +5,11 @@
 //! A job of a higher priority claims all that it lacks, unless the cluster could not hold it anyway.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tidemill_model::id::JobId;
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::sharing::Priority;
-use tidemill_model::slot::SlotId;
 
 use super::{SlotGrant, SlotPool, SlotRequester};
 
@@ -20,16 +19,6 @@ pub(super) struct PriorityClaim {
     pub(super) job: JobId,
     pub(super) priority: Priority,
     pub(super) count: usize,
-}
-
-/// Who comes first, given the free slots.
-#[derive(Debug, Default)]
-pub(super) struct Precedence {
-    pub(super) free: Vec<SlotId>,
-    /// The free slots that each recovering job lacks and could use.
-    pub(super) owed: BTreeMap<JobId, usize>,
-    /// In the order of the jobs' ranks.
-    pub(super) claims: Vec<PriorityClaim>,
 }
 
 impl SlotPool {
@@ -54,23 +43,26 @@ impl SlotPool {
             return grants;
         }
         self.is_plan_due = true;
-        let mut precedence = self.precedence();
-        self.sort_by_rank(&mut jobs, |job| precedence.owed.contains_key(&job));
+        self.sort_by_rank(&mut jobs, |job| self.owed(job) > 0);
+        // Until the next grant, jobs with the same priority and the same answer to "is it owed slots?" have equal waits.
+        let mut slots_ahead: BTreeMap<(Priority, bool), usize> = BTreeMap::new();
         for job in jobs {
             if awaits_reports(job) {
                 self.untried.insert(job);
                 continue;
             }
             let waiting = &self.waiting[&job];
-            let available = self.available(job, &precedence);
+            let ahead = slots_ahead.entry((self.priority(job), self.owed(job) > 0));
+            let ahead = ahead.or_insert_with(|| self.ahead_of(job).iter().map(|(_, count)| count).sum());
+            let available = self.vacant_for(job).saturating_sub(*ahead);
             if available < waiting.at_least.unwrap_or(waiting.count()) {
                 continue;
             }
             let request = waiting.request;
             let slots = self.choose(job, waiting.count().min(available), available, &waiting.wish);
             self.waiting.remove(&job);
-            self.allocated.extend(slots.iter().map(|&slot| (slot, SlotRequester { job, request })));
-            precedence = self.precedence();
+            self.allocate(&slots, SlotRequester { job, request });
+            slots_ahead.clear();
             grants.push(SlotGrant { job, request, slots });
         }
         grants
@@ -85,53 +77,38 @@ impl SlotPool {
         untried.into_iter().filter(|job| self.waiting.contains_key(job)).collect()
     }
 
-    pub(super) fn precedence(&self) -> Precedence {
-        let free: Vec<SlotId> = self.grantable().collect();
-        let is_mixed = self.has_mixed_priorities();
-        let lacking = if free.is_empty() && !is_mixed { BTreeMap::new() } else { self.lacking() };
-        let claims = if is_mixed { self.claims(&free, &lacking) } else { Vec::new() };
-        let mut owed = lacking;
-        owed.retain(|job, count| {
-            *count = free.iter().filter(|slot| self.admits(*job, slot)).take(*count).count();
-            *count > 0
-        });
-        Precedence { free, owed, claims }
+    /// Counts the free slots that a recovering job lacks and could use.
+    fn owed(&self, job: JobId) -> usize {
+        self.lacking.get(&job).map_or(0, |lack| self.vacant_for(job).min(*lack))
     }
 
-    /// Counts the usable slots that each job lacks of those to which it is entitled.
-    fn lacking(&self) -> BTreeMap<JobId, usize> {
-        if mutant::active(Mutant::NewJobTakesOwedSlots) {
-            return BTreeMap::new();
-        }
-        let mut lacking = self.entitlements.clone();
-        for (slot, holder) in &self.allocated {
-            let is_usable = self.offers.contains_key(&slot.task_manager) && self.admits(holder.job, slot);
-            if let Some(count) = lacking.get_mut(&holder.job).filter(|_| is_usable) {
-                *count = count.saturating_sub(1);
-            }
-        }
-        lacking.retain(|_, count| *count > 0);
-        lacking
-    }
-
-    /// Deals the free slots, and those that lower jobs could give up, to the jobs above the lowest priority.
-    fn claims(&self, free: &[SlotId], lacking: &BTreeMap<JobId, usize>) -> Vec<PriorityClaim> {
-        let lowest = self.priorities.keys().next().copied().unwrap_or_default();
-        let wanting: BTreeSet<JobId> = self.waiting.keys().chain(lacking.keys()).copied().collect();
-        let mut jobs: Vec<JobId> = wanting.into_iter().filter(|job| self.priority(*job) > lowest).collect();
-        self.sort_by_rank(&mut jobs, |job| lacking.contains_key(&job));
+    /// Deals the free slots, and those that lower jobs could give up, to the jobs above a priority. The jobs of the
+    /// lowest priority claim nothing. The claims are in the order of the jobs' ranks.
+    pub(super) fn claims_above(&self, floor: Priority) -> Vec<PriorityClaim> {
+        let Some(lowest) = self.priorities.keys().next().filter(|_| self.has_mixed_priorities()) else {
+            return Vec::new();
+        };
+        let higher = self.wanting.iter().filter(|(priority, _)| **priority > floor.max(*lowest));
+        let mut jobs: Vec<JobId> = higher.flat_map(|(_, jobs)| jobs).copied().collect();
+        self.sort_by_rank(&mut jobs, |job| self.lacking.contains_key(&job));
+        // Jobs of one priority that avoid the same task managers can take the same slots.
+        let mut reclaimable = BTreeMap::new();
         let mut claims: Vec<PriorityClaim> = Vec::new();
         let mut claimed = 0;
         // Slots that are owed to jobs which cannot start. New jobs of their priority would reclaim in vain.
         let mut blocked: BTreeMap<Priority, usize> = BTreeMap::new();
         for job in jobs {
             let priority = self.priority(job);
-            let lack = lacking.get(&job).copied().unwrap_or_default();
+            let lack = self.lacking.get(&job).copied().unwrap_or_default();
             let waiting = self.waiting.get(&job);
             let wanted = waiting.map_or(lack, |waiting| waiting.count());
             let at_least = waiting.map_or(1, |waiting| waiting.at_least.unwrap_or(wanted));
             let ahead = claimed + blocked.get(&priority).copied().filter(|_| lack == 0).unwrap_or_default();
-            let supply = self.coming(job, free) + self.reclaimable(job).count();
+            let mut supply = self.coming(job);
+            if supply < ahead + wanted {
+                let counted = reclaimable.entry((priority, self.excluded.get(&job)));
+                supply += *counted.or_insert_with(|| self.reclaimable(job).count());
+            }
             let count = wanted.min(supply.saturating_sub(ahead));
             if count >= at_least {
                 claimed += count;
@@ -143,19 +120,12 @@ impl SlotPool {
         claims
     }
 
-    /// Counts the free slots that a job may take.
-    fn available(&self, job: JobId, precedence: &Precedence) -> usize {
-        let usable = precedence.free.iter().filter(|slot| self.admits(job, slot)).count();
-        usable.saturating_sub(self.ahead_of(job, precedence).map(|(_, count)| count).sum())
-    }
-
     /// Lists the jobs for which a job must leave slots free, each with its number of slots.
-    pub(super) fn ahead_of(&self, job: JobId, precedence: &Precedence) -> impl Iterator<Item = (JobId, usize)> {
+    pub(super) fn ahead_of(&self, job: JobId) -> Vec<(JobId, usize)> {
         let priority = self.priority(job);
-        let is_owed = precedence.owed.contains_key(&job);
-        let higher = precedence.claims.iter().filter(move |claim| claim.priority > priority);
-        let recovering =
-            precedence.owed.iter().filter(move |(other, _)| !is_owed && self.priority(**other) == priority);
-        higher.map(|claim| (claim.job, claim.count)).chain(recovering.map(|(other, count)| (*other, *count)))
+        let higher = self.claims_above(priority).into_iter().map(|claim| (claim.job, claim.count));
+        let equals = self.wanting.get(&priority).filter(|_| self.owed(job) == 0).into_iter().flatten();
+        let recovering = equals.map(|other| (*other, self.owed(*other))).filter(|(_, count)| *count > 0);
+        higher.chain(recovering).collect()
     }
 }

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::id::{JobId, TaskManagerId};
+use tidemill_model::sharing::Priority;
 use tidemill_model::slot::SlotId;
 
 use super::SlotPool;
@@ -26,21 +27,20 @@ pub struct SlotReclaim {
 impl SlotPool {
     /// Returns the orders that the waiting jobs' claims call for, and that were not given yet.
     pub fn reclaim(&mut self) -> Vec<SlotReclaim> {
-        if !std::mem::take(&mut self.is_plan_due) || !self.has_mixed_priorities() {
+        if !std::mem::take(&mut self.is_plan_due) || !self.has_requests() {
             return Vec::new();
         }
-        let precedence = self.precedence();
         let mut orders: BTreeMap<JobId, SlotReclaim> = BTreeMap::new();
         let mut claimed = 0;
-        for claim in &precedence.claims {
+        for claim in &self.claims_above(Priority::Low) {
             claimed += claim.count;
-            let lacking = claimed.saturating_sub(self.coming(claim.job, &precedence.free)).min(claim.count);
+            let lacking = claimed.saturating_sub(self.coming(claim.job)).min(claim.count);
             // A job that has not asked yet may be in a long restart delay.
             if lacking == 0 || !self.waiting.contains_key(&claim.job) {
                 continue;
             }
             let reason = format!("{} has the priority {}, and needs slots", self.title(claim.job), claim.priority);
-            for (slot, job) in self.choose_victims(claim, lacking, &precedence.free) {
+            for (slot, job) in self.choose_victims(claim, lacking) {
                 self.reclaimed.insert(slot);
                 let order = SlotReclaim { job, slots: BTreeSet::new(), reason: reason.clone() };
                 orders.entry(job).or_insert(order).slots.insert(slot);
@@ -50,32 +50,28 @@ impl SlotPool {
     }
 
     /// Counts the slots that a job could use, and that are free or about to be.
-    pub(super) fn coming(&self, job: JobId, free: &[SlotId]) -> usize {
-        free.iter().chain(&self.reclaimed).filter(|slot| self.stays_usable(job, slot.task_manager)).count()
+    pub(super) fn coming(&self, job: JobId) -> usize {
+        self.vacant_for(job) + self.reclaimed.iter().filter(|slot| self.stays_usable(job, slot.task_manager)).count()
     }
 
     /// Tells whether any of these task managers has a slot that is free, or that the job holds or could take.
     pub fn has_slot_on(&self, job: JobId, hosts: &BTreeSet<TaskManagerId>) -> bool {
-        let own = self.allocated.iter().filter(|(_, holder)| holder.job == job).map(|(slot, _)| *slot);
-        let mut slots = self.free().chain(own).chain(self.reclaimable(job).map(|(slot, _)| slot));
-        slots.any(|slot| hosts.contains(&slot.task_manager))
+        let mut slots = self.allocated.of_job(job).chain(self.reclaimable(job).map(|(slot, _)| slot));
+        hosts.iter().any(|host| self.free_of(*host) > 0) || slots.any(|slot| hosts.contains(&slot.task_manager))
     }
 
     /// Lists the slots that a job could take from others, each with its holder.
     pub(super) fn reclaimable(&self, job: JobId) -> impl Iterator<Item = (SlotId, JobId)> {
         let priority = self.priority(job);
-        let held = self.allocated.iter().map(|(slot, holder)| (*slot, holder.job));
-        held.filter(move |(slot, holder)| {
-            self.priority(*holder) < priority
-                && self.standings.get(holder).is_some_and(|standing| standing.gives_way)
-                && self.stays_usable(job, slot.task_manager)
-                && !self.reclaimed.contains(slot)
-        })
+        let lower = self.priorities.range(..priority).flat_map(|(_, jobs)| jobs).copied();
+        let giving = lower.filter(move |holder| self.priority(*holder) < priority && self.standings[holder].gives_way);
+        let held = giving.flat_map(|holder| self.allocated.of_job(holder).map(move |slot| (slot, holder)));
+        held.filter(move |(slot, _)| self.stays_usable(job, slot.task_manager) && !self.reclaimed.contains(slot))
     }
 
     /// Chooses `lacking` slots. They are all in one zone if that harms no higher priority, and gives the taker its
     /// whole claim there.
-    fn choose_victims(&self, claim: &PriorityClaim, lacking: usize, free: &[SlotId]) -> Vec<(SlotId, JobId)> {
+    fn choose_victims(&self, claim: &PriorityClaim, lacking: usize) -> Vec<(SlotId, JobId)> {
         let mut anywhere = self.cheapest(claim.job, None);
         let ceiling = anywhere.iter().take(lacking).map(|(_, holder)| self.priority(*holder)).max();
         let zone_of = |slot: &SlotId| self.zones.get(&slot.task_manager);
@@ -84,9 +80,11 @@ impl SlotPool {
             let taken = anywhere
                 .iter()
                 .filter(|(slot, job)| zone_of(slot) == Some(zone) && Some(self.priority(*job)) <= ceiling);
-            let coming = free.iter().chain(&self.reclaimed).filter(|slot| zone_of(slot) == Some(zone));
+            let vacant = self.vacancies.zones().find(|(name, _)| *name == Some(zone.as_str()));
+            let reclaimed = self.reclaimed.iter().filter(|slot| zone_of(slot) == Some(zone));
+            let coming = vacant.map_or(0, |(_, vacancies)| vacancies.slots) + reclaimed.count();
             let is_home = own.keys().all(|host| self.zones.get(host) == Some(zone));
-            is_home && coming.count() + taken.take(lacking).count() >= claim.count
+            is_home && coming + taken.take(lacking).count() >= claim.count
         };
         let mut tried = BTreeSet::new();
         if let Some(zone) =
@@ -101,21 +99,23 @@ impl SlotPool {
     /// Sorts the reclaimable slots by the harm that their loss does. Those outside a given `zone` come last.
     fn cheapest(&self, job: JobId, zone: Option<&String>) -> Vec<(SlotId, JobId)> {
         let is_spare = |slot: &SlotId, holder: JobId| self.spare.get(&holder).is_some_and(|spare| spare.contains(slot));
+        let count_used = |holder: JobId| {
+            self.allocated
+                .of_job(holder)
+                .filter(|slot| !is_spare(slot, holder) && !self.reclaimed.contains(slot))
+                .count()
+        };
         let mut in_use: BTreeMap<JobId, usize> = BTreeMap::new();
-        for (slot, holder) in &self.allocated {
-            *in_use.entry(holder.job).or_default() +=
-                usize::from(!is_spare(slot, holder.job) && !self.reclaimed.contains(slot));
-        }
         let wished = self.waiting.get(&job).map_or(&[][..], |waiting| &waiting.wish.missing);
         let is_outside = |slot: &SlotId| zone.is_some() && self.zones.get(&slot.task_manager) != zone;
         let is_cold = |slot: &SlotId| !wished.contains(&Some(slot.task_manager));
         let mut candidates: Vec<(SlotId, JobId)> = self.reclaimable(job).collect();
-        candidates.sort_by_key(|(slot, _)| (is_outside(slot), is_cold(slot)));
+        candidates.sort_by_cached_key(|(slot, _)| (is_outside(slot), is_cold(slot), *slot));
         let mut ranked = Vec::new();
         for (slot, holder) in candidates {
             let standing = &self.standings[&holder];
             let is_used = !is_spare(&slot, holder);
-            let left = in_use.entry(holder).or_default();
+            let left = in_use.entry(holder).or_insert_with(|| count_used(holder));
             *left -= usize::from(is_used);
             let stops = is_used && (!self.shrinks_jobs || *left < standing.slots_min);
             let among_equals =

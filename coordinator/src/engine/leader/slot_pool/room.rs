@@ -20,11 +20,11 @@ impl SlotPool {
     pub fn packing_room(&self, job: JobId) -> Option<PackingRoom> {
         let own = self.hosts_of(job);
         let mut free: BTreeMap<&String, Vec<TaskManagerId>> = BTreeMap::new();
-        for host in self.grantable().map(|slot| slot.task_manager) {
+        for (host, vacancy) in self.vacancies.hosts() {
             let has_failed = self.unfit.contains_key(&(job, host)) || self.departures.contains_key(&(job, host));
             let is_sound = self.stays_usable(job, host) && !has_failed && self.cut_from(job, host).next().is_none();
             if let Some(zone) = self.zones.get(&host).filter(|_| is_sound && self.waiting.is_empty()) {
-                free.entry(zone).or_default().push(host);
+                free.entry(zone).or_default().extend(std::iter::repeat_n(host, vacancy.slots));
             }
         }
         let rooms = free.into_iter().filter_map(|(zone, hosts)| {
@@ -44,14 +44,11 @@ impl SlotPool {
         let home: BTreeSet<&str> = own.keys().filter_map(|host| zones.get(host).copied()).collect();
         let is_at_home = |host: &TaskManagerId| zones.get(host).is_some_and(|zone| home.contains(zone));
         let rank = |job: JobId| (Reverse(self.priority(job)), self.standings.get(&job).map(|it| it.submitted), job);
-        let mut held: BTreeMap<(JobId, TaskManagerId), usize> = BTreeMap::new();
-        for (slot, holder) in self.allocations() {
-            *held.entry((holder, slot.task_manager)).or_default() += 1;
-        }
         let mut disputed: Vec<TaskManagerId> = Vec::new();
         for (other, copies) in self.copies.iter().filter(|(other, _)| rank(**other) < rank(job)) {
             for (host, mirrors) in copies.iter().filter(|(host, _)| is_at_home(host)) {
-                disputed.extend(mirrors.iter().cycle().take(held.get(&(*other, *host)).copied().unwrap_or_default()));
+                let held = self.allocated.on(*host).filter(|(_, holder)| holder == other).count();
+                disputed.extend(mirrors.iter().cycle().take(held));
             }
         }
         let lower: Vec<TaskManagerId> = self.reclaimable(job).map(|(slot, _)| slot.task_manager).collect();

@@ -1,5 +1,6 @@
 //! Tests of the slot pool's grants.
 
+mod index;
 mod losses;
 mod priorities;
 mod zones;

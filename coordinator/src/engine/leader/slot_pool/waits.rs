@@ -1,7 +1,6 @@
 //! Explains why a job waits for slots, and for whom.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use tidemill_model::id::JobId;
 use tidemill_model::job_graph::SlotRequirements;
@@ -28,21 +27,21 @@ impl SlotPool {
         let waiting = self.waiting.get(&job)?;
         let requirements = &waiting.requirements;
         let least = waiting.at_least.unwrap_or(waiting.count());
-        let precedence = self.precedence();
-        let free = precedence.free.len();
+        let free = self.vacancies.total();
         let offers = || self.offers.iter().filter(|(id, _)| !self.draining.contains(*id));
         let task_managers = offers().count();
         let total: u32 = offers().map(|(_, slots)| slots).sum();
         let remedies = remedies(requirements, least, free, total);
         let shortage =
             format!("needs {requirements}; {free} of {total} are free on {task_managers} task managers: {remedies}");
-        let first = self.ahead_of(job, &precedence).next().map(|(first, _)| match self.priority(first) {
+        let first = self.ahead_of(job).first().map(|&(first, _)| match self.priority(first) {
             priority if priority > self.priority(job) => {
                 format!("; {} has the priority {priority}, and comes first", self.title(first))
             }
             _ => format!("; {} has lost slots, and comes first", self.title(first)),
         });
-        let higher = self.allocations().filter(|(_, holder)| self.priority(*holder) > self.priority(job)).count();
+        let higher = self.allocated.counts().filter(|(holder, _)| self.priority(*holder) > self.priority(job));
+        let higher: usize = higher.map(|(_, count)| count).sum();
         let is_outranked = higher > 0 && free + higher >= least;
         let advice = if is_outranked { "; `tidemill job priority` changes the order" } else { "" };
         Some(SlotWait { shortage, others: first.unwrap_or_default() + &self.holders(job) + advice, is_outranked })
@@ -50,12 +49,8 @@ impl SlotPool {
 
     /// Names the other jobs that hold the most slots.
     fn holders(&self, job: JobId) -> String {
-        let mut counts: BTreeMap<JobId, usize> = BTreeMap::new();
-        for holder in self.allocated.values().filter(|holder| holder.job != job) {
-            *counts.entry(holder.job).or_default() += 1;
-        }
-        let mut holders: Vec<_> =
-            counts.iter().filter_map(|(id, count)| Some((self.standings.get(id)?, *count))).collect();
+        let others = self.allocated.counts().filter(|(holder, _)| *holder != job);
+        let mut holders: Vec<_> = others.filter_map(|(id, count)| Some((self.standings.get(&id)?, count))).collect();
         holders.sort_by_key(|(_, count)| Reverse(*count));
         let mut names = Vec::new();
         for (standing, count) in holders.iter().take(HOLDERS_NAMED) {
