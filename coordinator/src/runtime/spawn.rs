@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::LazyLock;
 
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
 
 /// Spawns a task in a named tracing span. Aborting the handle cancels the task.
@@ -15,6 +15,16 @@ where
     F::Output: Send + 'static,
 {
     tokio::spawn(future.instrument(tracing::info_span!("task", name)))
+}
+
+/// Runs long work on a thread of its own, so that it delays neither Raft nor the leader's actors. Passes a panic on.
+pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime shuts down, and will drop this future.
+        Err(Err(_)) => std::future::pending().await,
+    }
 }
 
 /// The first vital task that has panicked; `None` if none has.

@@ -2969,6 +2969,9 @@ pub struct StoredPrograms {
 pub struct ClusterStatusRequest {
     #[prost(enumeration = "ReadConsistency", tag = "1")]
     pub consistency: i32,
+    /// Asks only for the ids of cluster, node and program, the applied index and the checksum.
+    #[prost(bool, tag = "2")]
+    pub only_checksum: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeStatus {

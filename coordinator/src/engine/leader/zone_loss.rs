@@ -10,13 +10,13 @@ use super::slot_pool::{DisturbedJob, SlotPool};
 use crate::engine::replicated::{ClusterState, JobState};
 
 /// The slots and the active jobs at one moment.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct LossForecast {
     pool: SlotPool,
     jobs: BTreeMap<JobId, ForecastJob>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 struct ForecastJob {
     name: String,
     has_checkpoint: bool,

@@ -119,7 +119,7 @@ pub(super) async fn log(State(node): State<Arc<Node>>, RawQuery(query): RawQuery
 /// Serves `/checksum`: the state checksum and applied index. Replicas at the same index have the same checksum.
 pub(super) async fn checksum(State(node): State<Arc<Node>>) -> Answer {
     let replica = replica(&node)?;
-    let (applied_index, checksum) = replica.log.state().checksum();
+    let (applied_index, checksum) = replica.checksum().await;
     json_answer(&json!({
         "node": replica.node.0,
         "applied_index": applied_index,

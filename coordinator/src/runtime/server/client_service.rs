@@ -347,8 +347,11 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::ClusterStatusRequest>,
     ) -> Result<Response<pb::ClusterStatusResponse>, Status> {
-        let consistency = request.into_inner().consistency;
+        let pb::ClusterStatusRequest { consistency, only_checksum } = request.into_inner();
         let view = self.node.read(consistency, pb::ReadConsistency::Stale).await?;
+        if only_checksum {
+            return Ok(Response::new(view.replica.checksum_answer().await));
+        }
         let status = view.replica.cluster_status(&self.node).await;
         let read = Some(view.info(status.applied_index));
         Ok(Response::new(pb::ClusterStatusResponse { read, program: program(), ..status.into() }))

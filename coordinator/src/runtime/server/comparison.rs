@@ -6,20 +6,21 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
 use tidemill_model::backoff::Backoff;
 use tidemill_model::id::NodeId;
-use tidemill_proto::pb;
 use tidemill_proto::pb::client_client::ClientClient;
+use tidemill_proto::{convert, pb};
 use tidemill_security::ChannelPool;
 use tokio::sync::watch;
 
 use super::node::Replica;
 use crate::runtime::raft::Member;
 use crate::runtime::replicated_log::ReplicatedLog;
+use crate::runtime::spawn::compute;
 
 /// Delay before the first comparison; short, because a replica may restart with outdated data. The delay doubles up to
 /// `PAUSE_MAX`, because a checksum over 100,000 jobs is expensive.
@@ -87,6 +88,27 @@ fn read_program() -> u64 {
     summed_up().unwrap_or_default()
 }
 
+impl Replica {
+    /// Returns the applied index and the checksum of the whole state.
+    pub(super) async fn checksum(&self) -> StateChecksum {
+        let log = Arc::clone(&self.log);
+        compute(move || log.state().checksum()).await
+    }
+
+    /// Answers a peer's comparison.
+    pub(super) async fn checksum_answer(&self) -> pb::ClusterStatusResponse {
+        let (applied_index, state_checksum) = self.checksum().await;
+        pb::ClusterStatusResponse {
+            cluster_id: convert::uuid_bytes(self.cluster.0),
+            node_id: self.node.0,
+            program: program(),
+            applied_index,
+            state_checksum,
+            ..Default::default()
+        }
+    }
+}
+
 /// Compares periodically until the coordinator or the replica stops.
 pub(super) async fn compare_regularly(replica: Replica, channels: ChannelPool, mut stopping: watch::Receiver<bool>) {
     let reading = tokio::task::spawn_blocking(|| PROGRAM.get_or_init(read_program)).await;
@@ -112,7 +134,7 @@ async fn compare(replica: &Replica, channels: &ChannelPool) {
     let mut found = BTreeMap::new();
     for _ in 0..ATTEMPTS {
         let (checked, answers) = tokio::join!(
-            async { replica.log.state().checksum() },
+            replica.checksum(),
             join_all(others.iter().map(|(id, member)| ask(*id, member, replica, channels)))
         );
         own = checked;
@@ -149,7 +171,7 @@ async fn ask(
     channels: &ChannelPool,
 ) -> Option<(NodeId, StateChecksum)> {
     let mut client = ClientClient::new(channels.shared(&member.client_address).ok()?);
-    let request = pb::ClusterStatusRequest { consistency: pb::ReadConsistency::Stale.into() };
+    let request = pb::ClusterStatusRequest { consistency: pb::ReadConsistency::Stale.into(), only_checksum: true };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.cluster_status(request)).await.ok()?.ok()?.into_inner();
     let asked = answer.node_id == id.0 && answer.cluster_id == replica.cluster.0.as_bytes()[..];
     (asked && answer.program == program()).then_some((id, (answer.applied_index, answer.state_checksum)))

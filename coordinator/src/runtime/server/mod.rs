@@ -66,6 +66,7 @@ mod trends;
 mod upkeep;
 mod upload;
 mod watermarks;
+mod zone_forecasts;
 mod zones;
 
 pub use backup::{Backup, Error as BackupError, Header as BackupHeader};

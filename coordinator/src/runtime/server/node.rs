@@ -23,6 +23,7 @@ use super::settings::CoordinatorSettings;
 use super::shared_health::SharedHealth;
 use super::stall::StallMeasurements;
 use super::trends::Trends;
+use super::zone_forecasts::ZoneForecasts;
 use crate::engine::leader::WatermarkAligner;
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::clock::Clock;
@@ -69,6 +70,7 @@ pub struct Replica {
     pub(super) roster: Arc<ServerRoster>,
     pub(super) trends: Arc<Trends>,
     pub(super) stall: Arc<StallMeasurements>,
+    pub(super) forecasts: Arc<ZoneForecasts>,
 }
 
 /// State shared by all services of a coordinator.
@@ -285,7 +287,8 @@ impl Node {
         let leader = run_leaderships(log.clone(), settings, Clock::default(), self.events.clone());
         spawn_vital("leader-changes", count_leaders(log.leadership(), node, self.leader_changes.clone()));
         let stall = Arc::new(StallMeasurements::new(log.clone()));
-        let replica = Replica { log, leader, node, cluster, roster, trends: Arc::default(), stall };
+        let replica =
+            Replica { log, leader, node, cluster, roster, trends: Arc::default(), stall, forecasts: Arc::default() };
         self.replica.send_replace(Some(replica));
         Ok(())
     }

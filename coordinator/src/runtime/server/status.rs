@@ -209,7 +209,7 @@ impl Replica {
         let nodes = self.nodes();
         let zones = self.zones(node, &nodes).await;
         let log = self.log.status();
-        let (applied_index, state_checksum) = self.log.state().checksum();
+        let (applied_index, state_checksum) = self.checksum().await;
         let (epoch, takeovers) = self.log.state().read(|state| (state.epoch, state.takeovers.clone()));
         let takeovers = takeovers.into_iter().map(|it| Takeover {
             epoch: it.epoch,

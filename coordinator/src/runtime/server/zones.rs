@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::id::NodeId;
-use tidemill_model::status::{NodeStatus, ZoneStatus};
+use tidemill_model::status::{AffectedJob, NodeStatus, ZoneStatus};
 use tidemill_model::zone::Zone;
 
 use super::node::{Node, Replica};
+use super::zone_forecasts::ZoneHosts;
 use crate::engine::leader::LossForecast;
 use crate::runtime::replicated_log::ReplicatedLog;
 
@@ -27,8 +28,13 @@ impl Replica {
         }
         let pool = handle.slot_pool().await;
         let forecast = self.log.state().read(|state| LossForecast::new(state, pool));
+        let mut hosts: ZoneHosts = zones.iter().map(|zone| (zone.name.clone(), BTreeSet::new())).collect();
+        for task_manager in &task_managers {
+            hosts.entry(task_manager.zone.name.clone()).or_default().insert(task_manager.location.id);
+        }
+        let affected = self.forecasts.affected_jobs(forecast, hosts).await;
         let quorum = members.iter().filter(|member| member.voter).count() / 2 + 1;
-        let status = |name: &String| {
+        let status = |(name, jobs): (&String, &Vec<AffectedJob>)| {
             let is_here = |member: &&NodeStatus| of_members.get(&member.id).is_some_and(|zone| zone.name == *name);
             let remaining = members.iter().filter(|member| member.voter && member.is_heard() && !is_here(member));
             let workers = || task_managers.iter().filter(|it| it.zone.name == *name);
@@ -38,12 +44,11 @@ impl Replica {
                 task_managers: workers().map(|it| it.location.name.0.clone()).collect(),
                 slots: workers().map(|it| it.slots.count).sum(),
                 loses_quorum: remaining.count() < quorum,
-                jobs: forecast.affected_jobs(&workers().map(|it| it.location.id).collect()),
+                jobs: jobs.clone(),
                 unreached: workers().filter(|it| it.is_unreached).map(|it| it.location.name.0.clone()).collect(),
             }
         };
-        let names: BTreeSet<&String> = zones.iter().map(|zone| &zone.name).collect();
-        names.into_iter().map(status).collect()
+        affected.iter().map(status).collect()
     }
 }
 

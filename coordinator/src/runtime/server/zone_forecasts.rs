@@ -1,0 +1,65 @@
+//! Plays the loss of each zone away from the async threads, and only if the slots or the jobs have changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidemill_model::id::TaskManagerId;
+use tidemill_model::status::AffectedJob;
+use tokio::sync::Mutex;
+
+use crate::engine::leader::LossForecast;
+use crate::runtime::spawn::compute;
+
+/// The task managers of each zone.
+pub(super) type ZoneHosts = BTreeMap<String, BTreeSet<TaskManagerId>>;
+
+type AffectedJobs = BTreeMap<String, Vec<AffectedJob>>;
+
+struct PlayedLosses {
+    forecast: LossForecast,
+    zones: ZoneHosts,
+    affected: Arc<AffectedJobs>,
+}
+
+/// The last forecast. Its lock lets one be played at a time, however many callers ask or give up.
+#[derive(Default)]
+pub(super) struct ZoneForecasts(Arc<Mutex<Option<PlayedLosses>>>);
+
+impl ZoneForecasts {
+    /// Returns the jobs that each zone's loss would disturb.
+    pub(super) async fn affected_jobs(&self, forecast: LossForecast, zones: ZoneHosts) -> Arc<AffectedJobs> {
+        let mut last = Arc::clone(&self.0).lock_owned().await;
+        let play = move || {
+            if let Some(last) = last.as_ref().filter(|last| last.zones == zones && last.forecast == forecast) {
+                return Arc::clone(&last.affected);
+            }
+            let affected = zones.iter().map(|(name, hosts)| (name.clone(), forecast.affected_jobs(hosts))).collect();
+            Arc::clone(&last.insert(PlayedLosses { forecast, zones, affected: Arc::new(affected) }).affected)
+        };
+        compute(play).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::fixture::task_manager;
+    use crate::engine::leader::SlotPool;
+    use crate::engine::replicated::ClusterState;
+
+    #[tokio::test]
+    async fn losses_are_played_again_only_after_a_change() {
+        let forecasts = ZoneForecasts::default();
+        let host = task_manager(1).id;
+        let ask = |slots: u32, zone: &str| {
+            let mut pool = SlotPool::default();
+            pool.offer(host, slots);
+            let forecast = LossForecast::new(&ClusterState::default(), pool);
+            forecasts.affected_jobs(forecast, [(zone.to_owned(), [host].into())].into())
+        };
+        let first = ask(2, "a").await;
+        assert!(Arc::ptr_eq(&first, &ask(2, "a").await));
+        assert!(!Arc::ptr_eq(&first, &ask(3, "a").await));
+        assert!(ask(3, "b").await.contains_key("b"));
+    }
+}
