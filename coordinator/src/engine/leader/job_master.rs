@@ -29,6 +29,7 @@ mod sharing_progress;
 mod shortage;
 mod shrinking;
 mod slots;
+mod standing;
 mod suspicion;
 mod suspicion_progress;
 #[cfg(test)]
@@ -70,6 +71,7 @@ use self::scaling_progress::ScalingProgress;
 use self::sharing_progress::SharingProgress;
 use self::shortage::ShrinkProgress;
 use self::slots::JobSlots;
+use self::standing::HostStanding;
 use self::suspicion_progress::SuspicionProgress;
 use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopyLeases};
 use crate::engine::replicated::{CommandBody, JobState, ReshapeCommand, Response};
@@ -159,7 +161,7 @@ impl JobMaster {
         match event {
             JobMasterEvent::Started => {}
             JobMasterEvent::Tick => self.watch_hosts(now, &mut actions),
-            JobMasterEvent::HostsSilent(silent) => self.note_silence(silent),
+            JobMasterEvent::HostsSilent(silent) => self.hosts.note_silent(&silent),
             JobMasterEvent::RollCall { is_open } => self.slots.awaits_roll_call = is_open,
             JobMasterEvent::SlotsReclaimed { slots, reason } => {
                 self.sharing.reclaim(slots, reason);
@@ -173,7 +175,7 @@ impl JobMaster {
             JobMasterEvent::DrainingChanged { task_manager, draining } => {
                 self.draining_changed(task_manager, draining, &mut actions);
             }
-            JobMasterEvent::UnfitHosts(unfit) => self.note_unfit(unfit),
+            JobMasterEvent::UnfitHosts(unfit) => self.hosts.note_unfit(unfit),
             JobMasterEvent::SlotsGranted { request, slots, locations } => {
                 self.slots_granted(request, &slots, locations, &mut actions);
             }
@@ -218,7 +220,7 @@ impl JobMaster {
         let waits = matches!(self.job.status, JobStatus::Created | JobStatus::Restarting)
             && self.slots.are_awaited()
             && self.reconciliation.is_none()
-            && self.hosts.unfit.is_empty()
+            && self.hosts.with_standing(HostStanding::is_unfit).next().is_none()
             && self.job.reshaping.pending.is_none()
             && !self.shrinking.is_imminent();
         // This runs after each message, so the scan of all attempts comes last.

@@ -11,6 +11,7 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::TaskManagerCommand;
 
 use super::failover::UnhandledFailures;
+use super::standing::Blame;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::replicated::{CommandBody, JobState};
 
@@ -171,13 +172,15 @@ impl JobMaster {
         let Some(TaskManagerLocation { id, name, .. }) = host else { return failure };
         if let Some(peer) = schedule.task_managers.values().find(|peer| failure.cannot_reach(&peer.name)) {
             self.slots.note_cut([*id, peer.id]);
+            self.hosts.blame(*id, Blame::Fault);
+            self.hosts.blame(peer.id, Blame::Fault);
         } else if failure.is_of_machine() {
-            self.slots.mark_unfit(*id);
+            self.hosts.blame(*id, Blame::Fault);
         } else if failure.kind == FailureKind::Io
             && self.patience.fails_again(*id, attempt.attempt)
             && !mutant::active(Mutant::FailuresDoNotMove)
         {
-            self.slots.note_departure(*id);
+            self.hosts.blame(*id, Blame::RepeatedFailures);
         } else if failure.vertex.is_some() {
             return failure;
         }

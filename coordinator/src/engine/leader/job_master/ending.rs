@@ -144,7 +144,7 @@ impl JobMaster {
                         tracing::warn!(
                             job_id = %self.job.spec.id, task_manager_id = %task_manager, %failure, "cannot remove staged output"
                         );
-                        let mut fit = self.hosts.registered().filter(|id| !self.hosts.unfit.contains_key(id));
+                        let mut fit = self.hosts.registered().filter(|id| !self.hosts.standing(**id).is_unfit());
                         let everywhere = fit.all(|id| self.teardown.finalizing.failed_on.contains_key(id));
                         everywhere.then(|| Err(failure.clone()))
                     }
@@ -211,7 +211,8 @@ impl JobMaster {
             self.job.schedule.iter().flat_map(|schedule| schedule.task_managers.keys().copied()).collect();
         let failures = |id: &TaskManagerId| self.teardown.finalizing.failed_on.get(id).copied().unwrap_or_default();
         let rank = |id: &&TaskManagerId| {
-            (self.hosts.unfit.contains_key(id), failures(id), !own.contains(id), self.hosts.is_draining(**id))
+            let standing = self.hosts.standing(**id);
+            (standing.is_unfit(), failures(id), !own.contains(id), standing.is_draining)
         };
         let Some(&chosen) = self.hosts.registered().min_by_key(rank) else {
             return;

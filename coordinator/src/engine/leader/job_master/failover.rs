@@ -8,6 +8,7 @@ use tidemill_model::job::JobStatus;
 use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;
 
+use super::standing::Blame;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 
@@ -52,10 +53,11 @@ impl JobMaster {
         self.slots.pause(now, self.job.pause);
         let found = |pair| JobMasterAction::Ask(ResourceManagerEvent::CutFound { job: self.job.spec.id, pair });
         actions.extend(self.slots.take_cuts().into_iter().map(found));
-        for task_manager in self.slots.take_departures() {
+        let blamed = self.hosts.take_blamed();
+        for (&task_manager, _) in blamed.iter().filter(|(_, blame)| **blame == Blame::RepeatedFailures) {
             actions.push(JobMasterAction::Ask(ResourceManagerEvent::HostLeft { job: self.job.spec.id, task_manager }));
         }
-        self.slots.leave_unfit(self.job.schedule.as_ref());
+        self.slots.leave(&blamed.into_keys().collect(), self.job.schedule.as_ref());
         if self.shrinking.shortage > 0 {
             self.slots.separate(&self.job);
         }

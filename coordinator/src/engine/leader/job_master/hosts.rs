@@ -10,21 +10,23 @@ use tidemill_model::status::ExecutorFigures;
 use tidemill_model::time::Instant;
 use tidemill_model::zone::Zone;
 
+use super::standing::{Blame, HostStanding};
 use crate::engine::leader::message::Silence;
 use crate::engine::replicated::JobState;
 
+#[derive(Debug)]
+struct Registration {
+    location: TaskManagerLocation,
+    zone: Zone,
+    hands_over: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct JobTaskManagers {
-    registered: BTreeMap<TaskManagerId, TaskManagerLocation>,
-    zones: BTreeMap<TaskManagerId, Zone>,
-    /// Empty unless the job has current copies.
-    pub(super) silent: BTreeMap<TaskManagerId, Silence>,
-    /// Registered task managers that take part in hand-overs.
-    handing_over: BTreeSet<TaskManagerId>,
-    /// Draining task managers, connected or not.
-    draining: BTreeSet<TaskManagerId>,
-    /// Task managers that fail their checks while others pass, with the reasons.
-    pub(super) unfit: BTreeMap<TaskManagerId, String>,
+    registered: BTreeMap<TaskManagerId, Registration>,
+    /// The standing of task managers, connected or not. Invariant: none is good, so that scans stay short in a large
+    /// cluster.
+    standings: BTreeMap<TaskManagerId, HostStanding>,
     /// Task managers that may hold processes or files of the job.
     used: BTreeSet<TaskManagerId>,
     process_ids: BTreeMap<(TaskManagerId, AttemptNumber), u32>,
@@ -40,17 +42,13 @@ impl JobTaskManagers {
     }
 
     pub(super) fn register(&mut self, location: TaskManagerLocation, hands_over: bool, zone: Zone) {
-        self.zones.insert(location.id, zone);
-        self.handing_over.extend(hands_over.then_some(location.id));
-        self.registered.insert(location.id, location);
+        self.registered.insert(location.id, Registration { location, zone, hands_over });
     }
 
     /// Discards all observations of a task manager. Draining is a decision and stays.
     pub(super) fn lose(&mut self, task_manager: TaskManagerId) {
         self.registered.remove(&task_manager);
-        self.zones.remove(&task_manager);
-        self.silent.remove(&task_manager);
-        self.handing_over.remove(&task_manager);
+        self.change(task_manager, |standing| standing.set_silence(None));
         self.process_ids.retain(|(host, _), _| *host != task_manager);
         self.progress.remove(&task_manager);
         self.figures.retain(|(host, _), _| *host != task_manager);
@@ -66,39 +64,67 @@ impl JobTaskManagers {
     }
 
     pub(super) fn hands_over(&self, task_manager: TaskManagerId) -> bool {
-        self.handing_over.contains(&task_manager)
+        self.registered.get(&task_manager).is_some_and(|registration| registration.hands_over)
     }
 
     /// Returns `None` for an unregistered task manager.
     pub(super) fn location(&self, task_manager: TaskManagerId) -> Option<&TaskManagerLocation> {
-        self.registered.get(&task_manager)
-    }
-
-    pub(super) fn start_draining(&mut self, task_manager: TaskManagerId) {
-        self.draining.insert(task_manager);
-    }
-
-    /// Returns whether the task manager was draining.
-    pub(super) fn stop_draining(&mut self, task_manager: TaskManagerId) -> bool {
-        self.draining.remove(&task_manager)
-    }
-
-    pub(super) fn is_draining(&self, task_manager: TaskManagerId) -> bool {
-        self.draining.contains(&task_manager)
-    }
-
-    pub(super) fn is_usable(&self, task_manager: TaskManagerId) -> bool {
-        let is_sound = !self.unfit.contains_key(&task_manager) && !self.is_suspected(task_manager);
-        self.is_registered(task_manager) && !self.is_draining(task_manager) && is_sound
-    }
-
-    pub(super) fn is_suspected(&self, task_manager: TaskManagerId) -> bool {
-        self.silent.get(&task_manager) == Some(&Silence::Suspected)
+        self.registered.get(&task_manager).map(|registration| &registration.location)
     }
 
     /// Returns `None` for an unregistered task manager.
     pub(super) fn zone(&self, task_manager: TaskManagerId) -> Option<&Zone> {
-        self.zones.get(&task_manager)
+        self.registered.get(&task_manager).map(|registration| &registration.zone)
+    }
+
+    pub(super) fn standing(&self, task_manager: TaskManagerId) -> &HostStanding {
+        self.standings.get(&task_manager).unwrap_or(&HostStanding::GOOD)
+    }
+
+    /// Lists the task managers whose standing passes a test, which a good standing must fail.
+    pub(super) fn with_standing(&self, test: fn(&HostStanding) -> bool) -> impl Iterator<Item = TaskManagerId> {
+        self.standings.iter().filter(move |(_, standing)| test(standing)).map(|(id, _)| *id)
+    }
+
+    pub(super) fn change(&mut self, task_manager: TaskManagerId, change: impl FnOnce(&mut HostStanding)) {
+        let mut standing = self.standings.remove(&task_manager).unwrap_or(HostStanding::GOOD);
+        change(&mut standing);
+        if standing != HostStanding::GOOD {
+            self.standings.insert(task_manager, standing);
+        }
+    }
+
+    /// Replaces the silence of all task managers.
+    pub(super) fn note_silent(&mut self, silent: &BTreeMap<TaskManagerId, Silence>) {
+        let earlier = self.with_standing(|standing| standing.silence.is_some());
+        let concerned: BTreeSet<TaskManagerId> = earlier.chain(silent.keys().copied()).collect();
+        for id in concerned {
+            self.change(id, |standing| standing.set_silence(silent.get(&id).copied()));
+        }
+    }
+
+    /// Replaces the unfitness of all task managers.
+    pub(super) fn note_unfit(&mut self, mut unfit: BTreeMap<TaskManagerId, String>) {
+        let earlier = self.with_standing(HostStanding::is_unfit);
+        let concerned: BTreeSet<TaskManagerId> = earlier.chain(unfit.keys().copied()).collect();
+        for id in concerned {
+            self.change(id, |standing| standing.set_unfitness(unfit.remove(&id)));
+        }
+    }
+
+    pub(super) fn blame(&mut self, task_manager: TaskManagerId, blame: Blame) {
+        self.change(task_manager, |standing| standing.blame = standing.blame.max(Some(blame)));
+    }
+
+    pub(super) fn take_blamed(&mut self) -> BTreeMap<TaskManagerId, Blame> {
+        let blamed = self.standings.iter_mut().filter_map(|(id, standing)| Some((*id, standing.blame.take()?)));
+        let blamed = blamed.collect();
+        self.standings.retain(|_, standing| *standing != HostStanding::GOOD);
+        blamed
+    }
+
+    pub(super) fn is_usable(&self, task_manager: TaskManagerId) -> bool {
+        self.is_registered(task_manager) && self.standing(task_manager).admits_tasks()
     }
 
     pub(super) fn is_used(&self, task_manager: TaskManagerId) -> bool {
@@ -106,7 +132,7 @@ impl JobTaskManagers {
     }
 
     pub(super) fn any_draining(&self) -> bool {
-        !self.draining.is_empty()
+        self.standings.values().any(|standing| standing.is_draining)
     }
 
     pub(super) fn mark_used(&mut self, task_manager: TaskManagerId) {

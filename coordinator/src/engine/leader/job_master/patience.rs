@@ -14,8 +14,6 @@ const FAILURES_MAX: usize = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct HostPatience {
-    /// Unfit task managers whose tasks the job no longer waits for.
-    pub(super) abandoned: BTreeSet<TaskManagerId>,
     /// `None` unless the job waits for an unfit task manager.
     pub(super) waiting_since: Option<Instant>,
     /// Number of times that patience has ended since the last checkpoint.
@@ -48,6 +46,6 @@ impl HostPatience {
     }
 
     pub(super) fn note_checkpoint(&mut self) {
-        *self = Self { abandoned: std::mem::take(&mut self.abandoned), ..Self::default() };
+        *self = Self::default();
     }
 }

@@ -39,9 +39,9 @@ impl JobMaster {
         draining: bool,
         actions: &mut Vec<JobMasterAction>,
     ) {
-        if draining {
-            self.hosts.start_draining(task_manager);
-        } else if self.hosts.stop_draining(task_manager) && !self.slots.is_rearranged {
+        let was_draining = self.hosts.standing(task_manager).is_draining;
+        self.hosts.change(task_manager, |standing| standing.is_draining = draining);
+        if was_draining && !draining && !self.slots.is_rearranged {
             // Return the slots obtained for the cancelled relocation.
             self.slots.hold_scheduled(&self.job);
             self.return_surplus(actions);
@@ -135,7 +135,7 @@ impl JobMaster {
     pub(super) fn leaving(&self) -> BTreeSet<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return BTreeSet::new() };
         let live = |vertex: &ExecutionVertexId| self.attempts.is_live(*vertex);
-        let drains = schedule.attempts.iter().filter(|(_, at)| self.hosts.is_draining(at.slot.task_manager));
+        let drains = schedule.attempts.iter().filter(|(_, at)| self.hosts.standing(at.slot.task_manager).is_draining);
         drains.map(|(&vertex, _)| vertex).filter(live).collect()
     }
 

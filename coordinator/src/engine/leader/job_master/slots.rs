@@ -44,12 +44,8 @@ pub(super) struct JobSlots {
     pub(super) skipped_delay: Option<Instant>,
     /// Whether a new leader still waits for the task managers.
     pub(super) awaits_roll_call: bool,
-    /// Task managers whose own faults failed an attempt. Replacements prefer other task managers.
-    unfit: BTreeSet<TaskManagerId>,
     /// Pairs of task managers that could not reach each other, until the resource manager is told.
     cuts: BTreeSet<[TaskManagerId; 2]>,
-    /// Task managers that the job leaves after repeated failures, until the resource manager is told.
-    departures: BTreeSet<TaskManagerId>,
     /// The entitlement that the resource manager knows; `None` until this master has told it.
     pub(super) entitlement: Option<usize>,
 }
@@ -70,31 +66,12 @@ impl JobSlots {
         self.start_at = self.start_at.filter(|&start_at| now < start_at).or(Some(now + delay));
     }
 
-    pub(super) fn mark_unfit(&mut self, task_manager: TaskManagerId) {
-        self.unfit.insert(task_manager);
-    }
-
     pub(super) fn note_cut(&mut self, pair: [TaskManagerId; 2]) {
-        self.unfit.extend(pair);
         self.cuts.insert(pair);
-    }
-
-    pub(super) fn note_departure(&mut self, task_manager: TaskManagerId) {
-        self.unfit.insert(task_manager);
-        self.departures.insert(task_manager);
-    }
-
-    pub(super) fn take_departures(&mut self) -> BTreeSet<TaskManagerId> {
-        std::mem::take(&mut self.departures)
     }
 
     pub(super) fn take_cuts(&mut self) -> BTreeSet<[TaskManagerId; 2]> {
         std::mem::take(&mut self.cuts)
-    }
-
-    pub(super) fn leave_unfit(&mut self, schedule: Option<&Schedule>) {
-        let unfit = std::mem::take(&mut self.unfit);
-        self.leave(&unfit, schedule);
     }
 
     /// Holds every scheduled slot that the job still owns.
@@ -184,7 +161,7 @@ impl JobSlots {
     }
 
     /// Stops holding slots on the given task managers that have no scheduled attempt.
-    fn leave(&mut self, task_managers: &BTreeSet<TaskManagerId>, schedule: Option<&Schedule>) {
+    pub(super) fn leave(&mut self, task_managers: &BTreeSet<TaskManagerId>, schedule: Option<&Schedule>) {
         let scheduled = scheduled_slots(schedule);
         self.held.retain(|_, slot| scheduled.contains(slot) || !task_managers.contains(&slot.task_manager));
     }

@@ -4,7 +4,7 @@
 //! an ordinary restart from the newest checkpoint, which the restart strategy does not count. The suspect keeps its
 //! session, and finds the cancellation of its tasks there when it wakes. Nothing waits for that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
@@ -12,9 +12,10 @@ use tidemill_model::job::JobStatus;
 use tidemill_model::restart::RestartStrategy;
 use tidemill_model::time::Instant;
 
+use super::standing::HostStanding;
 use super::suspicion_progress::SuspicionProgress;
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::message::{CopyHosts, Silence};
+use crate::engine::leader::message::CopyHosts;
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::replicated::CommandBody;
 
@@ -25,11 +26,6 @@ const MOVE_PAUSE: Duration = Duration::from_secs(60);
 const SAME_LOSS: Duration = Duration::from_secs(1);
 
 impl JobMaster {
-    pub(super) fn note_silence(&mut self, silent: BTreeMap<TaskManagerId, Silence>) {
-        self.suspicion.left.retain(|host| silent.get(host) == Some(&Silence::Suspected));
-        self.hosts.silent = silent;
-    }
-
     /// Has the resource manager ping the task managers with current copies, and those whose state they hold.
     pub(super) fn watch_hosts(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         self.mirrors.age(now);
@@ -52,21 +48,29 @@ impl JobMaster {
 
     /// Returns whether the job has decided to move.
     pub(super) fn leave_suspects(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
-        if self.hosts.silent.is_empty() || self.job.spec.settings.restart == RestartStrategy::None {
+        if self.job.spec.settings.restart == RestartStrategy::None {
             return false;
         }
-        let SuspicionProgress { copies, left, last_move } = &mut self.suspicion;
+        let SuspicionProgress { copies, last_move } = &mut self.suspicion;
         let since = last_move.map(|(at, _)| now.since(at));
-        let answers = |mirror: &TaskManagerId| self.hosts.is_usable(*mirror) && !self.hosts.silent.contains_key(mirror);
         if since.is_none_or(|since| since <= SAME_LOSS || since >= MOVE_PAUSE) {
-            for (host, mirrors) in copies.iter().filter(|(host, _)| self.hosts.is_suspected(**host)) {
-                if mirrors.iter().all(answers) && left.insert(*host) && since.is_none_or(|since| since >= MOVE_PAUSE) {
-                    *last_move = Some((now, *host));
+            let answers = |mirror: &TaskManagerId| {
+                self.hosts.is_usable(*mirror) && self.hosts.standing(*mirror).silence.is_none()
+            };
+            let suspects = self.hosts.with_standing(HostStanding::is_suspected);
+            let covered: Vec<TaskManagerId> = suspects
+                .filter(|host| !self.hosts.standing(*host).is_left)
+                .filter(|host| copies.get(host).is_some_and(|mirrors| mirrors.iter().all(answers)))
+                .collect();
+            for host in covered {
+                self.hosts.change(host, |standing| standing.is_left = true);
+                if since.is_none_or(|since| since >= MOVE_PAUSE) {
+                    *last_move = Some((now, host));
                 }
             }
         }
-        let leaving: BTreeSet<ExecutionVertexId> =
-            self.suspicion.left.iter().flat_map(|host| self.live_on(*host)).collect();
+        let left = self.hosts.with_standing(|standing| standing.is_left);
+        let leaving: BTreeSet<ExecutionVertexId> = left.flat_map(|host| self.live_on(host)).collect();
         if leaving.is_empty() || self.job.status != JobStatus::Running {
             return false;
         }

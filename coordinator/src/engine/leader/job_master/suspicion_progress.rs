@@ -1,6 +1,4 @@
-//! The suspects that a job leaves, and the copies that let it.
-
-use std::collections::BTreeSet;
+//! The copies that let a job leave a suspect, and its last such move.
 
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::time::Instant;
@@ -11,15 +9,12 @@ use crate::engine::leader::message::CopyHosts;
 pub(super) struct SuspicionProgress {
     /// The current copies, as the resource manager knows them. They stay unchanged during a restart.
     pub(super) copies: CopyHosts,
-    /// The suspects that the job leaves.
-    pub(super) left: BTreeSet<TaskManagerId>,
     /// The time and the first suspect of the last move; `None` if the job may move at any time.
     pub(super) last_move: Option<(Instant, TaskManagerId)>,
 }
 
 impl SuspicionProgress {
     pub(super) fn note_loss(&mut self, task_manager: TaskManagerId) {
-        self.left.remove(&task_manager);
         self.last_move.take_if(|(_, suspect)| *suspect == task_manager);
     }
 }

@@ -3,8 +3,6 @@
 //! A job stays on an unfit task manager as long as it waits for nothing there. Otherwise it treats the task manager as
 //! lost, once its patience ends. Tasks on a hanging disk may never stop, so nothing waits for their end.
 
-use std::collections::BTreeMap;
-
 use tidemill_model::execution::{ExecutionState, Failure, FailureKind};
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::JobStatus;
@@ -12,16 +10,12 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Instant;
 
 use super::JobMaster;
+use super::standing::Blame;
 
 impl JobMaster {
-    pub(super) fn note_unfit(&mut self, unfit: BTreeMap<TaskManagerId, String>) {
-        self.patience.abandoned.retain(|host| unfit.contains_key(host));
-        self.hosts.unfit = unfit;
-    }
-
     pub(super) fn leave_unfit_hosts(&mut self, now: Instant) {
-        let mut hindering = self.hosts.unfit.clone();
-        hindering.retain(|host, _| !self.patience.abandoned.contains(host) && self.waits_for(*host));
+        let unfit = self.hosts.with_standing(|standing| standing.is_unfit() && !standing.is_abandoned);
+        let hindering: Vec<TaskManagerId> = unfit.filter(|host| self.waits_for(*host)).collect();
         if hindering.is_empty() || mutant::active(Mutant::StaysOnUnfit) {
             self.patience.waiting_since = None;
             return;
@@ -31,12 +25,13 @@ impl JobMaster {
         if !self.patience.ends(now, usual) {
             return;
         }
-        for (host, message) in hindering {
-            self.patience.abandoned.insert(host);
+        for host in hindering {
+            self.hosts.change(host, |standing| standing.is_abandoned = true);
             self.teardown.finalizing().lost(host);
             if matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {
+                let message = self.hosts.standing(host).unfitness.clone().unwrap_or_default();
                 let failure = Failure { kind: FailureKind::TaskManagerLost, vertex: None, operator: None, message };
-                self.slots.mark_unfit(host);
+                self.hosts.blame(host, Blame::Fault);
                 self.mirrors.forget(host);
                 for vertex in self.live_on(host) {
                     self.attempts.failing().note(vertex, failure.clone());
@@ -56,8 +51,8 @@ impl JobMaster {
 
     /// Tells whether a replaced attempt must still stop.
     pub(super) fn awaits_stops(&self) -> bool {
-        let has_left = |host| self.suspicion.left.contains(&host) && !mutant::active(Mutant::SuspectAwaited);
-        let is_given_up = |host| self.patience.abandoned.contains(&host) || has_left(host);
+        let has_left = |host| self.hosts.standing(host).is_left && !mutant::active(Mutant::SuspectAwaited);
+        let is_given_up = |host| self.hosts.standing(host).is_abandoned || has_left(host);
         !self.attempts.stopping_hosts().all(is_given_up)
     }
 
@@ -65,7 +60,7 @@ impl JobMaster {
     pub(super) fn awaits_ends(&self) -> bool {
         let mut scheduled = self.job.schedule.iter().flat_map(|schedule| &schedule.attempts);
         scheduled.any(|(vertex, at)| {
-            self.attempts.is_live(*vertex) && !self.patience.abandoned.contains(&at.slot.task_manager)
+            self.attempts.is_live(*vertex) && !self.hosts.standing(at.slot.task_manager).is_abandoned
         })
     }
 }

@@ -45,7 +45,7 @@ impl JobMaster {
         match self
             .hosts
             .registered()
-            .max_by_key(|id| (!self.hosts.unfit.contains_key(id), is_own(id), self.hosts.is_usable(**id)))
+            .max_by_key(|id| (!self.hosts.standing(**id).is_unfit(), is_own(id), self.hosts.is_usable(**id)))
             .copied()
         {
             Some(host) if self.hosts.hands_over(host) => {

@@ -169,7 +169,7 @@ impl JobMaster {
         let mut attempts = standby.schedule.iter().flat_map(|schedule| schedule.attempts.values());
         let has_slots = attempts.all(|at| self.slots.owns(at.slot) && self.usable(at.slot));
         // A planning executor has no slot, and may never answer on an unfit task manager.
-        let is_fit = |host: &TaskManagerId| self.hosts.is_registered(*host) && !self.hosts.unfit.contains_key(host);
+        let is_fit = |host: &TaskManagerId| self.hosts.is_registered(*host) && !self.hosts.standing(*host).is_unfit();
         if standby.is_outdated || !has_slots || !standby.hosts.iter().all(is_fit) {
             self.end_preparation(actions);
         } else if let Some(Hold::Failed(reason)) = self.checkpoints.as_ref().and_then(|it| it.hold.as_ref()) {

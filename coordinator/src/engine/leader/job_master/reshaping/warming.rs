@@ -5,6 +5,7 @@ use tidemill_model::protocol::{Preload, TaskManagerCommand};
 use tidemill_model::time::Instant;
 
 use crate::engine::leader::job_master::slots::scheduled_slots;
+use crate::engine::leader::job_master::standing::HostStanding;
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
 
 /// Loads after which a job on an unfit task manager is held. Slowing its sources would not shorten the rounds.
@@ -28,7 +29,7 @@ impl JobMaster {
                 .get_or_insert_with(|| "the state is small, and barriers wait behind a backlog".to_owned());
         }
         let is_cold = self.reshape.current.successor.as_ref().is_some_and(|it| it.cold_reason.is_some());
-        let is_on_unfit = self.hosts.unfit.keys().any(|host| !self.live_on(*host).is_empty());
+        let is_on_unfit = self.hosts.with_standing(HostStanding::is_unfit).any(|host| !self.live_on(host).is_empty());
         let (Some(checkpoints), Some(standby)) = (&mut self.checkpoints, &mut self.reshape.standby) else {
             return false;
         };
