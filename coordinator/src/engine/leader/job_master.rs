@@ -13,25 +13,21 @@ mod ending;
 mod event;
 mod failover;
 mod folders;
-mod giving_way;
 mod hosts;
 mod mirror_hosts;
 mod mirrors;
+mod moves;
 mod packing;
-mod packing_progress;
 mod patience;
 mod reconciliation;
 mod relocation;
 mod reshaping;
-mod scaling_progress;
 mod scheduling;
-mod sharing_progress;
 mod shortage;
 mod shrinking;
 mod slots;
 mod standing;
 mod suspicion;
-mod suspicion_progress;
 #[cfg(test)]
 mod tests;
 mod unfit_hosts;
@@ -55,26 +51,25 @@ pub use event::{
 };
 
 use self::attempts::AttemptTracker;
+use self::autoscaling::ScalingProgress;
 use self::committing::CommitProgress;
 use self::ending::TeardownProgress;
 use self::folders::SharedFolderCheck;
 pub use self::folders::SharedFolderMarkers;
 use self::hosts::JobTaskManagers;
 use self::mirror_hosts::JobMirrors;
-use self::packing_progress::PackingProgress;
+use self::moves::{Move, MoveProgress};
+use self::packing::PackingProgress;
 use self::patience::HostPatience;
 use self::reconciliation::ReconciliationProgress;
-use self::relocation::MoveProgress;
 pub use self::reshaping::ReshapeObservation;
 use self::reshaping::ReshapeProgress;
-use self::scaling_progress::ScalingProgress;
-use self::sharing_progress::SharingProgress;
 use self::shortage::ShrinkProgress;
 use self::slots::JobSlots;
 use self::standing::HostStanding;
-use self::suspicion_progress::SuspicionProgress;
+use self::suspicion::SuspicionProgress;
 use super::checkpoint_coordinator::{CheckpointCoordinator, SavepointCopyLeases};
-use crate::engine::replicated::{CommandBody, JobState, ReshapeCommand, Response};
+use crate::engine::replicated::{CommandBody, JobState, ReshapeCommand, Response, SlotAllowance};
 
 #[derive(Debug)]
 pub struct JobMaster {
@@ -89,7 +84,8 @@ pub struct JobMaster {
     slots: JobSlots,
     mirrors: JobMirrors,
     suspicion: SuspicionProgress,
-    sharing: SharingProgress,
+    /// `None` if no quota limits the job's slots.
+    allowance: Option<SlotAllowance>,
     /// `None` unless the job spans zones, and one has room for it.
     packing: Option<PackingProgress>,
     reconciliation: Option<ReconciliationProgress>,
@@ -122,7 +118,7 @@ impl JobMaster {
             slots: JobSlots::inherit(&job),
             mirrors: JobMirrors::default(),
             suspicion: SuspicionProgress::default(),
-            sharing: SharingProgress::default(),
+            allowance: None,
             packing: None,
             reconciliation,
             checkpoints: checkpoints.map(|wanted| {
@@ -164,10 +160,10 @@ impl JobMaster {
             JobMasterEvent::HostsSilent(silent) => self.hosts.note_silent(&silent),
             JobMasterEvent::RollCall { is_open } => self.slots.awaits_roll_call = is_open,
             JobMasterEvent::SlotsReclaimed { slots, reason } => {
-                self.sharing.reclaim(slots, reason);
+                self.slots.reclaim(slots, reason);
                 self.return_surplus(&mut actions);
             }
-            JobMasterEvent::AllowanceChanged(allowance) => self.sharing.allowance = allowance,
+            JobMasterEvent::AllowanceChanged(allowance) => self.allowance = allowance,
             JobMasterEvent::TaskManagerRegistered { location, report } => {
                 self.registered(now, location, report, &mut actions);
             }
@@ -199,7 +195,9 @@ impl JobMaster {
             JobMasterEvent::SavepointWanted { newer_than } => self.savepoint_wanted(newer_than),
             JobMasterEvent::SavepointKept(kept) => self.savepoint_kept(now, kept),
             JobMasterEvent::Prepared { task_manager, report } => self.prepared(task_manager, report),
-            JobMasterEvent::PackingFound(room) => self.note_packing_room(now, room),
+            JobMasterEvent::PackingFound(room) => {
+                self.packing = PackingProgress::with_room(self.packing.take(), now, room)
+            }
             JobMasterEvent::MirrorHosts { free } => self.place_mirrors(&free, &mut actions),
             JobMasterEvent::MoveWithheld => self.move_withheld(now),
             JobMasterEvent::WithdrawalWithheld(cause) => self.withdrawal_withheld(cause, &mut actions),
@@ -272,14 +270,13 @@ impl JobMaster {
         if let Some(reason) = self.folders.foreign.clone().filter(|_| !self.job.status.is_terminal()) {
             return self.end_foreign(reason, actions);
         }
-        self.leave_unfit_hosts(now);
-        // A failure may restart the same subtasks anyway.
-        if !self.attempts.have_failures() && (self.give_way(actions) || self.leave_suspects(now, actions)) {
-            return;
+        let mut next = self.consider_moving(now, actions);
+        if let Some(urgent) = next.take_if(|next| next.reason.is_urgent()) {
+            return self.carry_out(now, urgent, actions);
         }
         match self.job.status.clone() {
             JobStatus::Created => self.drive_scheduling(now, actions),
-            JobStatus::Running | JobStatus::Restarting => self.drive_running(now, actions),
+            JobStatus::Running | JobStatus::Restarting => self.drive_running(now, next, actions),
             JobStatus::Committing => self.drive_committing(now, actions),
             JobStatus::Cancelling | JobStatus::Failing(_) => self.drive_stopping(now, actions),
             JobStatus::Finished(_) | JobStatus::Canceled | JobStatus::Failed(_) => self.release(now, actions),
@@ -287,9 +284,9 @@ impl JobMaster {
         self.report_takeover(actions);
     }
 
-    fn drive_running(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
-        if let Some((failed, cause)) = self.attempts.failing().take() {
-            return self.decide(CommandBody::FailOver { job: self.job.spec.id, failed, cause }, actions);
+    fn drive_running(&mut self, now: Instant, next: Option<Move>, actions: &mut Vec<JobMasterAction>) {
+        if self.attempts.have_failures() {
+            return self.fail_over(actions);
         }
         if self.drive_reshape(now, actions) {
             return;
@@ -302,7 +299,7 @@ impl JobMaster {
             self.drive_checkpoints(now, actions);
             self.drive_drain(actions);
             if !self.drive_autoscaler(now, actions) {
-                self.drive_relocation(now, actions);
+                self.drive_relocation(now, next, actions);
             }
         }
     }

@@ -200,7 +200,7 @@ impl JobMaster {
     }
 
     pub(super) fn lost(&mut self, task_manager: TaskManagerId, reason: &str) {
-        self.slots.is_after_loss |= self.hosts.is_used(task_manager)
+        self.moving.has_lost_host |= self.hosts.is_used(task_manager)
             && (self.job.status == JobStatus::Restarting || !self.live_on(task_manager).is_empty());
         self.suspicion.note_loss(task_manager);
         self.hosts.lose(task_manager);

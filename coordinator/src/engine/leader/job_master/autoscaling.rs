@@ -4,20 +4,37 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidemill_model::arguments::Arguments;
+use tidemill_model::id::AttemptNumber;
 use tidemill_model::job::{JobSpec, JobStatus, Program, StateBackend};
 use tidemill_model::job_graph::JobGraph;
+use tidemill_model::reshape::ScalingPolicy;
 use tidemill_model::status::{FIGURES_INTERVAL, ReshapeKind, ReshapePhase};
 use tidemill_model::time::Instant;
 
-use super::scaling_progress::ScalingProgress;
 use super::slots::scheduled_slots;
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::autoscaler::{Advice, JobMemory, Sample};
+use crate::engine::leader::autoscaler::{Advice, Autoscaler, JobMemory, Sample};
 use crate::engine::leader::placement::slot_keys;
 use crate::engine::replicated::ReshapeCommand;
 
 /// Time without decisions after one of them has failed.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub(super) struct ScalingProgress {
+    pub(super) autoscaler: Autoscaler,
+    /// The policy and the attempt number that the measurements belong to.
+    pub(super) policy: Option<ScalingPolicy>,
+    pub(super) attempt: Option<AttemptNumber>,
+    /// The newest advice and its time; `None` before the first.
+    pub(super) advice: Option<(Advice, Instant)>,
+    /// The highest parallelism that the slots allow, and since when; `None` unless the job waits for more.
+    pub(super) affordable: Option<(u32, Instant)>,
+    /// The autoscaler's last rescale under this policy; `None` before the first.
+    pub(super) decided: Option<Instant>,
+    /// Why the owner's quota forbids the advised parallelism; `None` if it does not.
+    pub(super) quota_refusal: Option<String>,
+}
 
 impl JobMaster {
     /// Returns whether the autoscaler wants a change. Drains and spreads come first.

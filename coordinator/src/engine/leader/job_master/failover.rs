@@ -11,6 +11,7 @@ use tidemill_model::time::Instant;
 use super::standing::Blame;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
+use crate::engine::replicated::CommandBody;
 
 /// Unhandled failures of scheduled attempts, in observation order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -45,6 +46,13 @@ impl JobMaster {
         self.attempts.set_state(vertex, ExecutionState::Terminal(TerminalState::Canceled));
         if matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {
             self.attempts.failing().note(vertex, failure);
+        }
+    }
+
+    /// Proposes one failover for all unhandled failures.
+    pub(super) fn fail_over(&mut self, actions: &mut Vec<JobMasterAction>) {
+        if let Some((failed, cause)) = self.attempts.failing().take() {
+            self.decide(CommandBody::FailOver { job: self.job.spec.id, failed, cause }, actions);
         }
     }
 

@@ -9,6 +9,7 @@ use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{MirrorOrder, Progress, TaskManagerCommand};
+use tidemill_model::time::Instant;
 
 use super::mirror_hosts::MirrorHost;
 use super::{JobMaster, JobMasterAction};
@@ -107,7 +108,27 @@ impl JobMaster {
         }
     }
 
-    pub(super) fn current_copies(&self) -> CopyHosts {
+    /// Has the resource manager ping the task managers with current copies, and those whose state they hold.
+    pub(super) fn watch_hosts(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
+        self.mirrors.age(now);
+        let copies = match &self.job.status {
+            JobStatus::Restarting => return,
+            JobStatus::Running => self.current_copies(),
+            JobStatus::Created
+            | JobStatus::Cancelling
+            | JobStatus::Failing(_)
+            | JobStatus::Committing
+            | JobStatus::Finished(_)
+            | JobStatus::Canceled
+            | JobStatus::Failed(_) => CopyHosts::new(),
+        };
+        if self.suspicion.copies != copies {
+            self.suspicion.copies.clone_from(&copies);
+            actions.push(JobMasterAction::Ask(ResourceManagerEvent::CopiesChanged { job: self.job.spec.id, copies }));
+        }
+    }
+
+    fn current_copies(&self) -> CopyHosts {
         let mut copies = CopyHosts::new();
         if self.mirrors.copies.is_empty() {
             return copies;

@@ -1,38 +1,195 @@
-//! Moves a job off draining task managers, or into slots that it has lacked, as soon as those slots are free.
+//! Carries out the move that `moves.rs` decides on: obtains its slots, and proposes its command.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
+use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
 use tidemill_model::job::JobStatus;
 use tidemill_model::slot::SlotId;
 use tidemill_model::status::ReshapeKind;
 use tidemill_model::time::Instant;
 
+use super::moves::{Move, MoveReason, Situation, Way, next_move};
+use super::packing::PackingStep;
+use super::slots::scheduled_slots;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::placement::slot_keys;
 use crate::engine::replicated::{CommandBody, ReshapeCommand};
 
-/// Time after a failed move in which drains restart the job instead.
-const MOVE_PAUSE: Duration = Duration::from_secs(30);
-
-#[derive(Debug, Default)]
-pub(super) struct MoveProgress {
-    /// `None` if no move has failed.
-    paused_until: Option<Instant>,
-    /// The number of slots that a spread would use, and the time since which the job has had them.
-    spread: Option<(usize, Instant)>,
-    /// The time since which a drain lacks slots; `None` if it does not.
-    lacking_since: Option<Instant>,
-}
-
-impl MoveProgress {
-    pub(super) fn pause(&mut self, now: Instant) {
-        self.paused_until = Some(now + MOVE_PAUSE);
-    }
-}
-
 impl JobMaster {
+    /// Updates which task managers and slots the job has given up, and then decides on its move.
+    pub(super) fn consider_moving(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> Option<Move> {
+        self.abandon_unfit_hosts(now);
+        let has_failures = self.attempts.have_failures();
+        if !has_failures {
+            self.return_reclaimed(actions);
+            self.suspicion.mark_left(now, &self.job.spec.settings.restart, &mut self.hosts);
+        }
+        next_move(&Situation {
+            job: &self.job,
+            hosts: &self.hosts,
+            is_live: &|vertex| self.attempts.is_live(vertex),
+            reclaimed: &self.slots.reclaimed,
+            has_failures,
+            is_changing: self.is_changing(),
+            can_hand_over: self.can_hand_over(now),
+            is_hung: self.is_hung(now),
+            lacks_slots: self.shrinking.shortage > 0,
+            fits_one_zone: self.fits_one_zone(now),
+        })
+    }
+
+    fn is_changing(&self) -> bool {
+        self.reconciliation.is_some() || self.job.reshaping.pending.is_some()
+    }
+
+    fn can_hand_over(&self, now: Instant) -> bool {
+        let has_old_host = || self.job.schedule.as_ref().and_then(|schedule| self.old_host(schedule)).is_some();
+        self.checkpoints.is_some() && self.job.stop.is_none() && !self.moving.is_paused(now) && !has_old_host()
+    }
+
+    fn fits_one_zone(&self, now: Instant) -> bool {
+        self.packing.as_ref().is_some_and(|packing| now.since(packing.since) >= self.settings.spread_wait)
+    }
+
+    /// Pursues a move of a running job that is not urgent, and ends the preparations for all others.
+    pub(super) fn drive_relocation(&mut self, now: Instant, next: Option<Move>, actions: &mut Vec<JobMasterAction>) {
+        let kind = next.as_ref().map(|next| (next.reason, next.way));
+        if kind != Some((MoveReason::Drain, Way::HandOver)) {
+            self.moving.lacking_since = None;
+        }
+        if self.is_changing() || self.fits_one_zone(now) && kind != Some((MoveReason::Packing, Way::HandOver)) {
+            self.packing = None;
+        }
+        match next {
+            Some(next) => self.carry_out(now, next, actions),
+            None if self.is_changing() => {}
+            None => self.stay(actions),
+        }
+    }
+
+    /// Prepares a move, and proposes its command once nothing is missing.
+    pub(super) fn carry_out(&mut self, now: Instant, next: Move, actions: &mut Vec<JobMasterAction>) {
+        let Some(text) = self.prepare_move(now, &next, actions) else { return };
+        let Move { reason, leaving, way } = next;
+        match way {
+            Way::FailOver => {
+                let failure =
+                    Failure { kind: FailureKind::TaskManagerLost, vertex: None, operator: None, message: text };
+                for vertex in leaving {
+                    self.attempts.failing().note(vertex, failure.clone());
+                }
+                self.fail_over(actions);
+            }
+            Way::Restart => {
+                self.moving.restart_reasons.insert(reason);
+                self.decide(CommandBody::Relocate { job: self.job.spec.id, leaving, reason: text }, actions);
+            }
+            Way::HandOver => {
+                let kind = if reason == MoveReason::Drain { ReshapeKind::Drain } else { ReshapeKind::Spread };
+                self.decide_reshape(ReshapeCommand::Move { kind, description: text }, actions);
+            }
+        }
+    }
+
+    /// Obtains what a move needs. Returns its text for the job's history; `None` until the move can begin.
+    fn prepare_move(&mut self, now: Instant, next: &Move, actions: &mut Vec<JobMasterAction>) -> Option<String> {
+        let leaving = &next.leaving;
+        match next.reason {
+            MoveReason::Unfitness => {
+                self.hosts_of(leaving).into_iter().find_map(|host| self.hosts.standing(host).unfitness.clone())
+            }
+            MoveReason::Preemption => Some(self.slots.reclaim_reason.clone()),
+            MoveReason::Suspicion => {
+                let names = self.names_of(leaving).join(", ");
+                Some(format!("task manager {names} does not answer, and other task managers have current copies"))
+            }
+            MoveReason::Rescue => self.prepare_rescue(now, actions),
+            MoveReason::Drain if next.way == Way::HandOver => self.prepare_drain(now, leaving, actions),
+            MoveReason::Drain => self.prepare_drain_by_restart(leaving, actions),
+            MoveReason::Spread => self.prepare_spread(now, actions),
+            MoveReason::Packing => self.prepare_packing(now, actions),
+        }
+    }
+
+    /// Waits for as many slots as the job has. After `coordinator.slot-wait`, one is enough.
+    fn prepare_drain(
+        &mut self,
+        now: Instant,
+        leaving: &BTreeSet<ExecutionVertexId>,
+        actions: &mut Vec<JobMasterAction>,
+    ) -> Option<String> {
+        let lacking_since = *self.moving.lacking_since.get_or_insert(now);
+        let shrinks = self.shrink_wait().is_some_and(|wait| now.since(lacking_since) >= wait);
+        let enough = if shrinks { 1 } else { self.live_slots() };
+        self.moving.spread = None;
+        self.successor_slots(slot_keys(&self.job.spec.graph), enough, actions)?;
+        self.moving.lacking_since = None;
+        Some(format!("of {}", self.names_of(leaving).join(", ")))
+    }
+
+    /// Waits for all slots that the regions of the leaving subtasks need.
+    fn prepare_drain_by_restart(
+        &mut self,
+        leaving: &BTreeSet<ExecutionVertexId>,
+        actions: &mut Vec<JobMasterAction>,
+    ) -> Option<String> {
+        self.restore_slots(actions);
+        let missing = self.missing_slots(&self.job.spec.graph.regions_of(leaving));
+        let count = missing.len();
+        self.request_missing(missing, count, false, actions);
+        (count == 0).then(|| self.draining_names(leaving))
+    }
+
+    /// Waits until the job has more slots than it uses, and their number has stayed for `coordinator.spread-wait`.
+    fn prepare_spread(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> Option<String> {
+        let earlier = self.moving.spread.take();
+        self.successor_slots(slot_keys(&self.job.spec.graph), self.live_slots() + 1, actions)?;
+        let count = self.slots.held.len();
+        let since = earlier.filter(|(before, _)| *before == count).map_or(now, |(_, since)| since);
+        if now.since(since) < self.settings.spread_wait {
+            self.moving.spread = Some((count, since));
+            return None;
+        }
+        Some(format!("to {count} slots"))
+    }
+
+    fn prepare_packing(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> Option<String> {
+        let mut packing = self.packing.take()?;
+        match packing.take_slots(now, slot_keys(&self.job.spec.graph), &self.hosts, &mut self.slots) {
+            PackingStep::Begin => return Some(format!("into zone {}", packing.room.zone)),
+            PackingStep::Request(missing) => {
+                let count = missing.len();
+                self.request_missing(missing, count, false, actions);
+                self.packing = Some(packing);
+            }
+            PackingStep::Wait => self.packing = Some(packing),
+            PackingStep::GiveUp => self.stay(actions),
+        }
+        None
+    }
+
+    /// Gives up the slots and the request of a move that will not happen.
+    fn stay(&mut self, actions: &mut Vec<JobMasterAction>) {
+        self.restore_slots(actions);
+        self.withdraw_request(actions);
+    }
+
+    /// Returns the reclaimed slots once no attempt is left in any of them.
+    fn return_reclaimed(&mut self, actions: &mut Vec<JobMasterAction>) {
+        self.slots.forget_returned_reclaims();
+        let is_active = matches!(self.job.status, JobStatus::Created | JobStatus::Running | JobStatus::Restarting);
+        if self.slots.reclaimed.is_empty() || !is_active {
+            return;
+        }
+        // Tasks that still stop have the slots' memory.
+        if self.slots.reclaimed.is_disjoint(&scheduled_slots(self.job.schedule.as_ref())) && !self.awaits_stops() {
+            let reclaimed = std::mem::take(&mut self.slots.reclaimed);
+            self.slots.held.retain(|_, slot| !reclaimed.contains(slot));
+            self.return_surplus(actions);
+        }
+    }
+
     pub(super) fn draining_changed(
         &mut self,
         task_manager: TaskManagerId,
@@ -53,82 +210,10 @@ impl JobMaster {
         self.hosts.is_usable(slot.task_manager)
     }
 
-    /// Begins a hand-over once the slots are there. A job that cannot hand over restarts its regions on draining task
-    /// managers instead.
-    pub(super) fn drive_relocation(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
-        let lacking_since = self.moving.lacking_since.take().unwrap_or(now);
-        // Wait for the takeover to end. It would count adopted attempts that move immediately as restarted.
-        if self.reconciliation.is_some() || self.job.reshaping.pending.is_some() {
-            self.packing = None;
-            return;
-        }
-        if self.drive_packing(now, actions) {
-            return;
-        }
-        let idle = !self.hosts.any_draining()
-            && !self.slots.are_awaited()
-            && !self.slots.is_rearranged
-            && self.shrinking.shortage == 0;
-        if idle {
-            return;
-        }
-        let leaving = self.leaving();
-        if (!leaving.is_empty() || self.shrinking.shortage > 0) && self.can_move(now) {
-            return self.drive_move(now, lacking_since, &leaving, actions);
-        }
-        self.restore_slots(actions);
-        if leaving.is_empty() {
-            return self.withdraw_request(actions);
-        }
-        let missing = self.missing_slots(&self.job.spec.graph.regions_of(&leaving));
-        if missing.is_empty() {
-            self.withdraw_request(actions);
-            let job = self.job.spec.id;
-            let reason = self.draining_names(&leaving);
-            return self.decide(CommandBody::Relocate { job, leaving, reason }, actions);
-        }
-        let all = missing.len();
-        self.request_missing(missing, all, false, actions);
-    }
-
     pub(super) fn move_withheld(&mut self, now: Instant) {
         self.moving.pause(now);
         // A cancellation has ended the wait for the move, and another decision may be pending by now.
         self.deciding &= self.job.status != JobStatus::Running;
-    }
-
-    pub(super) fn can_move(&self, now: Instant) -> bool {
-        let is_paused = self.moving.paused_until.is_some_and(|until| now < until);
-        let has_old_host = self.job.schedule.as_ref().and_then(|schedule| self.old_host(schedule)).is_some();
-        self.checkpoints.is_some() && self.job.stop.is_none() && !is_paused && !has_old_host
-    }
-
-    fn drive_move(
-        &mut self,
-        now: Instant,
-        lacking_since: Instant,
-        leaving: &BTreeSet<ExecutionVertexId>,
-        actions: &mut Vec<JobMasterAction>,
-    ) {
-        let shrinks = !leaving.is_empty() && self.shrink_wait().is_some_and(|wait| now.since(lacking_since) >= wait);
-        let enough = if shrinks { 1 } else { self.live_slots() + usize::from(leaving.is_empty()) };
-        let earlier = self.moving.spread.take();
-        if self.successor_slots(slot_keys(&self.job.spec.graph), enough, actions).is_none() {
-            self.moving.lacking_since = (!leaving.is_empty()).then_some(lacking_since);
-            return;
-        }
-        let (kind, description) = if leaving.is_empty() {
-            let count = self.slots.held.len();
-            let since = earlier.filter(|(before, _)| *before == count).map_or(now, |(_, since)| since);
-            if now.since(since) < self.settings.spread_wait {
-                self.moving.spread = Some((count, since));
-                return;
-            }
-            (ReshapeKind::Spread, format!("to {count} slots"))
-        } else {
-            (ReshapeKind::Drain, format!("of {}", self.names_of(leaving).join(", ")))
-        };
-        self.decide_reshape(ReshapeCommand::Move { kind, description }, actions);
     }
 
     /// Returns the live subtasks on draining task managers. Finished subtasks need not move.
@@ -139,11 +224,13 @@ impl JobMaster {
         drains.map(|(&vertex, _)| vertex).filter(live).collect()
     }
 
-    pub(super) fn names_of(&self, leaving: &BTreeSet<ExecutionVertexId>) -> Vec<String> {
+    fn hosts_of(&self, subtasks: &BTreeSet<ExecutionVertexId>) -> BTreeSet<TaskManagerId> {
         let attempts = self.job.schedule.iter().flat_map(|schedule| &schedule.attempts);
-        let hosts: BTreeSet<TaskManagerId> =
-            attempts.filter(|(vertex, _)| leaving.contains(vertex)).map(|(_, at)| at.slot.task_manager).collect();
-        hosts.into_iter().filter_map(|id| self.name_of(id)).map(ToString::to_string).collect()
+        attempts.filter(|(vertex, _)| subtasks.contains(vertex)).map(|(_, at)| at.slot.task_manager).collect()
+    }
+
+    fn names_of(&self, leaving: &BTreeSet<ExecutionVertexId>) -> Vec<String> {
+        self.hosts_of(leaving).into_iter().filter_map(|id| self.name_of(id)).map(ToString::to_string).collect()
     }
 
     /// Returns a message that names the task managers of the `leaving` subtasks.

@@ -134,7 +134,7 @@ impl JobMaster {
             return self.watch_successor(now, actions);
         } else if self.job.status == JobStatus::Restarting {
             return self.replace_stuck_job(now, actions);
-        } else if !self.stop_hung_job(now, actions)
+        } else if !self.watch_for_hang(now)
             && self.plan(None, actions)
             && self.prepare(now, actions)
             && self.warm_up(now, actions)

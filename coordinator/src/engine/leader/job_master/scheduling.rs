@@ -11,6 +11,7 @@ use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Instant;
 
+use super::slots::scheduled_slots;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::placement::{HeldSlots, SlotKey, place};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
@@ -86,20 +87,20 @@ impl JobMaster {
     fn awaits_delay(&self, now: Instant) -> bool {
         let may_skip = self.job.spec.settings.restart.has_default_delay()
             && self.slots.skipped_delay.is_none_or(|at| now.since(at) >= SKIP_PAUSE);
-        self.slots.start_at.is_some_and(|start_at| now < start_at) && !(self.slots.is_after_loss && may_skip)
+        self.slots.start_at.is_some_and(|start_at| now < start_at) && !(self.moving.is_after_loss() && may_skip)
     }
 
     /// Ends a restart. After a loss, the sinks' output should not also wait for the checkpoint interval.
     pub(super) fn note_restart(&mut self, now: Instant) {
-        self.shrinking.skips_wait = false;
         self.packing = None;
-        if std::mem::take(&mut self.slots.is_after_loss) {
+        if self.moving.is_after_loss() {
             self.slots.skipped_delay = Some(now);
             self.slots.start_at = None;
             if let Some(checkpoints) = &mut self.checkpoints {
                 checkpoints.skip_interval();
             }
         }
+        self.moving.end_restart();
     }
 
     /// Tells the resource manager how many slots the job may claim before jobs that have lost none. A running job
@@ -120,6 +121,25 @@ impl JobMaster {
                 JobMasterAction::Ask(ResourceManagerEvent::EntitlementChanged { job: self.job.spec.id, count }),
             );
         }
+    }
+
+    /// Tells the resource manager which slots are only meant for a successor. Other jobs take those first.
+    pub(super) fn report_spare_slots(&mut self, actions: &mut Vec<JobMasterAction>) {
+        let mut slots = BTreeSet::new();
+        if self.slots.is_rearranged {
+            let scheduled = scheduled_slots(self.job.schedule.as_ref());
+            slots.extend(self.slots.held.values().filter(|slot| !scheduled.contains(slot)));
+        }
+        if self.slots.spare != slots {
+            self.slots.spare.clone_from(&slots);
+            actions
+                .push(JobMasterAction::Ask(ResourceManagerEvent::SpareSlotsChanged { job: self.job.spec.id, slots }));
+        }
+    }
+
+    /// Explains why the job cannot grow to this number of slots; `None` if it can, or would not grow.
+    pub(super) fn quota_refusal(&self, slots: u32) -> Option<String> {
+        self.allowance.as_ref().filter(|_| slots > self.job.spec.graph.slots_needed())?.refusal(slots)
     }
 
     fn propose_schedule(&mut self, held: &HeldSlots, actions: &mut Vec<JobMasterAction>) {

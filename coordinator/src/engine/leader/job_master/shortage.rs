@@ -15,8 +15,6 @@ pub(super) struct ShrinkProgress {
     pub(super) possible_since: Option<Instant>,
     /// An executor ran out of memory while the job had too few slots.
     pub(super) is_too_large: bool,
-    /// Whether the current restart gives up slots, so that no others are to be expected.
-    pub(super) skips_wait: bool,
 }
 
 impl ShrinkProgress {

@@ -27,7 +27,7 @@ impl JobMaster {
             return Ok(held);
         }
         let doubled = double_up(usable, missing, &scheduled_slots(self.job.schedule.as_ref()))?;
-        if now.since(possible_since) >= wait || self.shrinking.skips_wait {
+        if now.since(possible_since) >= wait || self.moving.gives_way() {
             return Ok(doubled);
         }
         self.shrinking.possible_since = Some(possible_since);

@@ -38,9 +38,7 @@ pub(super) struct JobSlots {
     pub(super) waiting_since: Option<Instant>,
     /// End of the restart delay; `None`: this master has seen no failover.
     pub(super) start_at: Option<Instant>,
-    /// Whether the current or imminent restart follows the loss of a task manager.
-    pub(super) is_after_loss: bool,
-    /// The last restart after such a loss; `None` if a checkpoint has followed it.
+    /// The last restart after the loss of a task manager; `None` if a checkpoint has followed it.
     pub(super) skipped_delay: Option<Instant>,
     /// Whether a new leader still waits for the task managers.
     pub(super) awaits_roll_call: bool,
@@ -48,6 +46,12 @@ pub(super) struct JobSlots {
     cuts: BTreeSet<[TaskManagerId; 2]>,
     /// The entitlement that the resource manager knows; `None` until this master has told it.
     pub(super) entitlement: Option<usize>,
+    /// The slots to give up for jobs of a higher priority.
+    pub(super) reclaimed: BTreeSet<SlotId>,
+    /// The text for the job's history.
+    pub(super) reclaim_reason: String,
+    /// The slots without attempts, as the resource manager knows them.
+    pub(super) spare: BTreeSet<SlotId>,
 }
 
 impl JobSlots {
@@ -64,6 +68,15 @@ impl JobSlots {
     /// Starts the restart delay. A failure during a delay does not extend the delay.
     pub(super) fn pause(&mut self, now: Instant, delay: Duration) {
         self.start_at = self.start_at.filter(|&start_at| now < start_at).or(Some(now + delay));
+    }
+
+    pub(super) fn reclaim(&mut self, slots: BTreeSet<SlotId>, reason: String) {
+        self.reclaimed.extend(slots);
+        self.reclaim_reason = reason;
+    }
+
+    pub(super) fn forget_returned_reclaims(&mut self) {
+        self.reclaimed = self.reclaimed.iter().copied().filter(|slot| self.owns(*slot)).collect();
     }
 
     pub(super) fn note_cut(&mut self, pair: [TaskManagerId; 2]) {

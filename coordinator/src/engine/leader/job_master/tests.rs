@@ -9,6 +9,7 @@ mod ending;
 mod expiring;
 mod inheritance;
 mod mirrors;
+mod moves;
 mod ownership;
 mod regions;
 mod relocation;

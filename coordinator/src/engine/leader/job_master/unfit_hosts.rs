@@ -1,9 +1,9 @@
-//! Leaves unfit task managers that hold the job up (guarantee `progress`).
+//! Abandons unfit task managers that hold the job up (guarantee `progress`).
 //!
 //! A job stays on an unfit task manager as long as it waits for nothing there. Otherwise it treats the task manager as
 //! lost, once its patience ends. Tasks on a hanging disk may never stop, so nothing waits for their end.
 
-use tidemill_model::execution::{ExecutionState, Failure, FailureKind};
+use tidemill_model::execution::ExecutionState;
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
@@ -13,7 +13,7 @@ use super::JobMaster;
 use super::standing::Blame;
 
 impl JobMaster {
-    pub(super) fn leave_unfit_hosts(&mut self, now: Instant) {
+    pub(super) fn abandon_unfit_hosts(&mut self, now: Instant) {
         let unfit = self.hosts.with_standing(|standing| standing.is_unfit() && !standing.is_abandoned);
         let hindering: Vec<TaskManagerId> = unfit.filter(|host| self.waits_for(*host)).collect();
         if hindering.is_empty() || mutant::active(Mutant::StaysOnUnfit) {
@@ -29,13 +29,8 @@ impl JobMaster {
             self.hosts.change(host, |standing| standing.is_abandoned = true);
             self.teardown.finalizing().lost(host);
             if matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {
-                let message = self.hosts.standing(host).unfitness.clone().unwrap_or_default();
-                let failure = Failure { kind: FailureKind::TaskManagerLost, vertex: None, operator: None, message };
                 self.hosts.blame(host, Blame::Fault);
                 self.mirrors.forget(host);
-                for vertex in self.live_on(host) {
-                    self.attempts.failing().note(vertex, failure.clone());
-                }
             }
         }
     }

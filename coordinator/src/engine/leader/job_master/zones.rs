@@ -8,12 +8,26 @@ use tidemill_model::restart::RestartStrategy;
 use tidemill_model::status::JobZones;
 use tidemill_model::zone::Zone;
 
-use super::JobMaster;
+use super::slots::scheduled_slots;
+use super::{JobMaster, JobMasterAction};
+use crate::engine::leader::resource_manager::ResourceManagerEvent;
 
 const NO_COPY: &str = "a mirror reports no current copy; see its progress in `tidemill logs`, and rebuild a program of \
                        an earlier release";
 
 impl JobMaster {
+    /// Asks for a zone with room for the whole job, if the job spans zones.
+    pub(super) fn look_for_one_zone(&mut self, actions: &mut Vec<JobMasterAction>) {
+        let slots = scheduled_slots(self.job.schedule.as_ref());
+        let zones: BTreeSet<&str> =
+            slots.iter().filter_map(|slot| self.hosts.zone(slot.task_manager)?.given_name()).collect();
+        if zones.len() > 1 {
+            actions.push(JobMasterAction::Ask(ResourceManagerEvent::PackingWanted { job: self.job.spec.id }));
+        } else {
+            self.packing = None;
+        }
+    }
+
     /// Returns `None` unless the job runs on task managers that have all reported.
     pub fn observe_zones(&self) -> Option<JobZones> {
         let slots =

@@ -9,7 +9,6 @@ use tidemill_model::status::Work;
 use tidemill_model::time::Instant;
 
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
-use crate::engine::replicated::CommandBody;
 
 /// A job counts as stuck after this many restarts without a checkpoint, or after this time without slots.
 const STUCK_RESTARTS: usize = 3;
@@ -36,9 +35,9 @@ impl JobMaster {
         self.reshape.current.obstacle.is_none()
     }
 
-    /// Stops a job whose function does not return, once its upgrade has passed the checks. Returns whether the ordinary
-    /// steps must wait.
-    pub(super) fn stop_hung_job(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> bool {
+    /// Measures how long a function has not returned during an upgrade. Returns whether the ordinary steps must wait for
+    /// a rescue.
+    pub(super) fn watch_for_hang(&mut self, now: Instant) -> bool {
         let hangs = |work: Work| work.busy_ms > 0 && work == Work { busy_ms: work.busy_ms, ..Work::default() };
         let is_hung = self.job.reshaping.is_upgrading()
             && self
@@ -50,16 +49,28 @@ impl JobMaster {
             current.hung_since.filter(|(_, checkpoint)| Some(*checkpoint) == latest).map_or(now, |(since, _)| since);
         current.hung_since = is_hung.then_some(since).zip(latest);
         current.was_hung = false;
-        if current.hung_since.is_none() || now.since(since) < HUNG {
-            return false;
+        self.is_hung(now)
+    }
+
+    pub(in crate::engine::leader::job_master) fn is_hung(&self, now: Instant) -> bool {
+        let awaits_hand_over = self.job.reshaping.is_upgrading() && self.job.reshaping.switch().is_none();
+        awaits_hand_over && self.reshape.current.hung_since.is_some_and(|(since, _)| now.since(since) >= HUNG)
+    }
+
+    /// Returns the reason to stop a hung job, once its upgrade has passed the checks.
+    pub(in crate::engine::leader::job_master) fn prepare_rescue(
+        &mut self,
+        now: Instant,
+        actions: &mut Vec<JobMasterAction>,
+    ) -> Option<String> {
+        // Since the move was chosen, the reshape has measured the hang again, and a checkpoint may have failed the job.
+        if !self.is_hung(now) || self.deciding {
+            return None;
         }
-        if self.plan_from_newest(actions).is_some() {
-            (self.reshape.current.hung_since, self.reshape.current.was_hung) = (None, true);
-            let reason = format!("an upgrade replaces the job, of which a subtask has hung for {HUNG:?}");
-            let leaving = self.job.spec.graph.execution_vertices().collect();
-            self.decide(CommandBody::Relocate { job: self.job.spec.id, leaving, reason }, actions);
-        }
-        true
+        self.plan_from_newest(actions)?;
+        self.reshape.current.hung_since = None;
+        self.reshape.current.was_hung = true;
+        Some(format!("an upgrade replaces the job, of which a subtask has hung for {HUNG:?}"))
     }
 
     /// Tries the successor on the newest checkpoint, and returns that checkpoint once the successor has passed.
