@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} has an alarm. A machine is sick, a backup is overdue, a clock is wrong,
-            a certificate file expires soon, or a folder was rolled back.
+            a certificate file expires soon, a folder was rolled back, or no task manager is registered.
           remedy: "`tidemill cluster status` shows the alarm and its remedy."
 
       - alert: TidemillCoordinatorSilent

@@ -135,7 +135,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: tidemill, instance: c1 }
             exp_annotations:
-              summary: c1 has an alarm. A machine is sick, a backup is overdue, a clock is wrong, a certificate file expires soon, or a folder was rolled back.
+              summary: c1 has an alarm. A machine is sick, a backup is overdue, a clock is wrong, a certificate file expires soon, a folder was rolled back, or no task manager is registered.
               remedy: "`tidemill cluster status` shows the alarm and its remedy."
 
   - name: a coordinator stays silent while a new leader counts from 0

@@ -44,6 +44,15 @@ function zoneRow(zone) {
   ];
 }
 
+/**
+ * @param {string} text
+ * @param {Schemas["Alarm"] | undefined} details absent if the leader is of an earlier release
+ */
+function alarm(text, details) {
+  const hasCode = details !== undefined && details.code !== "unknown";
+  return notice("bad", sentence(text), hasCode && h("p", {}, "Code: ", h("code", {}, details.code)));
+}
+
 /** Describes a cluster without an alarm or a cause. */
 async function calm() {
   /** @type {Schemas["PageOfJobRow"]} */
@@ -68,7 +77,7 @@ export async function clusterPage(current) {
   const [cluster, jobs] = await Promise.all([current, listed]);
   const troubled = jobs.items.filter((job) => job.needs_attention);
   const notices = [
-    ...cluster.alarms.map((alarm) => notice("bad", sentence(alarm))),
+    ...cluster.alarms.map((text, index) => alarm(text, cluster.alarm_details?.[index])),
     ...troubled.slice(0, TROUBLED_MAX).map((job) => {
       const reason = h(
         "p",

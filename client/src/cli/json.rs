@@ -7,11 +7,11 @@ use tidemill_model::execution::Failure;
 use tidemill_model::id::{ClusterId, JobId, TaskManagerName};
 use tidemill_model::job::JobStatus;
 
-use super::answers::{Answers, leading, several_clusters};
+use super::answers::{Answers, alarms, leading, several_clusters};
 use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
 use crate::job_client::{
-    AttemptDetails, AutoscalerStatus, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, JoinTokens,
+    Alarm, AttemptDetails, AutoscalerStatus, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, JoinTokens,
     KeptLog, LogText, MemberStatus, MembershipChanged, NodeStatus, Read, Reshape, TakenSavepoint, TaskManagerStatus,
 };
 
@@ -177,6 +177,7 @@ pub(super) fn members(roster: &ClusterProcesses) -> String {
             "release": roster.member_release(member),
             "answered_ms": member.node.answered.map(millis),
             "alarms": own.map(|own| own.alarms.clone()).unwrap_or_default(),
+            "alarm_details": alarm_details(own.iter().flat_map(|own| &own.alarm_details)),
             "error": own.err().map(ToString::to_string),
         })
     };
@@ -232,6 +233,7 @@ pub(super) fn initialized(cluster: ClusterId, existed: bool, tokens: Option<&Joi
 /// Formats the result of `cluster status`.
 pub(super) fn cluster(answers: &Answers) -> String {
     let leader = leading(answers);
+    let mixture = several_clusters(answers);
     let coordinators = answers.iter().map(|(address, answer)| match answer {
         Ok(status) => coordinator(address, status),
         Err(error) => json!({ "address": address, "error": error.to_string() }),
@@ -242,11 +244,16 @@ pub(super) fn cluster(answers: &Answers) -> String {
         "leader": leader.and_then(|status| status.leader()).map(|node| node.client_address.clone()),
         "coordinators": coordinators.collect::<Vec<_>>(),
         "tolerated_failures": leader.and_then(ClusterStatus::tolerated_failures),
-        "alarms": several_clusters(answers).into_iter().collect::<Vec<String>>(),
+        "alarms": mixture.iter().map(|alarm| &alarm.reason).collect::<Vec<_>>(),
+        "alarm_details": alarm_details(alarms(answers).into_iter().map(|(_, alarm)| alarm).chain(&mixture)),
         "task_managers": leader.map(|status| task_managers(&status.task_managers)),
         "takeovers": leader.map(takeovers),
         "zones": leader.map(|status| status.zones.iter().map(super::zones::value).collect::<Vec<_>>()),
     }))
+}
+
+fn alarm_details<'a>(alarms: impl Iterator<Item = &'a Alarm>) -> Value {
+    alarms.map(|it| json!({ "code": it.code.to_string(), "machine": it.machine, "reason": it.reason })).collect()
 }
 
 fn coordinator(address: &str, status: &ClusterStatus) -> Value {
@@ -263,6 +270,7 @@ fn coordinator(address: &str, status: &ClusterStatus) -> Value {
         // Some JSON parsers lose precision on 64-bit integers.
         "state_checksum": format!("{:016x}", status.state_checksum),
         "alarms": status.alarms,
+        "alarm_details": alarm_details(status.alarm_details.iter()),
         "stalled_ms": status.timings.stalled_for.as_millis(),
         "sync_ms": status.timings.sync_time.map(|time| time.as_millis()),
         "round_trips_ms": round_trips.map(|(name, time)| (name, json!(time.map(|it| it.as_millis())))).collect::<Value>(),

@@ -131,6 +131,7 @@ fn answers(leader: Option<u64>) -> Answers {
         last_log_index: 99,
         committed_index: 99,
         alarms: Vec::new(),
+        alarm_details: Vec::new(),
         job_defaults: Vec::new(),
         timings: crate::job_client::RaftTimings::default(),
         heard: None,
@@ -400,7 +401,7 @@ fn mixed_cluster_ids_raise_an_alarm() {
     answers[1].1.as_mut().unwrap().cluster = ClusterId(Uuid::from_u128(9));
     let alarm = "cannot use coordinators of several clusters: 127.0.0.1:1001 of cluster 00000000000000000000000000000007; 127.0.0.1:1002 of cluster 00000000000000000000000000000009; name those of one cluster, and check coordinator.join";
     let text = text::cluster(&answers, None);
-    assert!(text.contains(&format!("\nALARM {alarm}\n")), "{text}");
+    assert!(text.contains(&format!("\nALARM {alarm} [several_clusters]\n")), "{text}");
     let value: serde_json::Value = serde_json::from_str(&json::cluster(&answers)).unwrap();
     assert_eq!(value["alarms"][0], alarm);
 }
@@ -409,7 +410,7 @@ fn mixed_cluster_ids_raise_an_alarm() {
 fn members_are_listed_with_their_lag_and_alarms() {
     let (_, status) = answers(Some(1)).remove(1);
     let mut own = status.unwrap();
-    own.alarms.push("the disk is full".to_owned());
+    own.alarm_details.push(job_client::Alarm::from_text("the disk is full", None));
     let node = own.nodes[1].clone();
     let answered = Some(std::time::Duration::from_millis(40));
     let member = MemberStatus { node: NodeStatus { answered, ..node }, own: Ok(own), lag: Some(3) };

@@ -1,6 +1,5 @@
 //! Human-readable command output.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -11,14 +10,14 @@ use tidemill_model::job::JobStatus;
 use tidemill_model::sharing::Priority;
 use tidemill_model::time::Timestamp;
 
-use super::answers::{Answers, leading, several_clusters};
+use super::answers::{Answers, alarms, leading, several_clusters};
 use super::json::{role, status_failure};
 use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
 use super::{checkpoints, job_summary};
 use crate::job_client::{
-    AutoscalerStatus, ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog, LogText,
-    MemberStatus, Reshape, TaskManagerStatus,
+    Alarm, AlarmCode, AutoscalerStatus, ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog,
+    LogText, MemberStatus, Reshape, TaskManagerStatus,
 };
 use crate::recovery_hints;
 
@@ -82,7 +81,7 @@ pub(super) fn members(roster: &ClusterProcesses) -> String {
     for member in members {
         let name = &member.node.name;
         match &member.own {
-            Ok(own) => own.alarms.iter().for_each(|alarm| text += &format!("\nALARM {name}: {alarm}\n")),
+            Ok(own) => text.extend(own.alarm_details.iter().map(|it| format!("\nALARM {name}: {}\n", coded(it)))),
             Err(error) => text += &format!("\n{name}: {error}\n"),
         }
     }
@@ -268,21 +267,15 @@ pub(super) fn cluster(answers: &Answers, layout: Option<&Layout>) -> String {
     let header = ["COORDINATOR", "CLIENT", "RAFT", "ROLE", "APPLIED", "STATE", "SYNC", "ROUND TRIPS"];
     let asked = answers.iter().map(|(address, answer)| coordinator(address, answer.as_ref().ok()));
     text += &table(&header, asked.chain(unasked(answers)));
-    // The leader repeats the alarms of the other coordinators' checks.
-    let mut shown = BTreeSet::new();
+    for (address, alarm) in alarms(answers) {
+        text += &format!("\nALARM {address}: {}\n", coded(alarm));
+    }
     for (address, answer) in answers {
-        match answer {
-            Ok(status) => {
-                for alarm in
-                    status.alarms.iter().filter(|alarm| !alarm.starts_with("coordinator ") || shown.insert(*alarm))
-                {
-                    text += &format!("\nALARM {address}: {alarm}\n");
-                }
-            }
-            Err(error) => text += &format!("\n{address}: {error}\n"),
+        if let Err(error) = answer {
+            text += &format!("\n{address}: {error}\n");
         }
     }
-    text.extend(several_clusters(answers).map(|alarm| format!("\nALARM {alarm}\n")));
+    text.extend(several_clusters(answers).map(|alarm| format!("\nALARM {}\n", coded(&alarm))));
     if let Some(status) = leader {
         text += &leader_knowledge(status);
     }
@@ -297,6 +290,10 @@ pub(super) fn cluster(answers: &Answers, layout: Option<&Layout>) -> String {
         text += &table(&["PROCESS", "PID", "STATE"], layout.names().map(process));
     }
     text
+}
+
+fn coded(alarm: &Alarm) -> String {
+    if alarm.code == AlarmCode::Unknown { alarm.reason.clone() } else { format!("{} [{}]", alarm.reason, alarm.code) }
 }
 
 fn tolerance(status: &ClusterStatus) -> String {

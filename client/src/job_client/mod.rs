@@ -82,10 +82,10 @@ pub use tidemill_model::restart::RestartStrategy;
 pub use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex, UnclaimedStatePolicy};
 pub use tidemill_model::sharing::{Priority, Quota, QuotaUsage};
 pub use tidemill_model::status::{
-    AffectedJob, AttemptDetails, AutoscalerStatus, Cause, CauseKind, CheckpointActivity, CheckpointFailure,
-    CheckpointOverview, ClusterStatus, CommitFigures, Evidence, EvidenceSubject, ExecutorDetails, Health, HotKey,
-    InputFigures, JobDefinition, JobDetails, JobSummary, JobZones, LossEffect, MetricValue, NodeStatus, Number,
-    OperatorTime, PendingCheckpoint, ProcessFigures, RaftTimings, Reshape, ReshapeKind, ReshapePhase,
+    AffectedJob, Alarm, AlarmCode, AttemptDetails, AutoscalerStatus, Cause, CauseKind, CheckpointActivity,
+    CheckpointFailure, CheckpointOverview, ClusterStatus, CommitFigures, Evidence, EvidenceSubject, ExecutorDetails,
+    Health, HotKey, InputFigures, JobDefinition, JobDetails, JobSummary, JobZones, LossEffect, MetricValue, NodeStatus,
+    Number, OperatorTime, PendingCheckpoint, ProcessFigures, RaftTimings, Reshape, ReshapeKind, ReshapePhase,
     RetainedCheckpoint, SplitFigures, Spread, StateFigures, StoredProgram, StoredPrograms, SubtaskFigures,
     SubtaskSnapshot, Takeover, TaskManagerStatus, UnreadSplit, UserMetric, Verdict, VertexFigures, WaitFigures, Work,
     ZoneStatus, assess, diagnose,

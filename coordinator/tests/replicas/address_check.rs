@@ -25,7 +25,7 @@ async fn moved_coordinator_is_readded_at_its_new_address() {
     let members = cluster.members().await;
     assert_eq!(members.len(), 3);
     assert!(members[&name].voter && members[&name].raft_address == new, "{members:?}");
-    eventually("no alarm", async || cluster.status(moving).await.ok()?.alarms.is_empty().then_some(())).await;
+    eventually("no alarm", async || cluster.faults(moving).await?.is_empty().then_some(())).await;
     cluster.submit().await;
     cluster.assert_equal_states().await;
 }
@@ -56,7 +56,7 @@ async fn cloned_coordinator_neither_votes_nor_leads() {
     cluster.submit().await;
     assert_ne!(cluster.leader().await, copy);
     let stays = (0..3).find(|&index| index != leader).expect("two of three");
-    assert!(cluster.status(stays).await.expect("it answers").alarms.is_empty(), "the others go on");
+    assert!(cluster.faults(stays).await.expect("it answers").is_empty(), "the others go on");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -182,7 +182,7 @@ async fn wiped_voter_gets_a_new_node_id() {
     assert_eq!(members[&name].node_id, replaced.node_id);
     eventually("a leader without the alarm of the replaced one", async || {
         let leader = cluster.leader().await;
-        cluster.status(leader).await.ok()?.alarms.is_empty().then_some(())
+        cluster.faults(leader).await?.is_empty().then_some(())
     })
     .await;
     let job = cluster.submit().await;
@@ -208,7 +208,7 @@ async fn removed_member_does_not_disrupt_the_cluster() {
     let again = cluster.change(add(&cluster, removed)).await.expect("it is added again");
     assert_eq!(NodeId(again.node_id), number);
     eventually("a voter without the alarm that it is none", async || {
-        cluster.status(removed).await.ok()?.alarms.is_empty().then_some(())
+        cluster.faults(removed).await?.is_empty().then_some(())
     })
     .await;
     cluster.stop(leader).await;

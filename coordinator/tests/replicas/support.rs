@@ -285,10 +285,16 @@ impl Cluster {
         id
     }
 
+    /// Returns a coordinator's alarms, except that these clusters have no task manager; `None` without an answer.
+    pub(crate) async fn faults(&self, index: usize) -> Option<Vec<String>> {
+        let alarms = self.status(index).await.ok()?.alarm_details;
+        Some(alarms.into_iter().filter(|alarm| alarm.code != "no_task_manager").map(|alarm| alarm.reason).collect())
+    }
+
     /// Waits until a coordinator reports alarms, and returns them.
     pub(crate) async fn alarms(&self, index: usize) -> String {
         eventually("an alarm", async || {
-            let alarms = self.status(index).await.ok()?.alarms;
+            let alarms = self.faults(index).await?;
             (!alarms.is_empty()).then(|| alarms.join("; "))
         })
         .await

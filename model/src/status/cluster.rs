@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{RaftTimings, ZoneStatus};
+use super::{Alarm, RaftTimings, ZoneStatus};
 use crate::id::{ClusterId, JobId, LeaderEpoch, NodeId, TaskManagerId, TaskManagerName};
 
 /// One coordinator's view of the cluster.
@@ -27,8 +27,10 @@ pub struct ClusterStatus {
     pub last_log_index: u64,
     /// Highest log index that the node knows to be committed.
     pub committed_index: u64,
-    /// Problems on the node that need attention, such as a full disk.
+    /// The reasons of `alarm_details`.
     pub alarms: Vec<String>,
+    /// The node's own alarms. The leader adds those of the cluster, and of all machines' checks.
+    pub alarm_details: Vec<Alarm>,
     /// The job options in the coordinator's configuration, as `key=value`.
     pub job_defaults: Vec<String>,
     /// Time since the node last heard from a leader or, as leader, from a quorum. `None` means no contact since

@@ -1,5 +1,6 @@
 //! What users see of jobs and clusters. Coordinators build these types; gRPC, REST and `--json` only convert them.
 
+mod alarm;
 mod checkpoints;
 mod cluster;
 mod definition;
@@ -14,6 +15,7 @@ mod trend;
 mod vertex;
 mod zones;
 
+pub use alarm::{Alarm, AlarmCode};
 pub use checkpoints::{
     CheckpointActivity, CheckpointFailure, CheckpointOverview, PendingCheckpoint, RetainedCheckpoint,
     SavepointFailures, SubtaskSnapshot,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidemill_model::id::{LeaderEpoch, NodeId, TaskManagerName};
-use tidemill_model::status::{ClusterStatus, NodeStatus, RaftTimings, Takeover, TaskManagerStatus};
+use tidemill_model::status::{Alarm, AlarmCode, ClusterStatus, NodeStatus, RaftTimings, Takeover, TaskManagerStatus};
 
 use super::{Error, all, cluster_id, job_id, list, millis, task_manager_id, uuid_bytes};
 use crate::pb;
@@ -23,6 +23,7 @@ impl From<ClusterStatus> for pb::ClusterStatusResponse {
             last_log_index: status.last_log_index,
             committed_index: status.committed_index,
             alarms: status.alarms,
+            alarm_details: all(status.alarm_details),
             job_defaults: status.job_defaults,
             http_address: status.http_address,
             zones: all(status.zones),
@@ -30,6 +31,18 @@ impl From<ClusterStatus> for pb::ClusterStatusResponse {
             read: None,
             program: 0,
         }
+    }
+}
+
+impl From<Alarm> for pb::Alarm {
+    fn from(alarm: Alarm) -> Self {
+        Self { code: alarm.code.to_string(), machine: alarm.machine, reason: alarm.reason }
+    }
+}
+
+impl From<pb::Alarm> for Alarm {
+    fn from(alarm: pb::Alarm) -> Self {
+        Self::new(AlarmCode::named(&alarm.code), alarm.machine, alarm.reason)
     }
 }
 
@@ -98,6 +111,12 @@ impl TryFrom<pb::ClusterStatusResponse> for ClusterStatus {
     type Error = Error;
 
     fn try_from(status: pb::ClusterStatusResponse) -> Result<Self, Error> {
+        let alarm_details = if status.alarm_details.is_empty() {
+            let own = status.nodes.iter().find(|node| node.node_id == status.node_id);
+            status.alarms.iter().map(|text| Alarm::from_text(text, own.map(|own| own.name.as_str()))).collect()
+        } else {
+            status.alarm_details.into_iter().map(Alarm::from).collect()
+        };
         Ok(Self {
             cluster: cluster_id(&status.cluster_id, "ClusterStatusResponse.cluster_id")?,
             epoch: Some(LeaderEpoch(status.epoch)).filter(|epoch| epoch.0 != 0),
@@ -114,6 +133,7 @@ impl TryFrom<pb::ClusterStatusResponse> for ClusterStatus {
             last_log_index: status.last_log_index,
             committed_index: status.committed_index,
             alarms: status.alarms,
+            alarm_details,
             job_defaults: status.job_defaults,
             heard: status.read.and_then(|read| read.age_ms).map(Duration::from_millis),
             http_address: status.http_address,

@@ -3079,6 +3079,20 @@ pub struct ClusterStatusResponse {
     /// Absent in earlier releases.
     #[prost(message, optional, tag = "17")]
     pub timings: ::core::option::Option<RaftTimings>,
+    /// The entries of `alarms` with their codes. Empty in earlier releases.
+    #[prost(message, repeated, tag = "18")]
+    pub alarm_details: ::prost::alloc::vec::Vec<Alarm>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Alarm {
+    /// A code of docs/troubleshooting.md, such as `full_disk`.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// Absent if the fault lies in no single machine.
+    #[prost(string, optional, tag = "2")]
+    pub machine: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
 }
 /// What one coordinator has measured.
 #[derive(Clone, PartialEq, ::prost::Message)]

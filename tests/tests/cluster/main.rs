@@ -1,5 +1,6 @@
 //! Tests that start real servers and jobs.
 
+mod alarms;
 mod alignment;
 mod backup;
 #[cfg(feature = "failpoints")]

@@ -72,6 +72,7 @@ async fn scheduled_backups_are_retained_and_raise_an_alarm() -> Result<()> {
     site.start("c1", &["--insecure", &dir, "-Dcoordinator.backup.interval=1s", "-Dcoordinator.backup.num-retained=2"])
         .await?;
     let cluster = site.client().init_cluster().await?;
+    site.start("w1", &["--insecure", &format!("-Dcoordinator.addresses={}", site.address("c1", "client"))]).await?;
     site.until_alarm("cannot write an overdue backup").await?;
     let folder = site.path(&format!("backups/{cluster}"));
     fs::create_dir(site.path("backups"))?;

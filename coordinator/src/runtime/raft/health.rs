@@ -1,4 +1,6 @@
 //! A replica's alarms: refusing peers, a stopped log, diverged data, a wrong address or clock, and failed checks.
+//!
+//! Each alarm gets its code here. The status, the REST API and the metrics only show [`RaftLog::alarms`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,12 +9,14 @@ use std::time::Duration;
 
 use tidemill_model::health::CheckSubject;
 use tidemill_model::id::{JobId, NodeId};
+use tidemill_model::status::{Alarm, AlarmCode};
 use tidemill_proto::pb;
 use tokio::sync::watch;
 
 use super::identify;
 use super::leadership::ReplicaFailure;
 use super::raft_log::RaftLog;
+use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;
 
 /// Time after which a sync counts as hanging. Healthy disks take milliseconds.
@@ -30,17 +34,50 @@ pub enum HealthAlarm {
     /// A scheduled backup is overdue.
     Backup,
     /// A check has failed on the named machine. A leader also raises these for the other machines.
-    Check(String, CheckSubject),
+    Check { role: &'static str, name: String, subject: CheckSubject },
+    /// Storage is slow on most machines of the named group.
+    SlowStorage(&'static str, CheckSubject),
     /// A job's folder lacks its owner file.
     Ownerless(JobId),
-    /// A member does not answer this leader.
-    Silent(NodeId),
+    /// The named member does not answer this leader.
+    Silent(String),
+    /// This leader has no task manager.
+    NoTaskManager,
     /// A certificate file expires soon.
     Certificate,
     /// This replica has long waited for a leader or a decision.
     Stall,
     /// The round trip to a member is too long for Raft's timers.
     SlowLink,
+}
+
+impl HealthAlarm {
+    /// Adds the code and the machine to a reason. `own` is this coordinator's name.
+    fn alarm(&self, own: &str, reason: String) -> Alarm {
+        let (code, machine) = match self {
+            Self::Clock => (AlarmCode::WrongClock, Some(own)),
+            Self::Room => (AlarmCode::LowDiskSpace, Some(own)),
+            Self::Disk => (AlarmCode::UnusableDisk, Some(own)),
+            Self::Backup => (AlarmCode::OverdueBackup, Some(own)),
+            Self::Check { name, subject, .. } => {
+                let code = match subject {
+                    CheckSubject::Disk => AlarmCode::UnusableDisk,
+                    CheckSubject::Folder(_) => AlarmCode::UnusableFolder,
+                    CheckSubject::Peer(_) => AlarmCode::UnreachablePeer,
+                    CheckSubject::Names => AlarmCode::SlowNameLookup,
+                };
+                (code, Some(name.as_str()))
+            }
+            Self::SlowStorage(..) => (AlarmCode::SlowStorage, None),
+            Self::Ownerless(_) => (AlarmCode::OwnerlessFolder, None),
+            Self::Silent(name) => (AlarmCode::SilentCoordinator, Some(name.as_str())),
+            Self::NoTaskManager => (AlarmCode::NoTaskManager, None),
+            Self::Certificate => (AlarmCode::ExpiringCertificate, Some(own)),
+            Self::Stall => (AlarmCode::Stalled, Some(own)),
+            Self::SlowLink => (AlarmCode::SlowLink, Some(own)),
+        };
+        Alarm::new(code, machine.map(str::to_owned), reason)
+    }
 }
 
 /// A replica's current problems. In each field, `None` means no problem.
@@ -88,15 +125,19 @@ impl RaftLog {
     }
 
     /// Returns this coordinator's problems that need an administrator's attention.
-    pub fn alarms(&self) -> Vec<String> {
-        let difference = self.health().difference.borrow().clone();
-        let withheld = self.withheld();
-        let refusals = self.refusals();
-        let refusals = refusals
-            .iter()
-            .map(|(node, reason)| format!("this coordinator and node {node} reject each other's Raft calls: {reason}"));
-        let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner).clone().into_values();
-        self.stop_alarm().into_iter().chain(difference).chain(withheld).chain(refusals).chain(concerns).collect()
+    pub fn alarms(&self) -> Vec<Alarm> {
+        let name = self.name();
+        let own = |code, reason| Alarm::new(code, Some(name.clone()), reason);
+        let mut alarms = Vec::from_iter(self.stop_alarm().map(|(code, reason)| own(code, reason)));
+        alarms.extend(self.health().difference.borrow().clone().map(|reason| own(AlarmCode::DivergedReplica, reason)));
+        alarms.extend(self.withheld().map(|reason| own(AlarmCode::MisplacedCoordinator, reason)));
+        for (node, reason) in self.refusals() {
+            let reason = format!("this coordinator and node {node} reject each other's Raft calls: {reason}");
+            alarms.push(own(AlarmCode::RejectedPeer, reason));
+        }
+        let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner);
+        alarms.extend(concerns.iter().map(|(concern, reason)| concern.alarm(&name, reason.clone())));
+        alarms
     }
 
     /// Tells whether a quorum could rely on this replica.
@@ -109,11 +150,17 @@ impl RaftLog {
     fn impairment(&self) -> Option<String> {
         let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let disk = [HealthAlarm::Disk, HealthAlarm::Room].iter().find_map(|alarm| concerns.get(alarm).cloned());
-        self.stop_alarm().or(self.withheld()).or(disk)
+        self.stop_alarm().map(|(_, reason)| reason).or(self.withheld()).or(disk)
     }
 
-    fn stop_alarm(&self) -> Option<String> {
-        self.health().failure.borrow().as_ref().map(|why| format!("the replica has stopped: {why}"))
+    fn stop_alarm(&self) -> Option<(AlarmCode, String)> {
+        let failure = self.health().failure.borrow().clone()?;
+        let code = match failure {
+            ReplicaFailure::DiskFull { .. } => AlarmCode::FullDisk,
+            ReplicaFailure::Diverged { .. } => AlarmCode::DivergedReplica,
+            ReplicaFailure::Broken { .. } => AlarmCode::StoppedReplica,
+        };
+        Some((code, format!("the replica has stopped: {failure}")))
     }
 
     /// Raises a concern, or clears it if `reason` is `None`. Logs only the transitions.

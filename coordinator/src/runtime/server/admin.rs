@@ -76,6 +76,7 @@ pub(super) async fn raft(State(node): State<Arc<Node>>) -> Answer {
             "answered_ms": view.answered.map(millis),
         })
     });
+    let alarms = log.alarms();
     json_answer(&json!({
         "cluster": replica.cluster.to_string(),
         "node": replica.node.0,
@@ -99,7 +100,8 @@ pub(super) async fn raft(State(node): State<Arc<Node>>) -> Answer {
             "voters": seen.voters.iter().map(|set| set.iter().map(|id| id.0).collect::<Vec<_>>()).collect::<Vec<_>>(),
             "members": members.collect::<Vec<_>>(),
         },
-        "alarms": log.alarms(),
+        "alarms": alarms.iter().map(|alarm| &alarm.reason).collect::<Vec<_>>(),
+        "alarm_details": alarms,
     }))
 }
 

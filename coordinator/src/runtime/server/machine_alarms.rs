@@ -16,6 +16,11 @@ use crate::runtime::raft::{HealthAlarm, MemberView, RaftLog};
 /// Time for which an alarm about slow storage outlasts its last sign, because such signs come and go.
 const SHARED_ALARM_HOLD: Duration = Duration::from_secs(10);
 
+/// Time for which a leader may lack task managers without an alarm. They register anew after an election or a restart.
+const REGISTRATION_TIME: Duration = Duration::from_secs(5);
+
+const COORDINATOR: &str = "coordinator";
+
 /// What one coordinator knows about the cluster's machines.
 pub(super) struct ClusterSurvey {
     pub(super) own: NodeId,
@@ -42,14 +47,14 @@ impl ClusterSurvey {
             let subject = CheckSubject::Folder(url.clone());
             if excuse_shared_slowness(&subject, &mut machines) {
                 let text = format!("checkpoint folder {url} is slow on most machines; check the storage behind it");
-                alarms.insert(HealthAlarm::Check("machines".to_owned(), subject), text);
+                alarms.insert(HealthAlarm::SlowStorage("machines", subject), text);
             }
         }
         let (coordinators, task_managers) = machines.split_at_mut(coordinator_count);
         for (role, group) in [("coordinators", coordinators), ("task managers", task_managers)] {
             if excuse_shared_slowness(&CheckSubject::Disk, group) {
                 let text = format!("the local disk is slow on most {role}; check the disks' load and limits");
-                alarms.insert(HealthAlarm::Check(role.to_owned(), CheckSubject::Disk), text);
+                alarms.insert(HealthAlarm::SlowStorage(role, CheckSubject::Disk), text);
             }
         }
         if self.has_led.is_some() { alarms } else { BTreeMap::new() }
@@ -69,20 +74,30 @@ impl ClusterSurvey {
         Some(subject.alarm(&self.title(self.own), failure))
     }
 
+    fn name(&self, id: NodeId) -> String {
+        self.members.get(&id).map_or_else(|| id.to_string(), |view| view.member.name.clone())
+    }
+
     fn title(&self, id: NodeId) -> String {
-        format!("coordinator {}", self.members.get(&id).map_or_else(|| id.to_string(), |view| view.member.name.clone()))
+        format!("{COORDINATOR} {}", self.name(id))
     }
 
     fn alarms(&self) -> BTreeMap<HealthAlarm, String> {
         let mut alarms = BTreeMap::new();
         for (id, fitness) in self.coordinators.iter().filter(|(id, _)| self.has_led.is_some() || **id == self.own) {
-            self.add_failures(&mut alarms, &self.title(*id), &fitness.health);
+            self.add_failures(&mut alarms, COORDINATOR, &self.name(*id), &fitness.health);
         }
-        if let Some(alarm) = alarms.remove(&HealthAlarm::Check(self.title(self.own), CheckSubject::Disk)) {
+        let own_disk = HealthAlarm::Check { role: COORDINATOR, name: self.name(self.own), subject: CheckSubject::Disk };
+        if let Some(alarm) = alarms.remove(&own_disk) {
             alarms.insert(HealthAlarm::Disk, alarm);
         }
         for known in &self.task_managers {
-            self.add_failures(&mut alarms, &format!("task manager {}", known.location.name), &known.health);
+            self.add_failures(&mut alarms, "task manager", &known.location.name.0, &known.health);
+        }
+        if self.has_led.is_some() && self.task_managers.is_empty() {
+            let text =
+                "No task manager is registered, so no job can run; start one, or check its coordinator.addresses";
+            alarms.insert(HealthAlarm::NoTaskManager, text.to_owned());
         }
         for (job, reason) in &self.ownerless {
             alarms.insert(HealthAlarm::Ownerless(*job), format!("job {job}: {reason}"));
@@ -93,15 +108,22 @@ impl ClusterSurvey {
                 let remedy = "check its process, disk and network, or run `tidemill cluster replace`";
                 let alarm =
                     format!("{} has not answered the leader for {} s; {remedy}", self.title(*id), silence.as_secs());
-                alarms.insert(HealthAlarm::Silent(*id), alarm);
+                alarms.insert(HealthAlarm::Silent(self.name(*id)), alarm);
             }
         }
         alarms
     }
 
-    fn add_failures(&self, alarms: &mut BTreeMap<HealthAlarm, String>, machine: &str, health: &MachineHealth) {
+    fn add_failures(
+        &self,
+        alarms: &mut BTreeMap<HealthAlarm, String>,
+        role: &'static str,
+        name: &str,
+        health: &MachineHealth,
+    ) {
+        let machine = format!("{role} {name}");
         // One alarm names each peer, however many of its ports fail.
-        let mut named = BTreeSet::from([machine.to_owned()]);
+        let mut named = BTreeSet::from([machine.clone()]);
         for (subject, failure) in health.failures() {
             let shown = match subject {
                 CheckSubject::Peer(address) => {
@@ -112,7 +134,8 @@ impl ClusterSurvey {
                 CheckSubject::Disk | CheckSubject::Folder(_) | CheckSubject::Names => Some(subject.clone()),
             };
             if let Some(shown) = shown {
-                alarms.insert(HealthAlarm::Check(machine.to_owned(), subject.clone()), shown.alarm(machine, failure));
+                let check = HealthAlarm::Check { role, name: name.to_owned(), subject: subject.clone() };
+                alarms.insert(check, shown.alarm(&machine, failure));
             }
         }
     }
@@ -178,12 +201,23 @@ impl MachineAlarms {
         for (alarm, text) in survey.alarms() {
             let since = earlier.remove(&alarm).unwrap_or(now);
             self.since.insert(alarm.clone(), since);
-            if !matches!(alarm, HealthAlarm::Check(_, CheckSubject::Peer(_))) || now.since(since) >= self.settling {
+            if now.since(since) >= self.delay(&alarm) {
                 log.note_concern(alarm, Some(text));
             }
         }
         for alarm in earlier.into_keys() {
             log.note_concern(alarm, None);
+        }
+    }
+
+    /// Returns the time for which a fault must last before its alarm is raised.
+    fn delay(&self, alarm: &HealthAlarm) -> Duration {
+        if matches!(alarm, HealthAlarm::Check { subject: CheckSubject::Peer(_), .. }) {
+            self.settling
+        } else if *alarm == HealthAlarm::NoTaskManager {
+            REGISTRATION_TIME
+        } else {
+            Duration::ZERO
         }
     }
 }
@@ -222,7 +256,8 @@ mod tests {
             for (followers_wait, is_blamed) in [(0, true), (3, true), (7, false)] {
                 let mut survey = survey(&subject, followers_wait);
                 assert_eq!(survey.separate_shared_slowness().len(), usize::from(!is_blamed));
-                assert_eq!(survey.alarms().len(), usize::from(is_blamed));
+                let blaming = survey.alarms().into_keys().filter(|alarm| *alarm != HealthAlarm::NoTaskManager);
+                assert_eq!(blaming.count(), usize::from(is_blamed));
                 assert_eq!(survey.unreadiness().is_some(), is_blamed);
                 assert_eq!(survey.coordinators[&NodeId(2)].is_fitter_than(&survey.coordinators[&NodeId(1)]), is_blamed);
             }

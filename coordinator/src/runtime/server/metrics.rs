@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidemill_metrics::{Labels, MetricsPage, MonotonicCounter, free_bytes};
+use tidemill_model::status::AlarmCode;
 
 use super::node::{Node, Replica};
 use crate::runtime::leader::LeaderHandle;
@@ -42,6 +43,7 @@ pub(super) async fn render(node: &Node) -> String {
     }
     if let Some(replica) = node.replica() {
         register_log(&mut page, &replica);
+        register_alarms(&mut page, &replica);
         register_health(&mut page, &replica);
         register_timings(&mut page, &replica);
         register_state(&mut page, &replica);
@@ -104,11 +106,26 @@ fn register_timings(page: &mut MetricsPage, replica: &Replica) {
     page.fractions("raft_round_trip_seconds", "Last round trip to another coordinator that answers", answered);
 }
 
+fn register_alarms(page: &mut MetricsPage, replica: &Replica) {
+    // One series always exists, so that a sum over a healthy cluster is 0 instead of absent.
+    let mut counts = BTreeMap::from([((AlarmCode::Stalled, replica.log.name()), 0)]);
+    for alarm in replica.log.alarms() {
+        *counts.entry((alarm.code, alarm.machine.unwrap_or_default())).or_default() += 1;
+    }
+    page.gauge("alarms", "Number of active alarms; see /raft", counts.values().sum::<u64>());
+    let labels = |(code, machine): (AlarmCode, String)| vec![("code", code.to_string()), ("machine", machine)];
+    let series = counts.into_iter().map(|(key, count)| (labels(key), count));
+    page.gauges(
+        "alarms_by_code",
+        "Active alarms by code and machine; the leader repeats its followers' checks",
+        series,
+    );
+}
+
 fn register_health(page: &mut MetricsPage, replica: &Replica) {
     let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     let failure = replica.log.failure().borrow().clone();
     let full = matches!(failure, Some(ReplicaFailure::DiskFull { .. }));
-    page.gauge("alarms", "Number of active alarms; see /raft", count(replica.log.alarms().len()));
     page.gauge("replica_stopped", "1 when the log has failed permanently", u64::from(failure.is_some()));
     page.gauge("disk_full", "1 if the replica stopped because its disk is full", u64::from(full));
     let refusals = count(replica.log.refusals().len());

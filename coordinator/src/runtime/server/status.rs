@@ -217,6 +217,7 @@ impl Replica {
             tasks_adopted: it.adopted,
             tasks_restarted: it.restarted,
         });
+        let alarms = self.log.alarms();
         ClusterStatus {
             cluster: self.cluster,
             epoch: log.leader.map(|_| epoch),
@@ -229,7 +230,8 @@ impl Replica {
             state_checksum,
             last_log_index: log.last_log_index,
             committed_index: log.committed_index,
-            alarms: self.log.alarms(),
+            alarms: alarms.iter().map(|alarm| alarm.reason.clone()).collect(),
+            alarm_details: alarms,
             job_defaults: node.settings().job_defaults.clone(),
             timings: self.stall.timings(),
             heard: self.log.staleness(),

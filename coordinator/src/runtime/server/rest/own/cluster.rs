@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tidemill_model::status::{AffectedJob, ClusterStatus, NodeStatus, ZoneStatus};
+use tidemill_model::status::{AffectedJob, Alarm, ClusterStatus, NodeStatus, ZoneStatus};
 use tidemill_proto::pb::{self, client_client::ClientClient};
 use tidemill_security::access::Caller;
 
@@ -27,6 +27,8 @@ pub(super) struct Cluster {
     user: Option<User>,
     /// What needs a person's attention.
     alarms: Vec<String>,
+    /// The same alarms in the same order, with their codes.
+    alarm_details: Vec<Alarm>,
     coordinators: Vec<Coordinator>,
     /// The number of further voters that may fail without the loss of the quorum.
     tolerated_failures: usize,
@@ -123,24 +125,14 @@ async fn status_of(context: &Context<'_>, own: &ClusterStatus, node: &NodeStatus
 pub(super) async fn cluster(context: &Context<'_>) -> Cluster {
     let own = context.replica.cluster_status(context.node).await;
     let answers = join_all(own.nodes.iter().map(|node| status_of(context, &own, node))).await;
-    let (mut alarms, mut coordinators) = (Vec::new(), Vec::new());
-    for (node, answer) in own.nodes.iter().zip(answers) {
-        let name = &node.name;
-        let is_missing = answer.is_none() && node.answered.is_none_or(|silence| silence >= MISSING_AFTER);
-        alarms.extend(
-            is_missing
-                .then(|| format!("Coordinator {name} does not answer; start it, or run `tidemill cluster replace`")),
-        );
-        for alarm in answer.iter().flat_map(|status| &status.alarms) {
-            // The alarms of checks name their machine, and the leader repeats them.
-            let names_machine = alarm.starts_with("coordinator ") || alarm.starts_with("task manager ");
-            let alarm = if names_machine { alarm.clone() } else { format!("{name}: {alarm}") };
-            if !alarms.contains(&alarm) {
-                alarms.push(alarm);
-            }
-        }
+    let reports = own.nodes.iter().zip(&answers);
+    let alarms = Alarm::distinct(
+        reports.clone().filter_map(|(node, answer)| Some((&node.name, &answer.as_ref()?.alarm_details[..]))),
+    );
+    let mut coordinators = Vec::new();
+    for (node, answer) in reports {
         coordinators.push(Coordinator {
-            name: name.clone(),
+            name: node.name.clone(),
             role: if node.id == own.node {
                 "leader"
             } else if node.voter {
@@ -149,19 +141,10 @@ pub(super) async fn cluster(context: &Context<'_>) -> Cluster {
                 "learner"
             },
             client_address: node.client_address.clone(),
-            http_address: answer.and_then(|status| status.http_address),
-            is_missing,
+            http_address: answer.as_ref().and_then(|status| status.http_address.clone()),
+            is_missing: answer.is_none() && node.answered.is_none_or(|silence| silence >= MISSING_AFTER),
             lag: node.matched_index.map(|matched| own.last_log_index.saturating_sub(matched)),
         });
-    }
-    for missing in coordinators.iter().filter(|it| it.is_missing) {
-        alarms.retain(|alarm| !alarm.starts_with(&format!("coordinator {} has not answered", missing.name)));
-    }
-    if own.task_managers.is_empty() && context.handle.lasts() >= MISSING_AFTER {
-        alarms.push(
-            "No task manager is registered, so no job can run; start one, or check its coordinator.addresses"
-                .to_owned(),
-        );
     }
     let tolerated_failures = own.tolerated_failures().unwrap_or_default();
     let task_managers = own.task_managers.into_iter().map(|it| TaskManager {
@@ -183,12 +166,28 @@ pub(super) async fn cluster(context: &Context<'_>) -> Cluster {
         id: own.cluster.to_string(),
         leader: context.replica.log.name(),
         user,
-        alarms,
+        alarms: alarms.iter().map(|(reporter, alarm)| alarm.attributed_to(reporter)).collect(),
+        alarm_details: alarms.into_iter().map(|(_, alarm)| alarm.clone()).collect(),
         coordinators,
         tolerated_failures,
         task_managers: task_managers.collect(),
         zones: own.zones.into_iter().map(Zone::from).collect(),
         active_jobs: context.replica.log.state().read(|state| state.jobs.len() - state.ended.len()),
         savepoint_dir: context.node.settings().savepoint_dir.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidemill_model::status::AlarmCode;
+
+    #[test]
+    fn manual_lists_each_alarm_code_once() {
+        let schema = schemars::schema_for!(AlarmCode).to_value();
+        let codes = schema["oneOf"].as_array().unwrap().iter().map(|code| code["const"].as_str().unwrap());
+        let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/troubleshooting.md"));
+        let section = page.split("\n## ").find(|section| section.starts_with("Alarms\n")).unwrap();
+        let listed = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+        assert_eq!(listed.collect::<Vec<_>>(), codes.collect::<Vec<_>>());
     }
 }
