@@ -19,6 +19,7 @@ pub mod key_group;
 pub mod log;
 pub mod mutant;
 pub mod protocol;
+pub mod refusal;
 pub mod reshape;
 pub mod restart;
 pub mod savepoint;

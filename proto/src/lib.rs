@@ -9,6 +9,7 @@ pub mod data_socket;
 pub mod dial;
 pub mod frame;
 pub mod names;
+pub mod refusal;
 pub mod version;
 
 /// The messages and services of `proto/tidemill/*.proto`.

@@ -7,8 +7,9 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, ORIGIN, USER_AGENT, WWW_AU
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use tidemill_model::config::bare_host;
+use tidemill_model::refusal::{Refusal, RefusalCode};
 use tidemill_model::security::{Digest, Role};
-use tidemill_proto::{convert, pb};
+use tidemill_proto::{convert, pb, refusal};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -44,17 +45,21 @@ pub enum AccessDenied {
     #[error("access denied: the token was sent without TLS; use https, and replace it with `tidemill user reset`")]
     ExposedToken,
     #[error("access denied: {0}; wait for automatic certificate renewal, or rejoin with security.join-file")]
-    Certificate(String),
+    Certificate(Refusal),
     #[error("access denied: the request's Host or Origin is another site's; use this server's own address")]
     ForeignSite,
     /// The caller is known, but lacks the right.
     #[error("access denied to {caller}: {reason}")]
-    Forbidden { caller: Caller, reason: String },
+    Forbidden { caller: Caller, reason: Refusal },
 }
 
 impl AccessDenied {
     pub fn caller(&self) -> &Caller {
         if let Self::Forbidden { caller, .. } = self { caller } else { &Caller::Stranger }
+    }
+
+    fn code(&self) -> Option<RefusalCode> {
+        if let Self::Certificate(reason) | Self::Forbidden { reason, .. } = self { reason.code } else { None }
     }
 
     pub fn to_http(&self, peer: &Peer) -> Response<Body> {
@@ -71,12 +76,15 @@ impl AccessDenied {
 
 impl From<AccessDenied> for Status {
     /// A missing right is final for clients. A missing identity is not: another coordinator may know the caller.
-    fn from(refusal: AccessDenied) -> Self {
-        if !matches!(refusal, AccessDenied::Forbidden { .. }) {
-            return Self::unauthenticated(refusal.to_string());
-        }
-        let status = convert::status(pb::ErrorKind::User, refusal.to_string(), None);
-        Self::with_details(Code::PermissionDenied, status.message(), status.details().to_vec().into())
+    fn from(denial: AccessDenied) -> Self {
+        let mut status = if matches!(denial, AccessDenied::Forbidden { .. }) {
+            let status = convert::status(pb::ErrorKind::User, denial.to_string(), None);
+            Self::with_details(Code::PermissionDenied, status.message(), status.details().to_vec().into())
+        } else {
+            Self::unauthenticated(denial.to_string())
+        };
+        refusal::mark(&mut status, denial.code());
+        status
     }
 }
 
@@ -96,8 +104,8 @@ impl SecurityContext {
         };
         if !access.admits(&caller) {
             let reason = match access.role() {
-                Some(role) => format!("this needs the role {role}; ask an administrator"),
-                None => "this needs another member's certificate; check the address and path".to_owned(),
+                Some(role) => format!("this needs the role {role}; ask an administrator").into(),
+                None => RefusalCode::MembersOnly.into(),
             };
             return Err(AccessDenied::Forbidden { caller, reason });
         }
@@ -138,7 +146,7 @@ impl SecurityContext {
         }
         if let Some(member) = &peer.member {
             if peer.key.as_ref().is_some_and(|key| accounts.is_revoked(&key.digest())) {
-                return Err(AccessDenied::Certificate("the certificate was revoked".to_owned()));
+                return Err(AccessDenied::Certificate("the certificate was revoked".into()));
             }
             return member.clone().map(Caller::Member).map_err(AccessDenied::Certificate);
         }

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tidemill_model::refusal::RefusalCode;
 use tidemill_proto::calls::UPLOAD_KEEP_ALIVE_TIMEOUT;
-use tidemill_proto::{convert, pb};
+use tidemill_proto::{convert, pb, refusal};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
@@ -74,7 +75,7 @@ impl ChannelPool {
     ///
     /// # Errors
     ///
-    /// Returns the first refusal of the request itself, or else all failures.
+    /// Returns the first refusal of the request itself, or else all failures with their refusals' codes.
     pub async fn ask<T, A>(&self, addresses: &[String], call: impl Fn(Channel) -> A) -> Result<T, Status>
     where
         A: Future<Output = Result<Response<T>, Status>>,
@@ -82,6 +83,7 @@ impl ChannelPool {
         let mut queue: VecDeque<(String, bool)> = addresses.iter().map(|address| (address.clone(), false)).collect();
         let mut asked: BTreeSet<(String, bool)> = BTreeSet::new();
         let mut failures: Vec<String> = Vec::new();
+        let mut codes = Vec::new();
         while let Some((address, forwarded)) = queue.pop_front() {
             if !asked.insert((address.clone(), forwarded)) {
                 continue;
@@ -100,12 +102,17 @@ impl ChannelPool {
                 queue.push_front((leader, false));
             }
             failures.push(format!("{address}: {}", describe(&status)));
+            codes.extend(RefusalCode::ALL.into_iter().filter(|code| refusal::has_code(&status, *code)));
         }
-        Err(Status::unavailable(if failures.is_empty() {
+        let mut status = Status::unavailable(if failures.is_empty() {
             "no coordinator's address is known".to_owned()
         } else {
             failures.join("; ")
-        }))
+        });
+        for code in codes {
+            refusal::mark(&mut status, Some(code));
+        }
+        Err(status)
     }
 }
 

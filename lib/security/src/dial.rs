@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use tidemill_model::refusal::Refusal;
 use tidemill_proto::dial::tcp;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -49,11 +50,11 @@ async fn handshake(socket: TcpStream, address: &str, tls: &Tls, expected: &Expec
     let connecting = connector.connect(name.unwrap_or(socket.peer_addr()?.ip().into()), socket);
     let connected = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await?;
     connected.map(|stream| Stream::Right(Box::new(stream.into()))).map_err(|error| {
-        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-            Some(rustls::Error::General(reason)) => io::Error::other(format!("cannot verify the server: {reason}")),
-            Some(_) | None => {
-                io::Error::other(format!("cannot start TLS: {error}; the server may have no certificate"))
-            }
+        if let Some(rustls::Error::Other(other)) = error.get_ref().and_then(|inner| inner.downcast_ref())
+            && let Some(refusal) = other.0.downcast_ref::<Refusal>()
+        {
+            return io::Error::other(refusal.during("cannot verify the server"));
         }
+        io::Error::other(format!("cannot start TLS: {error}; the server may have no certificate"))
     })
 }

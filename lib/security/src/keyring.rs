@@ -149,7 +149,7 @@ mod tests {
         let chain = issuer.certify(&worker(), "w1", &key, expires).unwrap();
         let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(Into::into).collect();
         assert_eq!(PublicKey::of(&chain[0]), Some(key));
-        Member::verify(trust, &chain[0], &chain[1..], KeyUsage::client_auth())
+        Member::verify(trust, &chain[0], &chain[1..], KeyUsage::client_auth()).map_err(|refusal| refusal.reason)
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub use expiry::CertificateExpiry;
 pub use guard::{PlaintextConnectionGuard, SecurityContext};
 pub use hash::Sha256;
 pub use keyring::{COORDINATOR_TOKEN_LIFETIME, KEYS_FILE, Keyring};
-pub use member::{ExpectedMember, Member, MemberRole, NOT_VALID_YET, REVOKED, UNTRUSTED};
+pub use member::{ExpectedMember, Member, MemberRole};
 pub use pem_files::PemFiles;
 pub use port::{AcceptedConnection, Peer, Port, Stream};
 pub use proxy::Proxy;

@@ -4,20 +4,11 @@ use std::fmt;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rustls::pki_types::{CertificateDer, UnixTime};
+use tidemill_model::refusal::{Refusal, RefusalCode};
 use tidemill_model::security::Trust;
 use webpki::{EndEntityCert, KeyUsage};
 
 use crate::clock;
-
-/// The reason for refusing a certificate of an unknown issuer.
-pub const UNTRUSTED: &str = "the certificate is not from a trusted CA";
-
-/// The reason for refusing a certificate that begins in the future.
-pub const NOT_VALID_YET: &str =
-    "the certificate is not valid yet: its issuer's clock is over a day ahead of this machine's";
-
-/// The end of the leader's answer to a revoked task manager.
-pub const REVOKED: &str = "its key was revoked; empty its directory and join again";
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
 
@@ -74,7 +65,7 @@ impl Member {
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         usage: KeyUsage,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Refusal> {
         let authorities: Vec<CertificateDer<'_>> = trust.authorities.iter().map(|der| der.as_slice().into()).collect();
         let anchors: Vec<_> = authorities.iter().filter_map(|der| webpki::anchor_from_trusted_cert(der).ok()).collect();
         let now = UnixTime::since_unix_epoch(clock::now());
@@ -84,8 +75,8 @@ impl Member {
             .map_err(explain)?;
         match Self::claimed(certificate) {
             Some((cluster, member)) if cluster == trust.cluster => Ok(member),
-            Some((cluster, _)) => Err(format!("the certificate is of cluster {cluster}, not {}", trust.cluster)),
-            None => Err("the certificate has no URI of the form tidemill://CLUSTER/ROLE/NAME".to_owned()),
+            Some((cluster, _)) => Err(format!("the certificate is of cluster {cluster}, not {}", trust.cluster).into()),
+            None => Err("the certificate has no URI of the form tidemill://CLUSTER/ROLE/NAME".into()),
         }
     }
 
@@ -98,12 +89,12 @@ impl Member {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other errors are rare, and their names suffice")]
-fn explain(error: webpki::Error) -> String {
+fn explain(error: webpki::Error) -> Refusal {
     match error {
-        webpki::Error::CertExpired { .. } => "the certificate has expired".to_owned(),
-        webpki::Error::CertNotValidYet { .. } => NOT_VALID_YET.to_owned(),
-        webpki::Error::UnknownIssuer => UNTRUSTED.to_owned(),
-        error => format!("the certificate is invalid ({error})"),
+        webpki::Error::CertExpired { .. } => "the certificate has expired".into(),
+        webpki::Error::CertNotValidYet { .. } => RefusalCode::EarlyCertificate.into(),
+        webpki::Error::UnknownIssuer => RefusalCode::UntrustedCertificate.into(),
+        error => format!("the certificate is invalid ({error})").into(),
     }
 }
 

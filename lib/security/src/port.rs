@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
+use tidemill_model::refusal::Refusal;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -75,7 +76,7 @@ pub struct Peer {
     pub user: Option<u32>,
     pub encrypted: bool,
     /// The certified member, or the chain's defect; `None` without a certificate.
-    pub member: Option<Result<Member, String>>,
+    pub member: Option<Result<Member, Refusal>>,
     /// The key that the peer has proved to hold, even if its certificate is invalid.
     pub key: Option<PublicKey>,
     pub(crate) purpose: &'static str,

@@ -9,7 +9,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, DigitallySignedStruct, DistinguishedName, PeerIncompatible, ServerConfig, SignatureScheme};
+use rustls::{
+    ClientConfig, DigitallySignedStruct, DistinguishedName, OtherError, PeerIncompatible, ServerConfig, SignatureScheme,
+};
+use tidemill_model::refusal::Refusal;
 use tidemill_model::security::Trust;
 use webpki::KeyUsage;
 
@@ -100,13 +103,12 @@ impl ServerCertVerifier for MemberCertVerifier {
         _ocsp: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        match Member::verify(&self.trust, certificate, intermediates, KeyUsage::server_auth()) {
-            Ok(member) if member.is(&self.expected) => Ok(ServerCertVerified::assertion()),
-            Ok(member) => {
-                Err(rustls::Error::General(format!("unexpected server: the certificate belongs to {member}")))
-            }
-            Err(reason) => Err(rustls::Error::General(reason)),
-        }
+        let refusal: Refusal = match Member::verify(&self.trust, certificate, intermediates, KeyUsage::server_auth()) {
+            Ok(member) if member.is(&self.expected) => return Ok(ServerCertVerified::assertion()),
+            Ok(member) => format!("unexpected server: the certificate belongs to {member}").into(),
+            Err(refusal) => refusal,
+        };
+        Err(OtherError(Arc::new(refusal)).into())
     }
 
     fn verify_tls12_signature(

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tidemill_model::refusal::{Refusal, RefusalCode};
 use tidemill_model::security::Trust;
 use tidemill_proto::pb::join_client::JoinClient;
+use tidemill_proto::refusal::has_code;
 use tidemill_proto::{convert, pb};
 use tidemill_security::prepare::join_file;
 use tidemill_security::{
-    ChannelPool, Error, Member, MemberRole, PrivateKey, REVOKED, SecurityContext, Tls, Token, UNTRUSTED, clock, files,
+    ChannelPool, Error, Member, MemberRole, PrivateKey, SecurityContext, Tls, Token, clock, files,
 };
 use tidemill_startup::block_on_disk;
 use tokio::sync::{Notify, watch};
@@ -153,8 +155,11 @@ impl EnrolmentClient {
                 sleep(INTERVAL).await;
                 continue;
             };
-            if status.code() == Code::PermissionDenied && status.message().ends_with(REVOKED) {
-                return fail(format!("the cluster refuses this task manager: {REVOKED}"));
+            if has_code(&status, RefusalCode::RevokedKey) {
+                return fail(format!(
+                    "the cluster refuses this task manager: {}",
+                    Refusal::from(RefusalCode::RevokedKey)
+                ));
             }
             let passing = status.code() == Code::Unavailable;
             // With a certificate, the session already reports an unreachable cluster.
@@ -176,7 +181,7 @@ impl EnrolmentClient {
         };
         let answer = match (ask(&channels, &addresses, self.request()).await, self.offered.clone()) {
             // The cluster was restored from before a rotation, or this task manager has missed too many.
-            (Err(status), Some(trust)) if status.message().contains(UNTRUSTED) => {
+            (Err(status), Some(trust)) if has_code(&status, RefusalCode::UntrustedCertificate) => {
                 let applicant = SecurityContext::client(Tls::applicant(trust, &self.credentials.key).map_err(failed)?);
                 ask(&ChannelPool::new(applicant), &addresses, pb::EnrollRequest { renew: true, ..self.request() })
                     .await?

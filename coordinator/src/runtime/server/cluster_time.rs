@@ -5,9 +5,11 @@
 
 use std::time::Duration;
 
+use tidemill_model::refusal::RefusalCode;
 use tidemill_model::time::Timestamp;
+use tidemill_proto::refusal::has_code;
 use tidemill_proto::{convert, pb};
-use tidemill_security::{ChannelPool, NOT_VALID_YET, describe};
+use tidemill_security::ChannelPool;
 use tokio::sync::watch;
 
 use super::node::Replica;
@@ -59,7 +61,7 @@ impl Replica {
             let mut client = raft_client(channels, &member.raft_address)?;
             let answer =
                 tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest::default())).await.ok()?;
-            let refusal = answer.err().filter(|refusal| describe(refusal).contains(NOT_VALID_YET))?;
+            let refusal = answer.err().filter(|refusal| has_code(refusal, RefusalCode::EarlyCertificate))?;
             // Either the other has refused this coordinator's certificate, or this coordinator the other's.
             side = Some(if refusal.code() == tonic::Code::Unauthenticated { "ahead of" } else { "behind" });
         }

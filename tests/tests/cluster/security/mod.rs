@@ -6,6 +6,7 @@ mod changes;
 mod links;
 mod own_certificates;
 mod probes;
+mod refusals;
 mod requests;
 mod restarts;
 mod sharing;

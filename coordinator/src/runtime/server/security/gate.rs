@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::header::{AUTHORIZATION, USER_AGENT, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Request, Response};
+use tidemill_model::refusal::Refusal;
 use tidemill_model::security::{ANONYMOUS, Digest, LOCAL, Role};
 use tidemill_proto::calls::{FORWARD_HEADER, LEADERLESS_HEADER, STAY_HEADER};
 use tidemill_security::access::{AccessLevel, Caller};
@@ -268,7 +269,7 @@ impl Node {
     }
 
     /// Refuses an admitted call for a reason that only its handler knows.
-    pub(crate) fn forbid(&self, call: &CallerContext, reason: impl Into<String>) -> Status {
+    pub(crate) fn forbid(&self, call: &CallerContext, reason: impl Into<Refusal>) -> Status {
         let refusal = AccessDenied::Forbidden { caller: call.caller.clone(), reason: reason.into() };
         self.record(call, &refusal);
         refusal.into()

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use tidemill_model::id::{BlobId, JobId};
+use tidemill_model::refusal::RefusalCode;
 use tidemill_model::security::Role;
 use tidemill_proto::convert;
 use tidemill_security::access::{AccessLevel, Caller};
-use tidemill_security::{Accounts, Member, MemberRole, REVOKED};
+use tidemill_security::{Accounts, Member, MemberRole};
 use tonic::{Request, Status};
 
 use super::CallerContext;
@@ -98,7 +99,7 @@ impl Node {
 
     pub(crate) fn check_task_manager(&self, call: &CallerContext, name: &str) -> Result<(), Status> {
         if call.key.as_ref().is_some_and(|key| self.is_revoked(&key.digest())) {
-            return Err(self.forbid(call, REVOKED));
+            return Err(self.forbid(call, RefusalCode::RevokedKey));
         }
         if call.task_manager().is_some_and(|certified| certified != name) {
             return Err(self
