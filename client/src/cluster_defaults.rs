@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tidemill_dataflow::process::ExecutorRole;
 use tidemill_model::job::Program;
-use tidemill_model::variables::DEFAULTS_VARIABLE;
 
 use crate::clock;
 use crate::job_client::{Error, JobClient};
@@ -49,5 +48,5 @@ async fn ask(client: &JobClient) -> Vec<String> {
 
 pub(crate) fn of_executor(role: &ExecutorRole) -> Vec<String> {
     let Program::Artifact(program) = &role.spec().program else { return Vec::new() };
-    program.environment.get(DEFAULTS_VARIABLE).into_iter().flat_map(|lines| lines.lines()).map(str::to_owned).collect()
+    program.cluster_defaults().map(str::to_owned).collect()
 }

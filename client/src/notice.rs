@@ -13,9 +13,9 @@ use tidemill_dataflow::function::{
 use tidemill_dataflow::source::{COLLECTIONS_DIFFER, SPLITS_UNREAD};
 use tidemill_dataflow::support::future_limit::FUTURE_RECORDS;
 use tidemill_model::execution::Accumulators;
+use tidemill_model::facts::REPEATED_PARTS;
 use tidemill_model::id::JobId;
 use tidemill_model::job::{HistoryEntry, JobSettings};
-use tidemill_model::job_graph::REPEATED_PARTS;
 use tidemill_model::visible::visible_lines;
 
 use crate::job_client::{Error, JobClient};

@@ -1,7 +1,7 @@
 //! Recovery hints for failed jobs: reading the logs and resuming from a retained checkpoint.
 
 use tidemill_model::execution::{Failure, FailureKind};
-use tidemill_model::failure_cause::FailureCause;
+use tidemill_model::facts::FailureCause;
 use tidemill_model::id::CheckpointId;
 use tidemill_model::job::{JobStatus, StateBackend};
 

@@ -70,6 +70,11 @@ impl ProgramRole {
         role.spec().variable(name)
     }
 
+    /// Tells whether this process is an executor of a job that the cluster has planned for a request.
+    pub(crate) fn is_requested(&self) -> bool {
+        matches!(self, Self::Executor(Some(role)) if role.spec().is_requested())
+    }
+
     /// Reports an invalid flow to the task manager, if this process is an executor.
     pub(crate) fn refuse(&mut self, error: &Error) {
         self.refuse_with(error.to_string());

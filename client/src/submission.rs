@@ -17,7 +17,6 @@ use tidemill_model::execution::{CollectedPart, Failure};
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::job::{ArtifactProgram, JobResult, JobSettings, JobSpec, JobStatus, Program};
 use tidemill_model::job_request::SQL_PROGRAM;
-use tidemill_model::variables::DEFAULTS_VARIABLE;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
@@ -255,8 +254,9 @@ async fn outcome(client: &JobClient, end: JobDetails) -> Result<JobOutcome, Erro
 
 /// Warns of passwords that travel with the job, and of variables that stay behind.
 fn warn_of_input(program: &ArtifactProgram) {
-    let mut shipped = program.environment.clone();
-    shipped.retain(|name, _| name != DEFAULTS_VARIABLE);
+    let mut without_defaults = program.clone();
+    without_defaults.set_cluster_defaults(&[]);
+    let shipped = without_defaults.environment;
     let mut warnings = Vec::from_iter(variables::credential_warning(&program.args, &shipped));
     // SQL reads no variables, and its keywords look like their names.
     if program.execute_index == 0 && program.name != SQL_PROGRAM {
@@ -274,10 +274,7 @@ fn warn_of_input(program: &ArtifactProgram) {
 fn job_spec(submission: Submission, artifact: BlobId) -> Result<JobSpec, Error> {
     let mut environment = variables::always_shipped(std::env::vars_os());
     environment.extend(submission.variables);
-    if !submission.defaults.is_empty() {
-        environment.insert(DEFAULTS_VARIABLE.to_owned(), submission.defaults.join("\n"));
-    }
-    let program = ArtifactProgram {
+    let mut program = ArtifactProgram {
         artifact,
         name: program_name()?,
         args: recorded_arguments(std::env::args_os().skip(1))?,
@@ -286,6 +283,7 @@ fn job_spec(submission: Submission, artifact: BlobId) -> Result<JobSpec, Error> 
         execute_index: submission.execute_index,
         earlier_results: submission.earlier_results,
     };
+    program.set_cluster_defaults(&submission.defaults);
     Ok(JobSpec {
         id: JobId(Uuid::now_v7()),
         name: submission.name,

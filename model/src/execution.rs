@@ -6,7 +6,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::{RestoreFrom, SubtaskState};
-use crate::failure_cause::FailureCause;
 use crate::id::{
     AttemptNumber, BlobId, CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobId, SubtaskIndex, TaskManagerId,
     TaskManagerName,
@@ -36,36 +35,6 @@ impl Failure {
     #[must_use]
     pub fn of_machine(self) -> Self {
         Self { vertex: None, ..self }
-    }
-
-    /// Returns the cause that the scheduler or the client reacts to; `None` if the kind says all that they need.
-    #[must_use]
-    pub fn cause(&self) -> Option<FailureCause> {
-        match self.kind {
-            FailureKind::ConnectionLost => FailureCause::of_connection(&self.message),
-            FailureKind::ExecutorLost => FailureCause::of_exit(&self.message),
-            FailureKind::Io if self.is_of_machine() => FailureCause::of_machine(&self.message),
-            FailureKind::Io
-            | FailureKind::Panic
-            | FailureKind::InvalidInput
-            | FailureKind::InvalidArtifact
-            | FailureKind::GraphMismatch
-            | FailureKind::TaskManagerLost
-            | FailureKind::Checkpoint
-            | FailureKind::Drained
-            | FailureKind::Restore => None,
-        }
-    }
-
-    #[must_use]
-    pub fn is_out_of_memory(&self) -> bool {
-        self.cause() == Some(FailureCause::OutOfMemory)
-    }
-
-    /// Returns whether the failed task got no answer from the task manager with this name.
-    #[must_use]
-    pub fn cannot_reach(&self, peer: &TaskManagerName) -> bool {
-        matches!(self.cause(), Some(FailureCause::Unreachable(name)) if name == *peer)
     }
 }
 
@@ -340,35 +309,4 @@ pub struct Inheritance {
     pub parallelism_max: u32,
     /// Whether the job returns to its previous program, which discards that checkpoint's watermarks in the future.
     pub is_return: bool,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn cause(kind: FailureKind, message: &str) -> Option<FailureCause> {
-        Failure { kind, vertex: None, operator: None, message: message.to_owned() }.cause()
-    }
-
-    #[test]
-    fn stored_messages_retain_their_causes() {
-        let exit = "executor process 7 was killed by signal 9 (SIGKILL): it reached its memory limit of 64 mb";
-        assert_eq!(cause(FailureKind::ExecutorLost, exit), Some(FailureCause::OutOfMemory));
-        let cut = "cannot reach task manager w (2) (w2:6121): timed out (os error 110)";
-        let peer = TaskManagerName("w (2)".to_owned());
-        assert_eq!(cause(FailureKind::ConnectionLost, cut), Some(FailureCause::Unreachable(peer)));
-        let foreign = "cluster 1 has taken over /checkpoints/2 in a restore, so the job may run only there";
-        assert_eq!(cause(FailureKind::Io, foreign), Some(FailureCause::TakenOver));
-        let abandoned = "the job was not resumed when the cluster was rebuilt: the operator gave --abandon";
-        assert_eq!(cause(FailureKind::Io, abandoned), Some(FailureCause::NotResumed));
-    }
-
-    #[test]
-    fn text_of_the_program_is_no_cause() {
-        let words = "the database reached its memory limit of 1 GB, and a replica has taken over";
-        assert_eq!(cause(FailureKind::Panic, words), None);
-        let exit = format!("executor process 7 exited with code 1; the end of its standard error: {words}");
-        assert_eq!(cause(FailureKind::ExecutorLost, &exit), None);
-        assert_eq!(cause(FailureKind::Io, &exit), None);
-    }
 }

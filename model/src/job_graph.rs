@@ -1,11 +1,9 @@
 //! The logical data flow that a client submits: chains of operators and the edges between them.
 
-mod endpoints;
 mod error;
 mod partitioning;
 mod region;
 mod slot_sharing;
-mod steps;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,11 +14,9 @@ use sha2::{Digest, Sha256};
 use crate::id::{ExecutionVertexId, JobVertexId, SubtaskIndex};
 use crate::key_group::MAX_PARALLELISM_LIMIT;
 
-pub use endpoints::{ALIGNED_NOTE, Endpoint, REPEATED_PARTS, ROLLING_NOTE};
 pub use error::Error;
 pub use partitioning::Partitioning;
 pub use slot_sharing::{CoLocationGroup, MAX_GROUP_NAME_BYTES, SlotRequirements, SlotSharingGroup};
-pub use steps::{ENUMERATOR, StepRole};
 
 /// Maximum number of vertices in a graph. It bounds the work that one submission can cause on a coordinator.
 pub const MAX_VERTICES: usize = 10_000;

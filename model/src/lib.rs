@@ -8,7 +8,7 @@ pub mod checkpoint;
 pub mod config;
 pub mod event;
 pub mod execution;
-pub mod failure_cause;
+pub mod facts;
 pub mod health;
 pub mod id;
 pub mod job;

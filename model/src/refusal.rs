@@ -28,24 +28,6 @@ impl RefusalCode {
             Self::EarlyCertificate => "early_certificate",
         }
     }
-
-    /// Reads the message of an earlier release, which sends no code. Returns `None` for any other reason.
-    #[must_use]
-    pub fn from_text(message: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|code| message.contains(code.words()))
-    }
-
-    /// Returns the reason. Earlier releases recognize it by these words, so they must not change.
-    fn words(self) -> &'static str {
-        match self {
-            Self::MembersOnly => "this needs another member's certificate; check the address and path",
-            Self::RevokedKey => "its key was revoked; empty its directory and join again",
-            Self::UntrustedCertificate => "the certificate is not from a trusted CA",
-            Self::EarlyCertificate => {
-                "the certificate is not valid yet: its issuer's clock is over a day ahead of this machine's"
-            }
-        }
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -62,12 +44,6 @@ impl Refusal {
     #[must_use]
     pub fn during(&self, action: &str) -> Self {
         Self { code: self.code, reason: format!("{action}: {}", self.reason) }
-    }
-}
-
-impl From<RefusalCode> for Refusal {
-    fn from(code: RefusalCode) -> Self {
-        Self { code: Some(code), reason: code.words().to_owned() }
     }
 }
 

@@ -12,10 +12,6 @@ use crate::id::BlobId;
 use crate::job::ArtifactProgram;
 use crate::savepoint::UnclaimedStatePolicy;
 
-/// Recorded variable with the options that reshapes have set, one `key=value` per line. They override the program's
-/// arguments, and `parallelism.default` also overrides `--parallelism`.
-const OPTIONS_VARIABLE: &str = "TIDEMILL_RESHAPE_OPTIONS";
-
 /// A request to rescale or upgrade a running job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReshapeRequest {
@@ -88,18 +84,6 @@ impl ScalingPolicy {
 }
 
 impl ArtifactProgram {
-    /// Returns the options that reshapes have set, as `key=value`.
-    pub fn reshape_options(&self) -> impl Iterator<Item = &str> {
-        self.environment.get(OPTIONS_VARIABLE).into_iter().flat_map(|lines| lines.lines())
-    }
-
-    /// Returns the parallelism that a reshape has set, or `None` if the job has its original one.
-    #[must_use]
-    pub fn reshaped_parallelism(&self) -> Option<u32> {
-        let option = self.reshape_options().find(|option| key_of(option) == PARALLELISM_DEFAULT.key())?;
-        option.split_once('=')?.1.trim().parse().ok()
-    }
-
     pub fn set_parallelism(&mut self, parallelism: u32) {
         self.set_option(&format!("{}={parallelism}", PARALLELISM_DEFAULT.key()));
     }
@@ -121,16 +105,6 @@ impl ArtifactProgram {
         self.environment.extend(change.variables.clone());
         change.options.iter().for_each(|option| self.set_option(option));
     }
-
-    fn set_option(&mut self, option: &str) {
-        let others = self.reshape_options().filter(|other| key_of(other) != key_of(option));
-        let lines = others.chain([option]).collect::<Vec<_>>().join("\n");
-        self.environment.insert(OPTIONS_VARIABLE.to_owned(), lines);
-    }
-}
-
-fn key_of(option: &str) -> &str {
-    option.split_once('=').map_or(option, |(key, _)| key).trim()
 }
 
 #[cfg(test)]

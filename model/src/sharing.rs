@@ -5,11 +5,6 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::job::JobSpec;
-
-/// Records `job.priority` with a job, unless it is normal. A job's stored settings have no field for it.
-pub const PRIORITY_VARIABLE: &str = "TIDEMILL_PRIORITY";
-
 /// A job's claim to slots. A job takes the slots that it lacks from jobs with a lower priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -48,14 +43,6 @@ impl FromStr for Priority {
         let found =
             [Self::Low, Self::Normal, Self::High].into_iter().find(|it| it.name().eq_ignore_ascii_case(text.trim()));
         found.ok_or_else(|| format!("cannot read priority {text:?}; write low, normal or high"))
-    }
-}
-
-impl JobSpec {
-    /// Returns the priority that the program has asked for.
-    #[must_use]
-    pub fn priority(&self) -> Priority {
-        self.variable(PRIORITY_VARIABLE).and_then(|name| name.parse().ok()).unwrap_or_default()
     }
 }
 

@@ -8,19 +8,6 @@ use crate::job::{ArtifactProgram, JobSpec, Program};
 /// Start of the user's variables that travel with every job.
 pub const JOB_VARIABLE_PREFIX: &str = "TIDEMILL_JOB_";
 
-/// The cluster's defaults for jobs, one per line, so that executors build the same graph.
-pub const DEFAULTS_VARIABLE: &str = "TIDEMILL_CLUSTER_DEFAULTS";
-
-/// A digest of the name and the own arguments of a job with a key. Jobs with equal values are versions of one
-/// deployment, and presumably write to the same output.
-pub const DEPLOYMENT_VARIABLE: &str = "TIDEMILL_DEPLOYMENT";
-
-/// The digest of the request, in a job that the cluster has planned.
-pub const REQUEST_VARIABLE: &str = "TIDEMILL_REQUEST";
-
-/// The warnings of that planning, one per line, for a repetition of the request.
-pub const WARNINGS_VARIABLE: &str = "TIDEMILL_WARNINGS";
-
 /// Limit on an argument or a variable. Linux takes 128 KiB.
 pub const TEXT_BYTES_MAX: usize = 100 << 10;
 
@@ -61,19 +48,6 @@ impl JobSpec {
         let Program::Artifact(program) = &self.program else { return None };
         program.environment.get(name)
     }
-
-    /// Returns what the program has warned of when the cluster planned it, or else the state that a script lets grow.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
-        let text = self.variable(WARNINGS_VARIABLE).cloned().or_else(|| self.sql_warnings());
-        text.unwrap_or_default().lines().map(str::to_owned).collect()
-    }
-
-    /// Tells whether the cluster has planned the job for a request.
-    #[must_use]
-    pub fn is_requested(&self) -> bool {
-        self.variable(REQUEST_VARIABLE).is_some()
-    }
 }
 
 impl ArtifactProgram {
@@ -89,13 +63,12 @@ impl ArtifactProgram {
         Sha256::digest(format!("{} {parallelism:?} {overrides:?} {rest:?} {variables:?}", self.artifact)).into()
     }
 
-    /// Sets [`DEPLOYMENT_VARIABLE`].
+    /// Sets the digest that [`JobSpec::deployment`] returns.
     pub fn record_deployment(&mut self, job_name: &str) {
         let rest = self.parsed_arguments().rest;
         let digest =
             Sha256::digest(format!("{job_name:?} {} {rest:?} {:?}", self.execute_index, self.user_variables()));
-        let digits = hex::encode(&digest[..16]);
-        self.environment.insert(DEPLOYMENT_VARIABLE.to_owned(), digits);
+        self.set_deployment(hex::encode(&digest[..16]));
     }
 
     pub(crate) fn parsed_arguments(&self) -> Arguments {

@@ -7,7 +7,6 @@ use tidemill_dataflow::process::look_ahead;
 use tidemill_model::id::JobId;
 use tidemill_model::job::{JobSettings, JobSpec, Program, RuntimeMode, StateBackend};
 use tidemill_model::protocol::PlanningRun;
-use tidemill_model::sharing::{PRIORITY_VARIABLE, Priority};
 use tidemill_storage::CheckpointStorage;
 use uuid::Uuid;
 
@@ -109,9 +108,7 @@ impl Environment {
             CheckpointStorage::check_url(&checkpointing.directory)?;
         }
         let mut shipped = state.values.take_variables();
-        if self.inner.priority != Priority::Normal {
-            shipped.insert(PRIORITY_VARIABLE.to_owned(), self.inner.priority.to_string());
-        }
+        self.inner.priority.record(&mut shipped);
         let arguments = state.executor_arguments.clone();
         match &mut state.role {
             ProgramRole::Plan => {

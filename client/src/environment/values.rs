@@ -9,7 +9,6 @@ use tidemill_dataflow::sink::CollectReader;
 use tidemill_dataflow::source::{COLLECTIONS_DIFFER, collection_digest};
 use tidemill_dataflow::state::{decode_described, encode_described};
 use tidemill_dataflow::support::counter::Counter;
-use tidemill_model::variables::REQUEST_VARIABLE;
 
 use super::Environment;
 use super::computed::COLLECTIONS_VARIABLE;
@@ -110,7 +109,7 @@ impl Environment {
 
     /// Returns the program that reads this job's collected records.
     pub(crate) fn collect_reader(&self) -> CollectReader {
-        let is_requested = self.state().role.recorded(REQUEST_VARIABLE).is_some();
+        let is_requested = self.state().role.is_requested();
         if is_requested { CollectReader::OtherProgram } else { CollectReader::SameProgram }
     }
 }

@@ -2,7 +2,7 @@
 
 use tidemill_dataflow::function::WatermarkGenerator;
 use tidemill_dataflow::source::{AssignTime, FromSplits, NoTimes, Source, WithTimes};
-use tidemill_model::job_graph::Endpoint;
+use tidemill_model::facts::Endpoint;
 
 use super::{DataStream, WatermarkStrategy};
 use crate::environment::Environment;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use futures::{Stream, StreamExt};
 use tidemill_dataflow::source::{FromSplits, NoTimes};
-use tidemill_model::job_graph::Endpoint;
+use tidemill_model::facts::Endpoint;
 use tokio::runtime::Runtime;
 
 use super::DataStream;

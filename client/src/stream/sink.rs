@@ -8,7 +8,7 @@ use tidemill_dataflow::flow::{OperatorIndex, OutputIndex, VertexIndex};
 use tidemill_dataflow::format::Format;
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::sink::Sink;
-use tidemill_model::job_graph::Endpoint;
+use tidemill_model::facts::Endpoint;
 
 use super::DataStream;
 use crate::environment::Environment;

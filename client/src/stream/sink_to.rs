@@ -5,7 +5,7 @@ use tidemill_dataflow::sink::{
     BatchOptions, BatchSink, BatchingSink, FunctionSink, MarkedSink, MarkedSinkAdapter, SinkFunction,
     TransactionalSink, TransactionalSinkAdapter, UserError,
 };
-use tidemill_model::job_graph::Endpoint;
+use tidemill_model::facts::Endpoint;
 
 use super::{DataSink, DataStream};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidemill_dataflow::source::{FromSource, ReconnectPolicy, SocketTextSource};
-use tidemill_model::job_graph::Endpoint;
+use tidemill_model::facts::Endpoint;
 
 use super::DataStream;
 use crate::environment::Environment;

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tidemill_model::job_graph::{ALIGNED_NOTE, Partitioning, StepRole};
+use tidemill_model::facts::{StepRole, aligned_note};
+use tidemill_model::job_graph::Partitioning;
 
 use super::factory::ending_in;
 use super::{Error, TaskFactory, WatermarkAlignment};
@@ -226,7 +227,7 @@ impl FlowBuilder {
     /// Adds a source to an alignment group. Batch mode ignores alignment.
     pub fn align_watermarks(&mut self, source: OperatorIndex, alignment: WatermarkAlignment) {
         let WatermarkAlignment { group, drift_max_ms } = &alignment;
-        self.operators[source.0].details.push(format!("{ALIGNED_NOTE} {group:?} within {drift_max_ms} ms"));
+        self.operators[source.0].details.push(aligned_note(group, *drift_max_ms));
         self.aligned.insert(source, alignment);
     }
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use tidemill_model::execution::Failure;
-use tidemill_model::job_graph::{ENUMERATOR, Partitioning};
+use tidemill_model::facts::ENUMERATOR;
+use tidemill_model::job_graph::Partitioning;
 
 use super::{FlowBuilder, SubtaskFactory, VertexIndex};
 use crate::id::OperatorIndex;

@@ -1,6 +1,6 @@
 //! Makes operators parts of a step, under whose name users see them.
 
-use tidemill_model::job_graph::{ENUMERATOR, StepRole};
+use tidemill_model::facts::{ENUMERATOR, StepRole};
 
 use super::FlowBuilder;
 use crate::id::OperatorIndex;

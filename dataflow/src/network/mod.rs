@@ -19,7 +19,7 @@ mod tcp;
 mod tests;
 pub(crate) mod wiring;
 
-use tidemill_model::failure_cause::CANNOT_REACH;
+use tidemill_model::facts::CANNOT_REACH;
 use tidemill_model::id::TaskManagerId;
 
 pub use self::channel::{RemoteReceiver, RemoteSender};

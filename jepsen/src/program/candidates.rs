@@ -4,7 +4,8 @@
 //! kind of the differences. Of those that remain, the output cannot tell which it is, so all are named.
 
 use tidemill::job_client::JobDetails;
-use tidemill_model::job_graph::{Endpoint, Partitioning, REPEATED_PARTS};
+use tidemill_model::facts::{Endpoint, REPEATED_PARTS};
+use tidemill_model::job_graph::Partitioning;
 
 use super::compare::Differences;
 use super::disturbance::ChaosFaultKind;

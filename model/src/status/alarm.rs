@@ -89,19 +89,6 @@ impl Alarm {
         Self { code, machine, reason }
     }
 
-    /// Reads the alarm of an earlier release, which sends only the text. `reporter` is the sender's name, if known.
-    #[must_use]
-    pub fn from_text(text: &str, reporter: Option<&str>) -> Self {
-        Self::new(AlarmCode::Unknown, leading_machine(text).or(reporter).map(str::to_owned), text.to_owned())
-    }
-
-    /// Returns the reason, after the name of the coordinator that reports it unless it begins with a machine.
-    #[must_use]
-    pub fn attributed_to(&self, reporter: &str) -> String {
-        let is_plain = leading_machine(&self.reason).is_some() || self.code == AlarmCode::NoTaskManager;
-        if is_plain { self.reason.clone() } else { format!("{reporter}: {}", self.reason) }
-    }
-
     /// Lists a cluster's alarms, each with the first coordinator that reports it.
     ///
     /// The leader repeats the failed checks of its followers. A repetition has the same machine and reason, but only
@@ -121,12 +108,6 @@ impl Alarm {
         }
         distinct
     }
-}
-
-/// Returns the name in a text that begins like "task manager w1 ".
-fn leading_machine(text: &str) -> Option<&str> {
-    let rest = text.strip_prefix("coordinator ").or_else(|| text.strip_prefix("task manager "))?;
-    rest.split(' ').next()
 }
 
 #[cfg(test)]

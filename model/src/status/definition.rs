@@ -6,15 +6,6 @@ use serde::Serialize;
 
 use crate::job::{JobSpec, Program};
 use crate::security::{mask_arguments, mask_option};
-use crate::variables::DEFAULTS_VARIABLE;
-
-/// The first own argument of a SQL job. The others hold a JSON object, whose first field may be the script.
-pub const SQL_JOB_MARK: &str = "--job";
-
-const SCRIPT_START: &str = r#"{"script":""#;
-
-/// The start of a SQL job of an earlier release.
-const NAME_START: &str = r#"{"name":"#;
 
 /// A job's program and its input. Whatever looks like a credential is replaced by `***`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
@@ -34,50 +25,13 @@ pub struct JobDefinition {
     pub script: Option<String>,
 }
 
-/// Adds a script and its warnings as the first field to a SQL job's JSON object. They are in hexadecimal digits, since
-/// the checks for credentials in arguments would take `'password' = '${secret:NAME}'` for one.
-#[must_use]
-pub fn with_script(object: &str, script: &str, warnings: &[String]) -> String {
-    format!(
-        r#"{SCRIPT_START}{}-{}",{}"#,
-        hex::encode(script),
-        hex::encode(warnings.join("\n")),
-        object.trim_start_matches('{')
-    )
-}
-
 impl JobSpec {
-    /// Tells whether the job runs a SQL script.
-    #[must_use]
-    pub fn is_sql(&self) -> bool {
-        self.sql_argument().is_some()
-    }
-
-    fn sql_argument(&self) -> Option<&str> {
-        let Program::Artifact(program) = &self.program else { return None };
-        let plan = program.args.iter().skip_while(|argument| *argument != SQL_JOB_MARK).nth(1)?;
-        let is_plan = plan.starts_with(SCRIPT_START) || plan.starts_with(NAME_START) && plan.contains(r#","plan":{"#);
-        is_plan.then_some(plan)
-    }
-
-    /// Returns the script for 0, and its warnings for 1.
-    fn sql_text(&self, index: usize) -> Option<String> {
-        let (texts, _) = self.sql_argument()?.strip_prefix(SCRIPT_START)?.split_once('"')?;
-        String::from_utf8(hex::decode(texts.split('-').nth(index)?).ok()?).ok()
-    }
-
-    /// Returns the lasting warnings of a SQL job, one per line.
-    pub(crate) fn sql_warnings(&self) -> Option<String> {
-        self.sql_text(1)
-    }
-
     /// Returns `None` if the job runs in process.
     #[must_use]
     pub fn definition(&self) -> Option<JobDefinition> {
         let Program::Artifact(program) = &self.program else { return None };
         let arguments = program.parsed_arguments();
-        let defaults = self.variable(DEFAULTS_VARIABLE).into_iter().flat_map(|text| text.lines());
-        let assignments = defaults.chain(arguments.overrides.iter().map(String::as_str));
+        let assignments = program.cluster_defaults().chain(arguments.overrides.iter().map(String::as_str));
         let options = assignments.filter_map(|assignment| assignment.split_once('='));
         Some(JobDefinition {
             program: program.name.clone(),
@@ -85,7 +39,7 @@ impl JobSpec {
             arguments: if self.is_sql() { Vec::new() } else { mask_arguments(&arguments.rest) },
             options: options.map(|(key, value)| (key.to_owned(), mask_option(key, value))).collect(),
             variables: program.user_variables().into_iter().map(|(name, _)| name.clone()).collect(),
-            script: self.sql_text(0),
+            script: self.script(),
         })
     }
 }
@@ -93,11 +47,12 @@ impl JobSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::facts::with_script;
     use crate::id::{BlobId, JobId};
     use crate::job::ArtifactProgram;
 
     fn spec(arguments: &str) -> JobSpec {
-        let variables = [(DEFAULTS_VARIABLE, "a=1\nb=1"), ("SHOP_KEY", "hunter2")];
+        let variables = [("TIDEMILL_CLUSTER_DEFAULTS", "a=1\nb=1"), ("SHOP_KEY", "hunter2")];
         let program = ArtifactProgram {
             artifact: BlobId([0; 32]),
             name: "job".to_owned(),

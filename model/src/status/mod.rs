@@ -21,7 +21,7 @@ pub use checkpoints::{
     SavepointFailures, SubtaskSnapshot,
 };
 pub use cluster::{ClusterStatus, NodeStatus, Takeover, TaskManagerStatus};
-pub use definition::{JobDefinition, SQL_JOB_MARK, with_script};
+pub use definition::JobDefinition;
 pub use diagnosis::{Cause, CauseKind, Evidence, EvidenceSubject, Health, Verdict, assess, diagnose};
 pub use figures::{
     CommitFigures, ExecutorFigures, FIGURES_INTERVAL, HotKey, InputFigures, MetricValue, Number, OperatorTime,

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use tidemill_model::facts::StepKind;
+
 use crate::data::{Field, SortColumn};
 use crate::plan::{Aggregate, Deadline, Join, Node, Operator, OverMode, Plan, StateBound, Top, Window, Windowing};
 
@@ -73,8 +75,8 @@ fn aggregate(aggregate: &Aggregate, input: &[Field]) -> String {
 fn join(join: &Join, columns: &[Field], left_width: usize) -> String {
     let kind = match (join.is_outer, join.is_lookup) {
         ([false, false], false) => "Join",
-        ([false, false], true) => "Lookup",
-        ([true, false], true) => "Left lookup",
+        ([false, false], true) => StepKind::Lookup.name(),
+        ([true, false], true) => StepKind::LeftLookup.name(),
         ([true, false], false) => "Left join",
         ([false, true], _) => "Right join",
         ([true, true], _) => "Full join",
@@ -108,7 +110,7 @@ fn sorted(order: &[SortColumn], partition: &[usize], input: &[Field]) -> String 
 fn top(top: &Top, input: &[Field]) -> String {
     let start = match (top.limit, top.order.is_empty()) {
         (None, _) => "Sort".to_owned(),
-        (Some(limit), true) => format!("{} {limit}", if top.newest_wins { "Last" } else { "First" }),
+        (Some(limit), true) => format!("{} {limit}", if top.newest_wins { "Last" } else { StepKind::First.name() }),
         (Some(limit), false) => format!("Top {limit}"),
     };
     start + &sorted(&top.order, &top.partition, input)
@@ -122,7 +124,12 @@ pub fn describe(nodes: &[Node], index: usize) -> String {
     match &node.operator {
         Operator::Scan(scan) => {
             let watermark = scan.time.iter().map(|time| format!("{} - {}", time.column, length(time.delay_ms)));
-            format!("Source {}{}", table(&scan.table), clause("with watermark", watermark.collect()))
+            format!(
+                "{} {}{}",
+                StepKind::Source.name(),
+                table(&scan.table),
+                clause("with watermark", watermark.collect())
+            )
         }
         Operator::Values(rows) => format!("Values ({})", rows.len()),
         Operator::Calc(calc) => {
@@ -167,7 +174,7 @@ pub fn describe(nodes: &[Node], index: usize) -> String {
         Operator::FirstRow(key) => format!("Earliest row{}", clause("per", names(key, input))),
         Operator::Partition(key) => format!("Partition by {}", names(key, input)),
         Operator::Materialize(key) => format!("Newest row per {}", names(key, input)),
-        Operator::Sink(name) => format!("Sink {}", table(name)),
+        Operator::Sink(name) => format!("{} {}", StepKind::Sink.name(), table(name)),
         Operator::Results(_) => "Results".to_owned(),
     }
 }

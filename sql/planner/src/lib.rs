@@ -37,5 +37,6 @@ pub use bumpalo::Bump;
 pub use definitions::Listing;
 pub use error::{Error, Place, Result};
 pub use planning::{PlannedJob, Planner};
+pub use tidemill_model::facts::{ERRORS_UID_START, SQL_JOB_MARK, StepKind, with_script};
 pub use tidemill_model::security::mask_option;
-pub use tidemill_model::status::{SQL_JOB_MARK, symptoms, with_script};
+pub use tidemill_model::status::symptoms;

@@ -13,7 +13,7 @@ use tidemill_sql_planner::catalog::Emitted;
 use tidemill_sql_planner::data::{Row, Zone};
 use tidemill_sql_planner::explain::{describe, step_name};
 use tidemill_sql_planner::plan::{Lifetime, Node, Operator, Scan, StateBound, VERSION_WITH_COMBINED_ROWS};
-use tidemill_sql_planner::{Error, Result, refuse};
+use tidemill_sql_planner::{Error, Result, StepKind, refuse};
 
 use crate::connectors::{Streams, Table, TableUse};
 use crate::operators::{self, Label, Runtime, SinkChecks};
@@ -120,7 +120,7 @@ impl Job {
             });
         }
         if let Some(errors) = &self.errors {
-            let step = format!("Sink {}", errors.stored.name);
+            let step = format!("{} {}", StepKind::Sink.name(), errors.stored.name);
             env.as_one_step(&step, &step, || errors.write_errors(streams.prefix, &runtime))?;
         }
         Ok(results)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidemill_model::config::{STATE_BACKEND_TYPE, TASKMANAGER_EXECUTOR_START_TIMEOUT};
 use tidemill_model::execution::{Failure, FailureKind};
-use tidemill_model::failure_cause::QUOTED_OUTPUT;
+use tidemill_model::facts::QUOTED_OUTPUT;
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::job::StateBackend;
 use tidemill_model::job_graph::Fingerprint;

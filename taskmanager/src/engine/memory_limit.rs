@@ -3,7 +3,7 @@
 use std::fmt;
 
 use tidemill_model::config::{EXECUTOR_MEMORY_LIMIT, TASKMANAGER_MEMORY_PROCESS_SIZE};
-use tidemill_model::failure_cause::MEMORY_LIMIT;
+use tidemill_model::facts::MEMORY_LIMIT;
 
 const MEBIBYTE: u64 = 1 << 20;
 

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use tidemill_model::id::JobId;
-use tidemill_model::job::{JobSpec, Program};
+use tidemill_model::job::JobSpec;
 use tidemill_model::security::Digest;
-use tidemill_model::variables::DEPLOYMENT_VARIABLE;
 
 use super::job_state::JobState;
 
@@ -72,8 +71,8 @@ impl IdempotencyKeys {
 /// Explains why a job would write again what an earlier version of its deployment has written, or `None` if it would not.
 pub(super) fn repeated_output(spec: &JobSpec, earlier: &JobState) -> Option<String> {
     let savepoint = |spec: &JobSpec| spec.settings.savepoint.as_ref().map(|restore| restore.path.clone());
-    let own = deployment(spec)?;
-    let id = deployment(&earlier.spec).is_some_and(|other| other == own).then_some(earlier.spec.id)?;
+    let own = spec.deployment()?;
+    let id = earlier.spec.deployment().is_some_and(|other| other == own).then_some(earlier.spec.id)?;
     if !earlier.status.is_terminal() {
         return Some(format!(
             "job {id} has the same name and arguments, and must stop first, or both write all output"
@@ -86,11 +85,6 @@ pub(super) fn repeated_output(spec: &JobSpec, earlier: &JobState) -> Option<Stri
              its output is repeated"
         )
     })
-}
-
-fn deployment(spec: &JobSpec) -> Option<&String> {
-    let Program::Artifact(program) = &spec.program else { return None };
-    program.environment.get(DEPLOYMENT_VARIABLE)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt};
 use tidemill_failpoint::FailPoint;
 use tidemill_model::checkpoint::CheckpointSettings;
-use tidemill_model::failure_cause::TAKEN_OVER;
+use tidemill_model::facts::TAKEN_OVER;
 use tidemill_model::id::{CheckpointId, ClusterId, JobId};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::savepoint::{OWNER, PROBE_PREFIX, Savepoint, description};

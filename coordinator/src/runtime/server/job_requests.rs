@@ -13,7 +13,6 @@ use tidemill_model::job::{ArtifactProgram, JobSpec, Program};
 use tidemill_model::job_request::{JobRequest, JobSource, RequestRefusal, RequestedJob};
 use tidemill_model::protocol::JobPlan;
 use tidemill_model::security::{Digest, mask_arguments};
-use tidemill_model::variables::{DEFAULTS_VARIABLE, REQUEST_VARIABLE, WARNINGS_VARIABLE};
 use tidemill_proto::pb;
 use tonic::Status;
 use uuid::Uuid;
@@ -145,8 +144,7 @@ impl PendingRequest {
                 return Ok(Some((entry.job, entry.ended.clone().filter(|_| !state.jobs.contains_key(&entry.job)))));
             }
             let Some(job) = state.jobs.get(&id) else { return Ok(None) };
-            let is_same = self.request.invocation.key.is_none()
-                && job.spec.variable(REQUEST_VARIABLE) == Some(&self.digest_text());
+            let is_same = self.request.invocation.key.is_none() && job.spec.request() == Some(&self.digest_text());
             let reason =
                 format!("the id {id} belongs to a job with another program, arguments, options or key; use a new id");
             if is_same { Ok(Some((id, None))) } else { Err(conflict(&reason)) }
@@ -175,11 +173,8 @@ impl PendingRequest {
             return Err(RequestRefusal::Unplanned(format!("cannot plan the job: {reason}")).into());
         }
         let mut program = self.request.program(artifact);
-        let defaults = &self.node.settings().job_defaults;
-        if !defaults.is_empty() {
-            program.environment.insert(DEFAULTS_VARIABLE.to_owned(), defaults.join("\n"));
-        }
-        program.environment.insert(REQUEST_VARIABLE.to_owned(), self.digest_text());
+        program.set_cluster_defaults(&self.node.settings().job_defaults);
+        program.set_request(self.digest_text());
         Ok(program)
     }
 
@@ -199,9 +194,7 @@ impl PendingRequest {
         let run = plan.run.unwrap_or_default();
         let name = self.request.invocation.name.clone().unwrap_or(run.job_name);
         program.environment.extend(run.variables);
-        if !run.warnings.is_empty() {
-            program.environment.insert(WARNINGS_VARIABLE.to_owned(), run.warnings.join("\n").replace('\0', ""));
-        }
+        program.set_warnings(&run.warnings);
         program.args = run.arguments.unwrap_or(program.args);
         // Jobs without checkpoints are not deployments: a service may well run two with the same arguments.
         if self.request.invocation.key.is_some() && plan.settings.checkpointing.is_some() {

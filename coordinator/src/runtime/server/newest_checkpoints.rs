@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tidemill_model::execution::{Failure, FailureKind};
-use tidemill_model::failure_cause::NOT_RESUMED;
+use tidemill_model::facts::NOT_RESUMED;
 use tidemill_model::id::{CheckpointId, ClusterId, JobId};
 use tidemill_model::job::JobSpec;
 use tidemill_model::mutant::{self, Mutant};

@@ -15,7 +15,6 @@ use tidemill_model::job::{ArtifactProgram, JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::JobGraph;
 use tidemill_model::job_request::RequestRefusal;
 use tidemill_model::protocol::{JobPlan, Preparation, PreparationOutcome, TaskManagerCommand};
-use tidemill_model::variables::DEFAULTS_VARIABLE;
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -113,8 +112,7 @@ async fn choose_host(
 
 /// Reads `executor.memory.limit` from the cluster's defaults and the request. The program reports a wrong value.
 fn memory_limit(program: &ArtifactProgram) -> Option<u64> {
-    let defaults = program.environment.get(DEFAULTS_VARIABLE).into_iter().flat_map(|lines| lines.lines());
-    let mut options: Vec<String> = defaults.map(str::to_owned).collect();
+    let mut options: Vec<String> = program.cluster_defaults().map(str::to_owned).collect();
     options.extend(Arguments::parse(program.args.clone()).ok()?.overrides);
     options.retain(|option| option.starts_with(EXECUTOR_MEMORY_LIMIT.key()));
     Configuration::parse(Scope::Job, [], &options).ok()?.get(&EXECUTOR_MEMORY_LIMIT)

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tidemill_model::checkpoint::{CompletedCheckpoint, ExternalizedRetention, SubtaskState};
 use tidemill_model::execution::{AttemptReport, ExecutionState, TerminalState};
+use tidemill_model::facts::REPEATED_PARTS;
 use tidemill_model::id::{JobId, NodeId};
 use tidemill_model::job::{JobStatus, RuntimeMode};
-use tidemill_model::job_graph::REPEATED_PARTS;
 use tidemill_model::status::{
     AttemptDetails, AutoscalerStatus, CheckpointActivity, CheckpointOverview, ClusterStatus, ExecutorDetails,
     JobDetails, JobSummary, NodeStatus, Reshape, ReshapePhase, RetainedCheckpoint, Takeover, TaskManagerStatus,
@@ -319,8 +319,8 @@ fn recorded(state: &JobState) -> Vec<AttemptObservation> {
 #[cfg(test)]
 mod tests {
     use tidemill_model::checkpoint::CheckpointSettings;
+    use tidemill_model::facts::ROLLING_NOTE;
     use tidemill_model::job::StopMode;
-    use tidemill_model::job_graph::ROLLING_NOTE;
     use tidemill_model::time::Timestamp;
 
     use super::*;

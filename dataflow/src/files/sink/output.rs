@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::facts::ROLLING_NOTE;
 use tidemill_model::id::JobId;
-use tidemill_model::job_graph::ROLLING_NOTE;
 
 use super::owner::{OutputLock, StagingLocation};
 use super::rolling::{PartsState, PublishPhase};

@@ -46,7 +46,7 @@ pub(super) fn trouble(patient: &JobWithMetrics<'_>, is_explained: bool) -> Optio
     if let Some(failure) = standing_failure(job).filter(|_| without_ms >= GRACE_MS) {
         let count = failure.in_a_row;
         let holder = first_of(patient, &failure.held_up_by);
-        let has_timed_out = failure.reason.starts_with(crate::checkpoint::TIMED_OUT);
+        let has_timed_out = failure.has_timed_out();
         if count >= 2 || has_timed_out {
             let reason = match holder {
                 Some(holder) if has_timed_out => format!("timed out waiting for {}", patient.subtask_name(holder)),

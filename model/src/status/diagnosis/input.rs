@@ -7,7 +7,7 @@ use super::cause::{Cause, CauseKind};
 use super::measured_job::{JobWithMetrics, Observation, QUIET_MS};
 use super::words::{rate, records, span};
 use crate::id::JobVertexId;
-use crate::job_graph::ALIGNED_NOTE;
+use crate::job_graph::JobVertex;
 use crate::status::symptoms::{FIELD_EXPECTED, MESSAGES_WITHOUT};
 use crate::status::{VertexFigures, Work};
 
@@ -43,7 +43,7 @@ fn is_occupied(source: &VertexFigures) -> bool {
 }
 
 fn is_aligned(patient: &JobWithMetrics<'_>, source: JobVertexId) -> bool {
-    patient.job.graph.vertex(source).is_some_and(|it| it.record_types.iter().any(|note| note.starts_with(ALIGNED_NOTE)))
+    patient.job.graph.vertex(source).is_some_and(JobVertex::is_aligned)
 }
 
 /// Returns one observation for each source that has not ended, and one for records that are dropped. A source may be

@@ -6,6 +6,7 @@ use super::cause::{AWAIT_CHANGE, Cause, CauseKind};
 use super::measured_job::{JobWithMetrics, SubtaskWithMetrics, place};
 use super::words::{self, span};
 use super::{backlog, output};
+use crate::facts::StepKind;
 use crate::id::JobVertexId;
 use crate::job_graph::Partitioning;
 use crate::status::{Spread, VertexFigures};
@@ -127,7 +128,7 @@ fn hanging(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> Option<Cause> {
     }
     let finding = format!(
         "{} has processed nothing for {} in subtask {}{}, because one call has not returned",
-        busy_operator(patient, vertex, &[*subtask]),
+        busy_operator(patient, vertex, &[*subtask]).title,
         span(call_ms),
         subtask.attempt.subtask(),
         place(subtask.attempt)
@@ -157,7 +158,7 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
     let others = Spread::of(all.iter().filter(|other| other.attempt.subtask() != index).map(busy));
     let others = others.map(|others| others.median).filter(|median| *median < RELAXED_MS);
     let culprits = if others.is_some() { std::slice::from_ref(busiest) } else { all };
-    let operator = busy_operator(patient, vertex, culprits);
+    let BusyOperator { title: operator, kind, is_last } = busy_operator(patient, vertex, culprits);
     let percent = busy(busiest) / 10.0;
     let per_second: f64 = all.iter().map(input_rate).sum();
     // Records are counted by the batch, which a slow function may not finish within the period.
@@ -174,8 +175,7 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
         let finding = format!("{operator} waits for another system {percent:.0} % of the time{rate}");
         return cause(CauseKind::SlowSystem, finding, slow_system_remedy(patient, vertex));
     }
-    let is_in_sink = operator.starts_with(&patient.last_step(vertex));
-    if let Some(write) = output::slow_write(patient, vertex).filter(|_| is_in_sink) {
+    if let Some(write) = output::slow_write(patient, vertex).filter(|_| is_last) {
         let finding = format!("{operator} is busy {percent:.0} % of the time, and writes to a slow system: {write}");
         return cause(CauseKind::SlowSystem, finding, slow_system_remedy(patient, vertex));
     }
@@ -201,7 +201,7 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
         if has_dominant_key {
             return cause(CauseKind::Skewed, finding + &describe(&keys), split_keys);
         }
-        return cause(CauseKind::Busy, finding, busy_remedy(patient, busiest, &operator));
+        return cause(CauseKind::Busy, finding, busy_remedy(patient, busiest, kind));
     };
     let total = patient.total(vertex).records_in.max(1);
     let share = match recent.records_in {
@@ -224,7 +224,7 @@ fn explain(patient: &JobWithMetrics<'_>, vertex: JobVertexId, busiest: &SubtaskW
     if share * (all.len() as f64) < OVERLOAD && !has_dominant_key {
         return cause(CauseKind::Skewed, finding, "check its machine, and whether some records take much longer");
     }
-    if is_slow_lookup(patient, busiest, &operator) {
+    if is_slow_lookup(patient, busiest, kind) {
         return cause(CauseKind::Skewed, finding, FASTER_LOOKUP);
     }
     let spread = patient.advice(
@@ -263,19 +263,18 @@ fn fan_out(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -> Option<String> 
 const FASTER_LOOKUP: &str = "check the database, index the lookup's key there, or cache rows for as long as they may \
     be stale, for example with 'lookup.cache.max-rows' = '10000' and 'lookup.cache.ttl' = '10 min'";
 
-fn is_slow_lookup(patient: &JobWithMetrics<'_>, subtask: &SubtaskWithMetrics<'_>, step: &str) -> bool {
-    let is_lookup = ["\"Lookup on ", "\"Left lookup on "].iter().any(|start| step.starts_with(start));
-    patient.job.is_sql && is_lookup && is_blocked(patient, subtask)
+fn is_slow_lookup(patient: &JobWithMetrics<'_>, subtask: &SubtaskWithMetrics<'_>, kind: Option<StepKind>) -> bool {
+    matches!(kind, Some(StepKind::Lookup | StepKind::LeftLookup)) && is_blocked(patient, subtask)
 }
 
-fn busy_remedy(patient: &JobWithMetrics<'_>, busiest: &SubtaskWithMetrics<'_>, step: &str) -> &'static str {
+fn busy_remedy(patient: &JobWithMetrics<'_>, busiest: &SubtaskWithMetrics<'_>, kind: Option<StepKind>) -> &'static str {
     let recent = busiest.figures.recent;
     let is_on_disk = recent.state_misses > recent.records_in / 2;
     if busiest.figures.waits.is_none() && recent.records_in + recent.records_out == 0 {
         "its function may hang: give its calls a timeout"
     } else if patient.is_changing() {
         AWAIT_CHANGE
-    } else if is_slow_lookup(patient, busiest, step) {
+    } else if is_slow_lookup(patient, busiest, kind) {
         FASTER_LOOKUP
     } else if is_on_disk && busiest.figures.waits.is_some_and(|waits| waits.for_watermark) {
         "its state has outgrown the memory while it waits for event time, so give the job more memory or slots"
@@ -290,7 +289,7 @@ fn busy_remedy(patient: &JobWithMetrics<'_>, busiest: &SubtaskWithMetrics<'_>, s
              time, so the function waits, or the machine is overloaded",
             "its process gets little processor time, so check the machine's load, and any system that this step uses",
         )
-    } else if patient.job.is_sql && ["\"Source ", "\"Sink "].iter().any(|start| step.starts_with(start)) {
+    } else if matches!(kind, Some(StepKind::Source | StepKind::Sink)) {
         "raise the parallelism with `tidemill rescale`"
     } else {
         patient.advice(
@@ -306,24 +305,36 @@ const DOMINANT_SHARE: f64 = 0.65;
 const SPLIT_KEYS: &str = "more subtasks will not help: choose a finer key, or aggregate in two steps with a salted key";
 const SPLIT_SQL_KEYS: &str = "more subtasks will not help: exclude that key with WHERE, or add a column to the key";
 
+struct BusyOperator {
+    /// The name for a finding.
+    title: String,
+    kind: Option<StepKind>,
+    /// Whether the operator serves its chain's last step.
+    is_last: bool,
+}
+
 /// Names the step in which the subtasks spend most of their busy time, or else the chain.
-fn busy_operator(patient: &JobWithMetrics<'_>, vertex: JobVertexId, subtasks: &[SubtaskWithMetrics<'_>]) -> String {
-    let chain = patient.name(vertex);
-    let Some(vertex) = patient.job.graph.vertex(vertex) else { return chain };
-    let Some(figures) = VertexFigures::of(subtasks.iter().map(|it| it.figures)) else { return chain };
-    let busiest = figures.operators.first().filter(|time| time.busy_ms >= figures.recent_busy_ms / 3);
-    let Some((position, step)) =
-        busiest.and_then(|time| Some((time.position, vertex.step_at(time.position as usize)?)))
-    else {
-        return chain;
+fn busy_operator(patient: &JobWithMetrics<'_>, id: JobVertexId, subtasks: &[SubtaskWithMetrics<'_>]) -> BusyOperator {
+    let chain = patient.name(id);
+    let Some(vertex) = patient.job.graph.vertex(id) else {
+        return BusyOperator { title: chain, kind: None, is_last: true };
     };
-    match vertex.operators.iter().filter(|other| other.name == step).count() {
-        _ if vertex.operators.len() == 1 => chain,
+    let steps = vertex.steps();
+    let busiest = VertexFigures::of(subtasks.iter().map(|it| it.figures)).and_then(|figures| {
+        let time = figures.operators.first().filter(|time| time.busy_ms >= figures.recent_busy_ms / 3)?;
+        Some((time.position, vertex.step_at(time.position as usize)?))
+    });
+    let Some((position, step)) = busiest.filter(|_| vertex.operators.len() > 1) else {
+        let kind = steps.first().and_then(|step| patient.step_kind(step));
+        return BusyOperator { title: chain, kind, is_last: steps.len() <= 1 };
+    };
+    let title = match vertex.operators.iter().filter(|other| other.name == step).count() {
         // The name of a SQL step is long, and distinct enough.
         _ if patient.job.is_sql => format!("{step:?}"),
         0 | 1 => format!("{step:?} in {chain}"),
         _ => format!("{step:?} (operator {} of {chain})", position + 1),
-    }
+    };
+    BusyOperator { title, kind: patient.step_kind(step), is_last: steps.last() == Some(&step) }
 }
 
 /// Returns the hottest keys that go to one subtask, each with its share of the vertex's keyed input.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::words::millis;
 use crate::execution::{ExecutionState, Failure, FailureKind};
+use crate::facts::StepKind;
 use crate::id::JobVertexId;
 use crate::job::JobStatus;
 use crate::job_graph::JobVertex;
@@ -165,8 +166,7 @@ impl<'a> JobWithMetrics<'a> {
     /// Returns the remedy for a vertex that waits for another system. An error of that system takes a guess's place.
     pub(super) fn system_remedy(&self, vertex: JobVertexId, guess: &'static str) -> &'static str {
         let reason = self.job.waiting_reason.as_deref().unwrap_or_default();
-        let mut operators = self.job.graph.vertex(vertex).into_iter().flat_map(|vertex| &vertex.operators);
-        let has_error = operators.any(|operator| reason.starts_with(&format!("{}: ", operator.name)));
+        let has_error = self.job.graph.vertex(vertex).is_some_and(|vertex| vertex.has_reported(reason));
         if has_error { "mend the error that is named above" } else { guess }
     }
 
@@ -201,6 +201,11 @@ impl<'a> JobWithMetrics<'a> {
 
     pub(super) fn last_step(&self, id: JobVertexId) -> String {
         format!("{:?}", self.job.graph.vertex(id).and_then(|vertex| vertex.steps().pop()).unwrap_or_default())
+    }
+
+    /// Returns `None` in a Rust job, and for a step without advice of its own.
+    pub(super) fn step_kind(&self, step: &str) -> Option<StepKind> {
+        StepKind::of_sql_step(step).filter(|_| self.job.is_sql)
     }
 
     pub(super) fn subtask_name(&self, attempt: &AttemptDetails) -> String {

@@ -4,7 +4,9 @@ use super::cause::{Cause, CauseKind};
 use super::event_time;
 use super::measured_job::{JobWithMetrics, Observation, QUIET_MS};
 use super::words::{millis, records, span};
+use crate::facts::StepKind;
 use crate::id::JobVertexId;
+use crate::job_graph::JobVertex;
 use crate::status::CommitFigures;
 
 /// Time after which a destination should have taken a write.
@@ -81,8 +83,7 @@ pub(super) fn is_for_errors(patient: &JobWithMetrics<'_>, vertex: JobVertexId) -
     if !patient.job.is_sql {
         return patient.waits(vertex).any(|it| it.for_side_output);
     }
-    let sink = patient.job.graph.vertex(vertex).and_then(|vertex| vertex.operators.last());
-    sink.is_some_and(|sink| sink.uid.starts_with("errors "))
+    patient.job.graph.vertex(vertex).is_some_and(JobVertex::writes_bad_rows)
 }
 
 /// Returns one observation for each sink.
@@ -186,9 +187,10 @@ fn dead_end(patient: &JobWithMetrics<'_>, sink: JobVertexId, quiet_ms: u64) -> O
     if patient.waits(vertex).any(|it| it.for_clock) {
         return Ok(format!("{step} has taken {taken}, and has windows or timers that wait for the clock{matching}"));
     }
+    let first = patient.job.graph.vertex(vertex).and_then(|vertex| patient.step_kind(vertex.step_at(0)?));
     let suspect = if has_two_inputs {
         "the inputs' keys never match"
-    } else if patient.job.is_sql && step.starts_with("\"First ") {
+    } else if first == Some(StepKind::First) {
         "the rows only repeat earlier keys, or a condition excludes them all"
     } else {
         "a condition excludes them all"

@@ -3,7 +3,7 @@
 use tidemill::loss_counters::DIVERTED_ROWS;
 use tidemill_sql_planner::catalog::Accepted;
 use tidemill_sql_planner::data::{Cells, Row, Type, Value, time};
-use tidemill_sql_planner::{Result, refuse};
+use tidemill_sql_planner::{ERRORS_UID_START, Result, StepKind, refuse};
 
 use super::table::Table;
 use crate::operators::{BadRow, Label, Runtime};
@@ -56,7 +56,7 @@ impl Table {
         self.explained(self.sink()?.write(
             rows,
             runtime,
-            &Label::new(&format!("{uid_prefix}errors {name}"), &format!("Sink {name}")),
+            &Label::new(&format!("{uid_prefix}{ERRORS_UID_START}{name}"), &format!("{} {name}", StepKind::Sink.name())),
         ))
     }
 }

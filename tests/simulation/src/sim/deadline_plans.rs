@@ -7,7 +7,7 @@ use tidemill_model::job::Program;
 use tidemill_model::job_graph::Partitioning;
 use tidemill_model::reshape::ReshapeTarget;
 use tidemill_model::restart::RestartStrategy;
-use tidemill_model::sharing::{PRIORITY_VARIABLE, Priority};
+use tidemill_model::sharing::Priority;
 
 use super::change::{PlannedChange, upgrade};
 use super::clock::SECOND;
@@ -104,7 +104,7 @@ impl SimulationPlan {
         for (number, priority) in (0..).zip([Priority::Low, Priority::Normal, Priority::High]) {
             let mut job = Job { submit_at: (1 + number) * SECOND, ..tolerant_job(number) };
             if let Program::Artifact(program) = &mut job.spec.program {
-                program.environment.insert(PRIORITY_VARIABLE.to_owned(), priority.to_string());
+                priority.record(&mut program.environment);
             }
             self.jobs.push(job);
         }

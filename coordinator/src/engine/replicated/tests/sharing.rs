@@ -4,7 +4,7 @@ use expect_test::expect;
 use tidemill_model::id::BlobId;
 use tidemill_model::job::{ArtifactProgram, JobSpec, Program};
 use tidemill_model::security::{Digest, EncryptedBytes, Keys, Role, Trust};
-use tidemill_model::sharing::{PRIORITY_VARIABLE, Priority, Quota};
+use tidemill_model::sharing::{Priority, Quota};
 
 use super::Log;
 use crate::engine::fixture::{job_id, spec};
@@ -25,15 +25,16 @@ pub(crate) fn sized(ms: u64, slots: u32) -> JobSpec {
 }
 
 fn asking_for(ms: u64, priority: Priority) -> JobSpec {
-    let program = ArtifactProgram {
+    let mut program = ArtifactProgram {
         artifact: PROGRAM,
         name: "program".into(),
         args: Vec::new(),
-        environment: [(PRIORITY_VARIABLE.to_owned(), priority.to_string())].into(),
+        environment: [].into(),
         working_directory: "/".into(),
         execute_index: 0,
         earlier_results: Vec::new(),
     };
+    priority.record(&mut program.environment);
     JobSpec { program: Program::Artifact(program), ..spec(ms) }
 }
 

@@ -321,7 +321,7 @@ fn exhausted_memory_stays_a_cause_after_the_restart() {
         kind: FailureKind::ExecutorLost,
         vertex: None,
         operator: None,
-        message: crate::failure_cause::MEMORY_LIMIT.to_owned(),
+        message: crate::facts::MEMORY_LIMIT.to_owned(),
     };
     for (age_ms, verdict) in [(30_000, Verdict::Troubled), (3_600_000, Verdict::Healthy)] {
         let at = Timestamp(NOW_MS.cast_unsigned() - age_ms);

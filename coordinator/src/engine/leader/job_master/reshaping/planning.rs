@@ -8,7 +8,7 @@ use tidemill_model::job_graph::{JobGraph, Partitioning};
 use tidemill_model::protocol::{JobPlan, StateDifference};
 use tidemill_model::reshape::{ReshapeRequest, ReshapeTarget};
 use tidemill_model::savepoint::SavepointRestore;
-use tidemill_model::sharing::PRIORITY_VARIABLE;
+use tidemill_model::sharing::Priority;
 
 use crate::engine::leader::job_master::{JobMaster, JobMasterAction};
 use crate::engine::replicated::{JobState, Successor};
@@ -144,7 +144,7 @@ fn successor(
     let settings = JobSettings { savepoint: job.spec.settings.savepoint.clone(), ..settings };
     let mut program = target_program(job, request);
     if let (Program::Artifact(program), Some(run)) = (&mut program, run) {
-        program.environment.remove(PRIORITY_VARIABLE);
+        Priority::Normal.record(&mut program.environment);
         program.environment.extend(run.variables);
     }
     let spec = JobSpec { graph, settings, program, ..job.spec.clone() };

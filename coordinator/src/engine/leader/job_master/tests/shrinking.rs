@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidemill_model::execution::{ExecutionState, Failure, FailureKind, TerminalState};
-use tidemill_model::failure_cause::MEMORY_LIMIT;
+use tidemill_model::facts::MEMORY_LIMIT;
 
 use super::{Harness, JobMasterEvent, host};
 use crate::engine::fixture::failure;

@@ -1,13 +1,13 @@
 //! What a graph tells about the guarantees of its sources and sinks. `tidemill chaos` rules causes out by it.
 
-use super::JobGraph;
+use crate::job_graph::{JobGraph, JobVertex};
 
 /// The crates whose sources and sinks Tidemill's own tests take through failures.
 const TESTED_CRATES: [&str; 5] =
     ["tidemill_dataflow", "tidemill_files", "tidemill_kafka", "tidemill_postgres", "tidemill_sql"];
 
 /// The start of the note of a source with watermark alignment.
-pub const ALIGNED_NOTE: &str = "aligned in";
+const ALIGNED_NOTE: &str = "aligned in";
 
 /// The start of the note of a rolling file sink.
 pub const ROLLING_NOTE: &str = "rolling ";
@@ -55,6 +55,19 @@ impl Endpoint {
 
 fn is_tested<T>() -> bool {
     std::any::type_name::<T>().split_once("::").is_some_and(|(name, _)| TESTED_CRATES.contains(&name))
+}
+
+/// Returns the note of a source whose watermarks are aligned with those of its group.
+#[must_use]
+pub fn aligned_note(group: &str, drift_max_ms: i64) -> String {
+    format!("{ALIGNED_NOTE} {group:?} within {drift_max_ms} ms")
+}
+
+impl JobVertex {
+    /// Tells whether the vertex has a source with watermark alignment.
+    pub(crate) fn is_aligned(&self) -> bool {
+        self.record_types.iter().any(|note| note.starts_with(ALIGNED_NOTE))
+    }
 }
 
 impl JobGraph {

@@ -1,0 +1,128 @@
+//! The causes of failures that decisions depend on, and their encoding in a failure's message.
+//!
+//! A failure is stored and sent without a field for its cause, and a new leader must decide on a stored failure as its
+//! predecessor would. The markers below are therefore a durable format, which only this module decodes. Messages also
+//! quote text of the job's program, so a marker counts only in the kinds of failure that Tidemill writes it to, and
+//! never within an executor's quoted output.
+
+use crate::execution::{Failure, FailureKind};
+use crate::id::TaskManagerName;
+
+/// Begins the message of a failure to reach a peer, before its name and, in brackets, its address.
+pub const CANNOT_REACH: &str = "cannot reach task manager";
+
+/// Stands in the message of a job whose folder another cluster owns, after that cluster's id.
+pub const TAKEN_OVER: &str = "has taken over";
+
+/// Begins the message of a job that a restore has ended.
+pub const NOT_RESUMED: &str = "the job was not resumed";
+
+/// Stands in the message of an executor that ran out of memory, before the limit.
+pub const MEMORY_LIMIT: &str = "its memory limit of";
+
+/// Separates the description of an executor's exit from the executor's own output.
+pub const QUOTED_OUTPUT: &str = "; the end of its standard error: ";
+
+/// A reason for a failure that calls for more than a restart.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FailureCause {
+    /// An executor reached its memory limit.
+    OutOfMemory,
+    /// A task got no answer from this task manager.
+    Unreachable(TaskManagerName),
+    /// Another cluster owns the job's folder, so the checkpoints that this cluster knows are outdated.
+    TakenOver,
+    /// A restore of the cluster has ended the job, so the checkpoints that the cluster knows are outdated.
+    NotResumed,
+}
+
+impl Failure {
+    /// Returns the cause that the scheduler or the client reacts to; `None` if the kind says all that they need.
+    #[must_use]
+    pub fn cause(&self) -> Option<FailureCause> {
+        match self.kind {
+            FailureKind::ConnectionLost => FailureCause::of_connection(&self.message),
+            FailureKind::ExecutorLost => FailureCause::of_exit(&self.message),
+            FailureKind::Io if self.is_of_machine() => FailureCause::of_machine(&self.message),
+            FailureKind::Io
+            | FailureKind::Panic
+            | FailureKind::InvalidInput
+            | FailureKind::InvalidArtifact
+            | FailureKind::GraphMismatch
+            | FailureKind::TaskManagerLost
+            | FailureKind::Checkpoint
+            | FailureKind::Drained
+            | FailureKind::Restore => None,
+        }
+    }
+
+    #[must_use]
+    pub fn is_out_of_memory(&self) -> bool {
+        self.cause() == Some(FailureCause::OutOfMemory)
+    }
+
+    /// Returns whether the failed task got no answer from the task manager with this name.
+    #[must_use]
+    pub fn cannot_reach(&self, peer: &TaskManagerName) -> bool {
+        matches!(self.cause(), Some(FailureCause::Unreachable(name)) if name == *peer)
+    }
+}
+
+impl FailureCause {
+    fn of_connection(message: &str) -> Option<Self> {
+        let (peer, _reason) = message.strip_prefix(CANNOT_REACH)?.strip_prefix(' ')?.split_once("): ")?;
+        let (name, _address) = peer.rsplit_once(" (")?;
+        Some(Self::Unreachable(TaskManagerName(name.to_owned())))
+    }
+
+    fn of_exit(message: &str) -> Option<Self> {
+        unquoted(message).contains(MEMORY_LIMIT).then_some(Self::OutOfMemory)
+    }
+
+    fn of_machine(message: &str) -> Option<Self> {
+        let message = unquoted(message);
+        if message.contains(NOT_RESUMED) {
+            Some(Self::NotResumed)
+        } else if message.contains(TAKEN_OVER) {
+            Some(Self::TakenOver)
+        } else {
+            Self::of_exit(message)
+        }
+    }
+}
+
+fn unquoted(message: &str) -> &str {
+    message.split_once(QUOTED_OUTPUT).map_or(message, |(own, _)| own)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cause(kind: FailureKind, message: &str) -> Option<FailureCause> {
+        Failure { kind, vertex: None, operator: None, message: message.to_owned() }.cause()
+    }
+
+    #[test]
+    fn stored_messages_retain_their_causes() {
+        let exit = "executor process 7 was killed by signal 9 (SIGKILL): it reached its memory limit of 64 mb";
+        assert_eq!(cause(FailureKind::ExecutorLost, exit), Some(FailureCause::OutOfMemory));
+        let cut = "cannot reach task manager w (2) (w2:6121): timed out (os error 110)";
+        let peer = TaskManagerName("w (2)".to_owned());
+        assert_eq!(cause(FailureKind::ConnectionLost, cut), Some(FailureCause::Unreachable(peer)));
+        let foreign = "cluster 1 has taken over /checkpoints/2 in a restore, so the job may run only there";
+        assert_eq!(cause(FailureKind::Io, foreign), Some(FailureCause::TakenOver));
+        let abandoned = "the job was not resumed when the cluster was rebuilt: the operator gave --abandon";
+        assert_eq!(cause(FailureKind::Io, abandoned), Some(FailureCause::NotResumed));
+    }
+
+    #[test]
+    fn text_of_the_program_is_no_cause() {
+        let words = "the database reached its memory limit of 1 GB, and a replica has taken over";
+        assert_eq!(cause(FailureKind::Panic, words), None);
+        let exit = format!("executor process 7 exited with code 1; the end of its standard error: {words}");
+        assert_eq!(cause(FailureKind::ExecutorLost, &exit), None);
+        assert_eq!(cause(FailureKind::Io, &exit), None);
+    }
+}
