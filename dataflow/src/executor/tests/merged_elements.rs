@@ -274,7 +274,11 @@ fn merged_elements_fail_cold_and_warm_upgrades() {
         assert_runs(unchanged);
         let mut allowed = job.generation(Version::Hashed, 1);
         allowed.deployment.inheritance.unclaimed = Leave;
-        assert_runs(allowed);
+        let mut allowed = allowed.start();
+        allowed.hold(CheckpointKind::Periodic, 2);
+        allowed.kill();
+        // The accepted loss must not come up again, although its key is quiet.
+        assert_runs(job.generation(Version::Hashed, 2));
     }
 }
 

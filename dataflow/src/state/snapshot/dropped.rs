@@ -112,7 +112,7 @@ pub(super) fn check_elements(owner: &'static str, of: AnyType, stored: &[u8]) {
     if FOREIGN_READS.get() > 0 && !is_reported(owner, NAME, true) && of.drops_elements(stored) {
         let finding = format!(
             "{owner} drops stored elements, because a list has become a set or keys have become equal; keep its earlier \
-             type"
+             type, and the way that its keys compare"
         );
         report(DroppedValue { owner, name: NAME.to_owned(), is_removed: false, finding });
     }

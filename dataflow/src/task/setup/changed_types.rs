@@ -21,9 +21,15 @@ impl TaskSetup {
         if self.reads_foreign_base() {
             self.read_store()?;
         }
-        let Some(losses) = take_type_changes().unexpected_losses().filter(|_| self.refuses_losses) else {
+        let Some(losses) = take_type_changes().unexpected_losses() else { return Ok(()) };
+        if !self.refuses_losses {
+            // RocksDB's files still have what was dropped, so the next rescale would find the same loss.
+            #[cfg(feature = "rocksdb")]
+            if let Some(store) = self.backend.store().filter(|_| self.foreign_read.is_some() && restored.has_store()) {
+                store.rewrite_unproven().map_err(|error| self.store_failure("restore", &error))?;
+            }
             return Ok(());
-        };
+        }
         let message = format!("cannot restore state: {losses}; otherwise pass --allow-non-restored-state");
         Err(self.context.failure(FailureKind::InvalidInput, None, message))
     }

@@ -24,7 +24,7 @@ use crate::codec::AnyType;
 use crate::engine::snapshot::StateId;
 use crate::figures::StateMeter;
 use crate::record::{self, Data};
-use crate::state::disk::entries::{EntryLayout, decode};
+use crate::state::disk::entries::{EncodedHash, EntryLayout, HashEncoder, decode};
 use crate::state::snapshot::scope::{SharedScope, SnapshotScope};
 use crate::state::spill::SpillBudget;
 use crate::state::{Cache, CacheMemoryBudget, EntryChange, KeyedTable, LaterFiles, StoreFiles, Timers};
@@ -45,12 +45,17 @@ pub(crate) struct StoreObserver<'a> {
 
 type SeeEncoded<'a> = &'a mut dyn FnMut(EntryChange, KeyHash, &[u8]) -> Result<(), record::Error>;
 
+/// The hashes in one batch of a rewrite.
+const REWRITTEN_AT_ONCE: usize = 256;
+
 /// The type of a table's entries.
 struct TableType {
     entries: AnyType,
     has_digest: bool,
     /// Decodes the entries of one hash.
     read: fn(&[u8]) -> Result<(), record::Error>,
+    /// Decodes them, and encodes them again.
+    rewrite: fn(&[u8]) -> EncodedHash,
 }
 
 /// A database and its folder, shared by the subtask and the snapshot writer.
@@ -131,9 +136,9 @@ impl RocksStore {
     pub(crate) fn table<K: Key, V: Data>(self: &Rc<Self>, id: &StateId) -> KeyedTable<K, V> {
         let has_digest = record::digest::<K>().and(record::digest::<V>()).is_some();
         let read = |bytes: &[u8]| decode::<K, V>(bytes).map(drop);
-        self.types
-            .borrow_mut()
-            .insert(id.clone(), TableType { entries: AnyType::of_entries::<K, V>(), has_digest, read });
+        let rewrite = |bytes: &[u8]| HashEncoder::default().encode_owned(&decode::<K, V>(bytes)?);
+        let entries = AnyType::of_entries::<K, V>();
+        self.types.borrow_mut().insert(id.clone(), TableType { entries, has_digest, read, rewrite });
         KeyedTable::with_cache(&self.range, self.max_parallelism, self.cache(id, EntryLayout::of::<K, V>()))
     }
 
@@ -146,6 +151,24 @@ impl RocksStore {
             let read =
                 scan(&self.opened.db, self.number(id), KeyHash(0), usize::MAX, &mut |_, bytes| (table.read)(bytes));
             read.inspect_err(|error| self.opened.distrust_copies(error)).map_err(|error| (id.clone(), error))?;
+        }
+        Ok(())
+    }
+
+    /// Stores the values that [`read_unproven`](Self::read_unproven) reads as their present types write them.
+    pub(crate) fn rewrite_unproven(&self) -> Result<(), Error> {
+        let types = self.types.borrow();
+        for (id, table) in types.iter().filter(|(_, it)| !it.has_digest || it.entries.may_merge()) {
+            let number = self.number(id);
+            let mut from = Some(KeyHash(0));
+            while let Some(first) = from {
+                let mut batch = WriteBatch::default();
+                from = scan(&self.opened.db, number, first, REWRITTEN_AT_ONCE, &mut |hash, bytes| {
+                    batch.put(key(number, hash), (table.rewrite)(bytes)?);
+                    Ok(())
+                })?;
+                self.write(&mut batch)?;
+            }
         }
         Ok(())
     }
