@@ -75,7 +75,10 @@ impl Loss {
         let option = STATE_RESET_SKIPPED_FIELDS.key();
         let remedy = match self.kind {
             LossKind::Possible => format!("if it has none, do not set {option} = false"),
-            LossKind::Unwritten => format!("store it in full, or set {option} = true if the job loses nothing by that"),
+            LossKind::Unwritten => format!(
+                "let the type store all of it, or set {option}: to true if the job loses nothing by that, or to false to \
+                 keep such state in memory"
+            ),
             LossKind::Reset => format!("serialize the field, or set {option} = true if the job can do without it"),
             LossKind::Altered => "let the type read back what it writes, and convert values in a `map`".to_owned(),
         };

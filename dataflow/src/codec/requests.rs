@@ -66,19 +66,10 @@ fn unwritten_part(wanted: RequestedKind, visitor: &dyn ErasedVisitor<'_>, room: 
         let is_wider = built.layout.bytes > bytes && !Expectation(visitor).to_string().ends_with("nanoseconds");
         return (is_wider || has_spare_room).then_some("is stored as one number, which drops any finer part");
     }
-    // serde buffers a whole value only for `untagged`. Tagged enums and flattened structs buffer their fields.
-    if matches!(wanted, RequestedKind::Any)
-        && built.name.starts_with("serde")
-        && outer_name(built.name).ends_with("::Content")
-    {
-        return Some("is an untagged enum, which returns as the first variant that fits");
+    if !matches!(wanted, RequestedKind::Any) {
+        return has_spare_room.then_some("is stored as a smaller type, which may lack a part of it");
     }
-    let has_fields = matches!(
-        wanted,
-        RequestedKind::Struct(..)
-            | RequestedKind::Tuple(_)
-            | RequestedKind::TupleStruct(..)
-            | RequestedKind::NewtypeStruct(_)
-    );
-    (has_fields && has_spare_room).then_some("is stored as a smaller type, which may lack a part of it")
+    // serde buffers a whole value only for `untagged`. Tagged enums and flattened structs buffer their fields.
+    let is_buffer = built.name.starts_with("serde") && outer_name(built.name).ends_with("::Content");
+    is_buffer.then_some("is an untagged enum, which without #[serde(tag)] returns as the first variant that fits")
 }

@@ -149,6 +149,19 @@ fn fields_that_hold_more_than_they_store_raise_a_doubt() {
         struct Stored { name: String }
         #[serde(from = "Stored", into = "Stored")] struct Cached { name: String, hits: u64 }
     }
+    data! {
+        #[serde(from = "String", into = "String")] struct Named { name: String, total: u64 }
+    }
+    impl From<String> for Named {
+        fn from(name: String) -> Self {
+            Self { name, total: 0 }
+        }
+    }
+    impl From<Named> for String {
+        fn from(named: Named) -> Self {
+            named.name
+        }
+    }
     impl From<Stored> for Cached {
         fn from(Stored { name }: Stored) -> Self {
             Self { name, hits: 0 }
@@ -163,6 +176,7 @@ fn fields_that_hold_more_than_they_store_raise_a_doubt() {
     assert_found::<Vec<Seen>>(Unwritten, "the field `last` of");
     assert_found::<Payment>(Unwritten, "untagged enum");
     assert_found::<Order>(Unwritten, "the field `payment` of");
+    assert_found::<Named>(Unwritten, "smaller type");
     assert_found::<Cached>(Unwritten, "smaller type");
     assert_found::<Option<Cached>>(Unwritten, "smaller type");
     assert_found::<BTreeMap<u8, Cached>>(Unwritten, "smaller type");
