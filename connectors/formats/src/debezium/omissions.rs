@@ -24,7 +24,8 @@ const SPELLINGS: [&str; 4] = [
     "95,95,100,101,98,101,122,105,117",
 ];
 /// The usual fields that `ExtractNewRecordState` adds on request.
-const ADDED_FIELDS: [&str; 4] = ["__op", "__deleted", "__lsn", "__source_ts_ms"];
+const ADDED_FIELDS: [&str; 8] =
+    ["__op", "__deleted", "__lsn", "__ts_ms", "__table", "__db", "__source_ts_ms", "__source_table"];
 const FLATTENED: &str = "a flattened row";
 
 /// The columns that a job reads, each with the warnings that it has drawn. Clones share both.

@@ -77,7 +77,7 @@ fn null_array_without_a_schema_warns_only_beside_debeziums_fields() {
         let rows = [r#""a":[1.5],"b":[1.5],"s":"x""#, r#""a":null,"b":null,"s":null"#];
         null_in_file("a ARRAY<DOUBLE>, b STRING, s STRING", "json", &rows.map(|row| format!("{{{row}{added}}}")))
     };
-    for added in [r#","__op":"u""#, r#", "__deleted": "false""#, r#","__lsn":7"#] {
+    for added in [r#","__op":"u""#, r#", "__deleted": "false""#, r#","__lsn":7"#, r#","__table":"t""#] {
         assert_eq!(warned(added), "a b", "{added}");
     }
     for added in ["", r#","__typename":"__op""#, r#","__op":"c""#, r#","__deleted":"true""#] {
