@@ -430,3 +430,10 @@ fn members_are_listed_with_their_lag_and_alarms() {
     let value: serde_json::Value = serde_json::from_str(&json::members(&roster)).unwrap();
     assert_eq!((&value["members"][0]["lag"], &value["members"][0]["role"]), (&3.into(), &"voter".into()));
 }
+
+#[test]
+fn table_takes_a_cell_of_any_width() {
+    let long = "n".repeat(70_000);
+    let table = text::table(&["NAME", "STATE"], [vec![long.clone(), "FAILED".to_owned()]].into_iter());
+    assert!(table.ends_with(&format!("  STATE\n{long}  FAILED\n")));
+}

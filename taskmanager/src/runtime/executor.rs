@@ -23,7 +23,8 @@ use tracing::warn;
 
 use super::agent_loop::AgentMessage;
 use super::coordinators::CoordinatorConnector;
-use super::masking::{SecretMasker, edit_texts};
+use super::job_texts::edit_texts;
+use super::masking::SecretMasker;
 use super::plain_connections::PlaintextConnections;
 use super::process::{LeaderProvidedConfig, Process, SpawnedExecutor, Spawner};
 use super::relay::Relay;

@@ -1,12 +1,8 @@
 //! Removes a job's secrets from its failure messages. Those are replicated, and viewers see them.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use tidemill_model::checkpoint::CheckpointOutcome;
-use tidemill_model::execution::{ExecutionState, TerminalState};
-use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage};
 use tidemill_model::security::url_password;
 
 use super::secrets::Secrets;
@@ -46,44 +42,6 @@ impl SecretMasker {
                 *text = text.replace(form, "***");
             }
         }
-    }
-}
-
-/// Applies `edit` to each text of a message that users will read.
-pub(super) fn edit_texts(message: &mut ExecutorMessage, edit: impl Fn(&mut String)) {
-    match message {
-        ExecutorMessage::Refused(failure) | ExecutorMessage::Finalized { failure: Some(failure), .. } => {
-            edit(&mut failure.message);
-        }
-        ExecutorMessage::Task(ExecutorEvent::Attempt { report, .. }) => {
-            if let ExecutionState::Terminal(TerminalState::Failed(failure)) = &mut report.state {
-                edit(&mut failure.message);
-            }
-        }
-        ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)) => {
-            if let CheckpointOutcome::Declined(reason) = &mut report.outcome {
-                edit(reason);
-            }
-        }
-        ExecutorMessage::Loaded { obstacle, .. } => obstacle.iter_mut().for_each(edit),
-        ExecutorMessage::Progress(progress) => {
-            let executors = progress.figures.iter_mut().map(Arc::make_mut);
-            for (_, figures) in executors.flat_map(|executor| &mut executor.subtasks) {
-                figures.hot_keys.iter_mut().for_each(|hot| edit(&mut hot.key));
-                figures.slowest_split.iter_mut().for_each(|split| edit(&mut split.name));
-                if let Some(split) = &mut figures.unread_split {
-                    edit(&mut split.name);
-                }
-                if let Some(reason) = &mut figures.bad_record {
-                    edit(reason);
-                }
-            }
-            progress.outage.iter_mut().for_each(edit);
-        }
-        ExecutorMessage::Ready { .. }
-        | ExecutorMessage::Planned(_)
-        | ExecutorMessage::Watermarks(_)
-        | ExecutorMessage::Finalized { failure: None, .. } => {}
     }
 }
 

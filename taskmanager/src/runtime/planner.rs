@@ -18,7 +18,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 
-use super::masking::{SecretMasker, edit_texts};
+use super::job_texts::edit_texts;
+use super::masking::SecretMasker;
 use super::process::{Process, masked_end};
 use crate::engine::{ExecutorExit, ExitStatus, MemoryLimit};
 

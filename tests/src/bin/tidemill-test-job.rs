@@ -5,7 +5,7 @@
 //!   GATE.half, and the last few numbers for GATE.end.
 //! - `busy` sums numbers forever, as fast as it can, and writes nothing.
 //! - `collect COUNT` collects squares in the client.
-//! - `panic AT OUTPUT` panics at record AT.
+//! - `panic AT OUTPUT [BYTES]` panics at record AT, with so many further bytes in its message.
 //! - `abort ONCE-FILE COUNT RATE OUTPUT` aborts the process on the first attempt.
 //! - `twice COUNT` runs a second job on the first job's result.
 //! - `differs` builds a different graph in the executor.
@@ -76,7 +76,8 @@ fn main() -> Result<()> {
         "collect" => collect(&env, number(1)?),
         "panic" => {
             let at = number(1)?;
-            let panic_at = move |n: u64| assert!(n != at, "record {n} is the one");
+            let further = usize::try_from(number(3).unwrap_or(0))?;
+            let panic_at = move |n: u64| assert!(n != at, "record {n} is {}the one", "x".repeat(further));
             sequence(&env, at * 2, 1_000_000, PathBuf::from(argument(2)?), panic_at)
         }
         "abort" => {

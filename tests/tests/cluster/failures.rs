@@ -151,6 +151,25 @@ async fn a_panic_reaches_the_client_with_its_message_operator_and_subtask() -> R
 }
 
 #[tokio::test]
+async fn panic_with_a_huge_message_fails_only_its_job() -> Result<()> {
+    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
+    let output = cluster.path("sums");
+    let other = cluster.submit(Path::new(JOB), &["sequence", "100000000", "10000", text(&output)?, "-p", "1"]).await?;
+    cluster.until_flowing(other.job, 100).await?;
+    let output = cluster.path("none");
+    let failing = cluster.submit(Path::new(JOB), &["panic", "3", text(&output)?, "20000000", "-p", "1"]).await?;
+    let details = cluster.until_job(failing.job, "the job has ended", |details| details.status.is_terminal()).await?;
+    let JobStatus::Failed(failure) = details.status else { anyhow::bail!("the job is {}", details.status.name()) };
+    assert!(failure.message.len() < 9_000);
+    for part in ["record 3 is x", "bytes are left out", "xthe one"] {
+        assert!(failure.message.contains(part), "{part:?} is missing in: {}", failure.message);
+    }
+    let seen = cluster.client().get_job(other.job).await?.records_in;
+    assert_eq!(cluster.until_flowing(other.job, seen + 100).await?.restarts, 0);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_cancelled_job_leaves_no_process_and_no_file_and_frees_its_slots() -> Result<()> {
     let cluster = TestCluster::start(1, 2, 1, &[]).await?;
     let output = cluster.path("sums");
