@@ -286,6 +286,14 @@ pub(super) fn draining(set: &DrainingSet) -> String {
     line(&json!({ "id": set.id.to_string(), "name": set.name.0 }))
 }
 
+/// Formats the result of `taskmanager even-out`.
+pub(super) fn evened_out(moves: &[(JobId, Reshape)], declined: &[JobId]) -> String {
+    let moves: Vec<Value> =
+        moves.iter().map(|(job, ended)| json!({ "job": job.to_string(), "reshape": reshape(ended) })).collect();
+    let declined: Vec<String> = declined.iter().map(ToString::to_string).collect();
+    line(&json!({ "moves": moves, "declined": declined }))
+}
+
 fn task_managers(managers: &[TaskManagerStatus]) -> Value {
     let manager = |manager: &TaskManagerStatus| {
         json!({

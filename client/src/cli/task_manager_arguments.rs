@@ -23,9 +23,18 @@ Examples:
     Drain(DrainCommand),
     /// Allow new work on a task manager again; relocated tasks do not move back.
     Undrain(UndrainCommand),
+    /// Move jobs from busy task managers to less busy ones.
+    #[command(after_help = "\
+Use it after a rolling restart, or after adding task managers. Jobs with checkpoints are handed over, a few at a time, \
+and repeat no record. Other jobs stay. The command returns when no further move helps, with exit code 1 if a job could \
+not move. If you interrupt it, only the begun moves go on.
+
+Example:
+  tidemill taskmanager even-out")]
+    EvenOut(ListCommand),
 }
 
-/// Arguments of `taskmanager list`.
+/// Arguments of `taskmanager list` and `even-out`.
 #[derive(Debug, Args)]
 pub(super) struct ListCommand {
     #[command(flatten)]

@@ -1,16 +1,16 @@
-//! `tidemill taskmanager list`, `drain` and `undrain`.
+//! `tidemill taskmanager list`, `drain`, `undrain` and `even-out`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use super::connect::{CALL_TIMEOUT, target_client};
-use super::error::Error;
+use super::error::{Error, FAILED};
 use super::output::print;
 use super::task_manager_arguments::{DrainCommand, ListCommand, TaskManagerCommand, UndrainCommand};
 use super::{json, text};
 use crate::clock;
-use crate::job_client::{self, DrainingSet, JobClient, JobId, TaskManagerStatus};
+use crate::job_client::{self, DrainingSet, JobClient, JobId, ReshapePhase, TaskManagerStatus};
 
 /// Polling interval of `drain --wait`.
 const POLL: Duration = Duration::from_millis(300);
@@ -36,7 +36,24 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManage
         TaskManagerCommand::Undrain(UndrainCommand { target, task_manager, json }) => {
             report(&target_client(target, before_command)?.undrain(&task_manager).await?, "accepts tasks again", json)
         }
+        TaskManagerCommand::EvenOut(ListCommand { target, json }) => {
+            even_out(&target_client(target, before_command)?, json).await
+        }
     }
+}
+
+/// Reports each move on standard error.
+async fn even_out(client: &JobClient, as_json: bool) -> Result<ExitCode, Error> {
+    let outcome = client.even_out(|job, ended| eprintln!("job {job}: {}", text::reshape(ended))).await?;
+    for job in &outcome.declined {
+        eprintln!("cannot move job {job}: the job got no slots, or cannot be handed over now; see `tidemill status`");
+    }
+    let moved = outcome.moves.iter().filter(|(_, ended)| ended.phase == ReshapePhase::Completed).count();
+    let jobs = if moved == 1 { "job" } else { "jobs" };
+    let rest = if outcome.is_complete() { "no further move helps" } else { "others could not move" };
+    let summary = format!("moved {moved} {jobs}; {rest}\n");
+    let code = print(&if as_json { json::evened_out(&outcome.moves, &outcome.declined) } else { summary })?;
+    Ok(if outcome.is_complete() { code } else { ExitCode::from(FAILED) })
 }
 
 /// Starts a drain. Waits up to `limit` for the task manager to register.

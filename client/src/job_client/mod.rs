@@ -122,7 +122,7 @@ pub(crate) use self::savepoint::WHY_NO_CHECKPOINTS;
 pub use self::savepoint::{JobSavepoint, SavepointError, TakenSavepoint, savepoint_folder};
 #[cfg(feature = "cli")]
 pub(crate) use self::security::{JoinTokens, SecurityStatus, UserChange};
-pub use self::task_managers::DrainingSet;
+pub use self::task_managers::{DrainingSet, EvenedOut};
 pub use self::watch::JobWatch;
 use crate::clock;
 

@@ -1,13 +1,37 @@
-//! Listing and draining task managers.
+//! Listing, draining and evening out task managers.
 
-use tidemill_model::id::{TaskManagerId, TaskManagerName};
+use std::time::Duration;
+
+use tidemill_model::id::{JobId, TaskManagerId, TaskManagerName};
+use tidemill_model::status::{Reshape, ReshapePhase};
 use tidemill_proto::{convert, pb};
 
 use super::TaskManagerStatus;
-use super::connections::CoordinatorStub;
+use super::connections::{CoordinatorStub, is_unknown_call};
 use super::error::Error;
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, JobClient};
+
+/// Limit on the leader's answer, which waits until a round's moves have begun.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The outcome of [`JobClient::even_out`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct EvenedOut {
+    /// The ended record of each move, whatever its outcome.
+    pub moves: Vec<(JobId, Reshape)>,
+    /// The jobs that should have moved, but got no slots or could not be handed over just then.
+    pub declined: Vec<JobId>,
+}
+
+impl EvenedOut {
+    /// Tells whether each job that should move has moved.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.declined.is_empty() && self.moves.iter().all(|(_, ended)| ended.phase == ReshapePhase::Completed)
+    }
+}
 
 /// The task manager whose drain status was set.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +79,49 @@ impl JobClient {
         self.set_draining(task_manager, false).await
     }
 
+    /// Hands jobs over from busy task managers to less busy ones, a few at a time, until no further move helps. Each job
+    /// moves at most once. Calls `on_move` when a move has ended. If the call is dropped, only begun moves go on.
+    ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let outcome = client.even_out(|job, ended| println!("job {job}: {}", ended.phase.name())).await?;
+    /// assert!(outcome.is_complete());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] when the leader is set to pack slots, or a coordinator runs an earlier release.
+    pub async fn even_out(&self, mut on_move: impl FnMut(JobId, &Reshape)) -> Result<EvenedOut, Error> {
+        let mut outcome = EvenedOut::default();
+        let job_id = |id| convert::job_id(&id, "EveningRound").map_err(|error| self.malformed(&error));
+        loop {
+            let tried = outcome.moves.iter().map(|(job, _)| job).chain(&outcome.declined);
+            let request = pb::EvenOutRequest { except: tried.map(|job| convert::uuid_bytes(job.0)).collect() };
+            let call = |mut stub: CoordinatorStub| {
+                let request = request.clone();
+                async move { stub.even_out(request).await.map_err(name_earlier_release) }
+            };
+            let round = self.ask(CallRouting::Leader, Some(ROUND_TIMEOUT), call).await?.into_inner();
+            if round.moves.is_empty() && round.declined.is_empty() {
+                return Ok(outcome);
+            }
+            for id in round.declined {
+                outcome.declined.push(job_id(id)?);
+            }
+            for begun in round.moves {
+                let job = job_id(begun.job_id)?;
+                let ended = self.wait_for_reshape(job, begun.reshape_number, |_| {}).await?;
+                if !round.is_earlier {
+                    on_move(job, &ended);
+                    outcome.moves.push((job, ended));
+                }
+            }
+        }
+    }
+
     async fn set_draining(&self, task_manager: &str, draining: bool) -> Result<DrainingSet, Error> {
         let call = |mut stub: CoordinatorStub| {
             let request = pb::SetDrainingRequest { task_manager: task_manager.to_owned(), draining };
@@ -64,4 +131,13 @@ impl JobClient {
         let id = convert::task_manager_id(&set.id, "DrainingSet.id").map_err(|error| self.malformed(&error))?;
         Ok(DrainingSet { id, name: TaskManagerName(set.name) })
     }
+}
+
+fn name_earlier_release(status: tonic::Status) -> tonic::Status {
+    if !is_unknown_call(&status) {
+        return status;
+    }
+    let reason =
+        "cannot even out the task managers: a coordinator runs an earlier release; upgrade all coordinators first";
+    convert::status(pb::ErrorKind::User, reason.to_owned(), None)
 }

@@ -70,6 +70,7 @@ pub const TABLE: &[(&str, AccessLevel)] = &[
     ("/tidemill.v1.Client/InitCluster", AccessLevel::Admin),
     ("/tidemill.v1.Client/ChangeMembership", AccessLevel::Admin),
     ("/tidemill.v1.Client/SetDraining", AccessLevel::Admin),
+    ("/tidemill.v1.Client/EvenOut", AccessLevel::Admin),
     ("/tidemill.v1.Client/SetQuota", AccessLevel::Admin),
     ("/tidemill.v1.Client/DeleteProgram", AccessLevel::Admin),
     ("/tidemill.v1.Client/Backup", AccessLevel::Admin),

@@ -3234,6 +3234,31 @@ pub struct DrainingSet {
     #[prost(uint64, tag = "3")]
     pub log_index: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EvenOutRequest {
+    /// The ids of jobs that must stay.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub except: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// Both lists are empty if no further move helps.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EveningRound {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<BegunMove>,
+    /// The ids of the jobs that should have moved, but did not begin to.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub declined: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Whether the moves began before this call, which has then begun none.
+    #[prost(bool, tag = "3")]
+    pub is_earlier: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BegunMove {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub reshape_number: u32,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4164,6 +4189,28 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "SetDraining"));
             self.inner.unary(req, path, codec).await
         }
+        /// Begins the next moves that even out the task managers. While jobs move, returns those moves instead.
+        pub async fn even_out(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EvenOutRequest>,
+        ) -> std::result::Result<tonic::Response<super::EveningRound>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/EvenOut",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "EvenOut"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Streams a file with a snapshot of the replicated state and all registered blobs. Answered by any coordinator.
         pub async fn backup(
             &mut self,
@@ -4548,6 +4595,11 @@ pub mod client_server {
             &self,
             request: tonic::Request<super::SetDrainingRequest>,
         ) -> std::result::Result<tonic::Response<super::DrainingSet>, tonic::Status>;
+        /// Begins the next moves that even out the task managers. While jobs move, returns those moves instead.
+        async fn even_out(
+            &self,
+            request: tonic::Request<super::EvenOutRequest>,
+        ) -> std::result::Result<tonic::Response<super::EveningRound>, tonic::Status>;
         /// Server streaming response type for the Backup method.
         type BackupStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BackupChunk, tonic::Status>,
@@ -5679,6 +5731,49 @@ pub mod client_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetDrainingSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.Client/EvenOut" => {
+                    #[allow(non_camel_case_types)]
+                    struct EvenOutSvc<T: Client>(pub Arc<T>);
+                    impl<T: Client> tonic::server::UnaryService<super::EvenOutRequest>
+                    for EvenOutSvc<T> {
+                        type Response = super::EveningRound;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EvenOutRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::even_out(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EvenOutSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -245,6 +245,10 @@ impl Client for FakeCoordinatorServices {
     async fn read_log(&self, _: Request<pb::ReadLogRequest>) -> Answer<pb::LogPiece> {
         unused()
     }
+    async fn even_out(&self, _: Request<pb::EvenOutRequest>) -> Answer<pb::EveningRound> {
+        unused()
+    }
+
     async fn set_draining(&self, _: Request<pb::SetDrainingRequest>) -> Answer<pb::DrainingSet> {
         unused()
     }

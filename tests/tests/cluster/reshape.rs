@@ -14,7 +14,7 @@ use tidemill_model::savepoint::UnclaimedStatePolicy;
 use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
 use tidemill_proto::{convert, pb};
-use tidemill_test_servers::poll;
+use tidemill_test_servers::{http, poll};
 use tidemill_tests::cluster::{ALWAYS_WARM, TestCluster};
 use tidemill_tests::versions;
 use tonic::transport::Channel;
@@ -367,6 +367,38 @@ async fn a_drain_without_spare_slots_repeats_no_record() -> Result<()> {
     job.until_phase(ReshapeKind::Drain, ReshapePhase::Completed).await?;
     let end = job.finish().await?;
     assert_eq!((slots(&end), end.restarts), (1, 0));
+    Ok(())
+}
+
+#[tokio::test]
+async fn evening_out_refills_a_task_manager_and_repeats_no_record() -> Result<()> {
+    let job = RunningJob::start(TestCluster::start(1, 2, 2, &[]).await?, "first", &[]).await?;
+    let second = ProcessName::TaskManager(2).to_string();
+    let hosts = |job: &JobDetails| job.attempts.iter().map(|it| &it.task_manager).collect::<BTreeSet<_>>().len();
+    let even_out = async || {
+        let outcome = job.client.even_out(|_, _| {}).await?;
+        assert!(outcome.is_complete(), "{outcome:?}");
+        anyhow::Ok(outcome.moves.len())
+    };
+    for by_rest in [false, true] {
+        job.client.drain(&second).await?;
+        assert_eq!(hosts(&job.until_phase(ReshapeKind::Drain, ReshapePhase::Completed).await?), 1);
+        assert_eq!(even_out().await?, 0, "a draining task manager gets nothing");
+        job.client.undrain(&second).await?;
+        if by_rest {
+            let address = job.cluster.processes.http_address(job.cluster.leader().await?)?;
+            let post =
+                |query: &str| http::body(http::send(&address, &format!("POST /v1/tidemill/even-out{query}"), &[])?);
+            assert_eq!(post(&format!("?except={}", job.id))?, r#"{"moves":[],"declined":[]}"#);
+            let round = post("")?;
+            assert!(round.contains(&job.id.to_string()) && round.contains("to even out the task managers"), "{round}");
+        } else {
+            assert_eq!(even_out().await?, 1);
+        }
+        assert_eq!(hosts(&job.until_phase(ReshapeKind::Spread, ReshapePhase::Completed).await?), 2);
+        assert_eq!(even_out().await?, 0);
+    }
+    assert_eq!(job.finish().await?.restarts, 0);
     Ok(())
 }
 

@@ -409,6 +409,10 @@ impl Client for FakeCoordinator {
         Ok(Response::new(pb::LogPiece { offset, data: Bytes::from_static(&rest[..rest.len().min(5)]) }))
     }
 
+    async fn even_out(&self, _: Request<pb::EvenOutRequest>) -> Answer<pb::EveningRound> {
+        Err(Status::unimplemented("evening"))
+    }
+
     async fn set_draining(&self, _request: Request<pb::SetDrainingRequest>) -> Answer<pb::DrainingSet> {
         self.lead("set_draining")?;
         Ok(Response::new(pb::DrainingSet::default()))

@@ -11,13 +11,13 @@ mod declined_savepoints;
 mod drain;
 mod ending;
 mod event;
+mod exchange;
 mod failover;
 mod folders;
 mod hosts;
 mod mirror_hosts;
 mod mirrors;
 mod moves;
-mod packing;
 mod patience;
 mod reconciliation;
 mod relocation;
@@ -54,12 +54,12 @@ use self::attempts::AttemptTracker;
 use self::autoscaling::ScalingProgress;
 use self::committing::CommitProgress;
 use self::ending::TeardownProgress;
+use self::exchange::{EveningProgress, PackingProgress};
 use self::folders::SharedFolderCheck;
 pub use self::folders::SharedFolderMarkers;
 use self::hosts::JobTaskManagers;
 use self::mirror_hosts::JobMirrors;
 use self::moves::{Move, MoveProgress};
-use self::packing::PackingProgress;
 use self::patience::HostPatience;
 use self::reconciliation::ReconciliationProgress;
 pub use self::reshaping::ReshapeObservation;
@@ -88,6 +88,8 @@ pub struct JobMaster {
     allowance: Option<SlotAllowance>,
     /// `None` unless the job spans zones, and one has room for it.
     packing: Option<PackingProgress>,
+    /// `None` unless the job was just asked to help even out the task managers.
+    evening: Option<EveningProgress>,
     reconciliation: Option<ReconciliationProgress>,
     /// `None`: checkpointing is disabled.
     checkpoints: Option<CheckpointCoordinator>,
@@ -120,6 +122,7 @@ impl JobMaster {
             suspicion: SuspicionProgress::default(),
             allowance: None,
             packing: None,
+            evening: None,
             reconciliation,
             checkpoints: checkpoints.map(|wanted| {
                 CheckpointCoordinator::new(
@@ -198,6 +201,7 @@ impl JobMaster {
             JobMasterEvent::PackingFound(room) => {
                 self.packing = PackingProgress::with_room(self.packing.take(), now, room)
             }
+            JobMasterEvent::ShiftWanted(shift) => self.shift_wanted(now, shift),
             JobMasterEvent::MirrorHosts { free } => self.place_mirrors(&free, &mut actions),
             JobMasterEvent::MoveWithheld => self.move_withheld(now),
             JobMasterEvent::WithdrawalWithheld(cause) => self.withdrawal_withheld(cause, &mut actions),

@@ -3,6 +3,7 @@
 
 mod autoscaler;
 mod checkpoint_coordinator;
+mod evening;
 mod job_master;
 mod leader_clock;
 mod message;
@@ -16,6 +17,7 @@ mod watermark_aligner;
 mod zone_loss;
 
 pub use checkpoint_coordinator::{CheckpointActivity, SavepointLease};
+pub use evening::{HostLoad, SlotShift, plan_evening};
 pub use job_master::{
     AttemptObservation, CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings,
     ReshapeObservation, SharedFolderMarkers, StorageResponse,

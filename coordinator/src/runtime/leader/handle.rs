@@ -328,7 +328,7 @@ impl LeaderHandle {
         self.tell_master(job, JobMasterEvent::SavepointKept(kept)).await
     }
 
-    async fn tell_master(&self, job: JobId, event: JobMasterEvent) -> Result<(), Error> {
+    pub(super) async fn tell_master(&self, job: JobId, event: JobMasterEvent) -> Result<(), Error> {
         if let Some(master) = self.dispatcher.ask(dispatcher::FindJobMaster(job)).await.ok().flatten() {
             master.tell(job_master::EngineEvent(event)).await.map_err(|_| Error::NotLeader)?;
         }

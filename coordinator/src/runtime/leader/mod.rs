@@ -6,6 +6,7 @@
 
 mod context;
 mod dispatcher;
+mod evening;
 mod handle;
 mod job_master;
 mod ownership;
@@ -19,6 +20,7 @@ pub(crate) mod storage;
 mod time;
 
 pub use context::LeaderSettings;
+pub use evening::EveningRound;
 pub use handle::{AcceptedJob, Error, JobObservation, LeaderHandle, SessionInbox};
 pub use pinger::Pinger;
 pub use run::run_leaderships;

@@ -423,6 +423,19 @@ impl pb::client_server::Client for ClientService {
         Ok(Response::new(draining::set_draining(&self.node, leading, request.into_inner()).await?))
     }
 
+    async fn even_out(&self, request: Request<pb::EvenOutRequest>) -> Result<Response<pb::EveningRound>, Status> {
+        let (_, handle) = self.node.leading_for(&request)?;
+        let except = request.get_ref().except.iter().map(|id| convert::job_id(id, "EvenOutRequest.except"));
+        let except = except.collect::<Result<_, _>>()?;
+        let round = draining::even_out(&self.node, &handle, &except).await?;
+        let moves = round
+            .moves
+            .iter()
+            .map(|(job, reshape)| pb::BegunMove { job_id: convert::uuid_bytes(job.0), reshape_number: reshape.number });
+        let declined = round.declined.iter().map(|job| convert::uuid_bytes(job.0)).collect();
+        Ok(Response::new(pb::EveningRound { moves: moves.collect(), declined, is_earlier: round.is_earlier }))
+    }
+
     async fn change_membership(
         &self,
         request: Request<pb::MembershipChange>,

@@ -1,7 +1,9 @@
-//! Handles requests to drain a task manager.
+//! Handles requests to drain a task manager, and to even out the task managers afterwards.
+
+use std::collections::BTreeSet;
 
 use tidemill_model::execution::TaskManagerLocation;
-use tidemill_model::id::{TaskManagerId, TaskManagerName};
+use tidemill_model::id::{JobId, TaskManagerId, TaskManagerName};
 use tidemill_proto::{convert, pb};
 use tonic::Status;
 
@@ -9,7 +11,7 @@ use super::node::{Node, Replica};
 use super::refusal;
 use super::security::CallerContext;
 use crate::engine::replicated::JobState;
-use crate::runtime::leader::LeaderHandle;
+use crate::runtime::leader::{EveningRound, LeaderHandle};
 use crate::runtime::replicated_log::ReplicatedLog;
 
 /// Starts or stops draining a task manager.
@@ -26,6 +28,16 @@ pub(super) async fn set_draining(
     };
     let log_index = handle.set_draining(id, draining).await.map_err(|error| node.refused_by_leader(&error))?;
     Ok(pb::DrainingSet { id: convert::uuid_bytes(id.0), name: name.0, log_index })
+}
+
+/// Begins one round of moves. Their log entries name no caller, so the audit trail gets a note.
+pub(super) async fn even_out(
+    node: &Node,
+    handle: &LeaderHandle,
+    except: &BTreeSet<JobId>,
+) -> Result<EveningRound, Status> {
+    node.note(handle, "EvenOut", String::new()).await?;
+    handle.even_out(except).await.map_err(|error| node.refused_by_leader(&error))
 }
 
 /// Drains a task manager at its own request, and reports the progress.

@@ -37,6 +37,7 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
     for words in ["user reset admin", "audit", "admin backup b", "taskmanager drain w1", "security join-token worker"] {
         site.refused("ann", words, "needs the role admin")?;
     }
+    site.refused("ann", "taskmanager even-out", "needs the role admin")?;
     let bob = CallerCredentials::user(&site.token("bob")?).header("tidemill-forward", "1");
     for (path, _) in TABLE.iter().filter(|(_, access)| *access == AccessLevel::JobOwner) {
         // Each of these requests begins with the job's id.

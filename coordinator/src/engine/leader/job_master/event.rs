@@ -12,6 +12,7 @@ use tidemill_model::time::Timestamp;
 
 use super::folders::SharedFolderMarkers;
 use crate::engine::leader::checkpoint_coordinator::SavepointLease;
+use crate::engine::leader::evening::SlotShift;
 use crate::engine::leader::message::{JobReport, Silence};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::{PackingRoom, SlotRequestId};
@@ -66,6 +67,8 @@ pub enum JobMasterEvent {
     },
     /// `None`: no zone has room for the whole job.
     PackingFound(Option<PackingRoom>),
+    /// An operator evens out the task managers. The job moves at once, or not at all.
+    ShiftWanted(SlotShift),
     /// `None`: no quota limits the job's slots.
     AllowanceChanged(Option<SlotAllowance>),
     SlotsGranted {

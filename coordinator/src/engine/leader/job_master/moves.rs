@@ -35,11 +35,21 @@ pub(super) enum MoveReason {
     Spread,
     /// The job spans zones, and one has room for all of it.
     Packing,
+    /// An operator has asked to even out the task managers, and the job helps with that.
+    Evening,
 }
 
 impl MoveReason {
-    pub(super) const ALL: [Self; 7] =
-        [Self::Unfitness, Self::Preemption, Self::Suspicion, Self::Rescue, Self::Drain, Self::Spread, Self::Packing];
+    pub(super) const ALL: [Self; 8] = [
+        Self::Unfitness,
+        Self::Preemption,
+        Self::Suspicion,
+        Self::Rescue,
+        Self::Drain,
+        Self::Spread,
+        Self::Packing,
+        Self::Evening,
+    ];
 
     /// Tells whether the move begins at once. Other moves need a preparation, during which the job runs as usual.
     pub(super) fn is_urgent(self) -> bool {
@@ -83,6 +93,8 @@ pub(super) struct Situation<'a> {
     pub(super) lacks_slots: bool,
     /// Whether one zone has had room for the whole job for long enough.
     pub(super) fits_one_zone: bool,
+    /// Whether the leader has just chosen less busy task managers for the job.
+    pub(super) has_shift: bool,
 }
 
 /// Returns `None` if the job stays where it is.
@@ -118,11 +130,13 @@ impl Situation<'_> {
             }
             MoveReason::Spread if is_steady && self.lacks_slots => improve(),
             MoveReason::Packing if is_steady && self.fits_one_zone => improve(),
+            MoveReason::Evening if is_steady && self.has_shift => improve(),
             MoveReason::Suspicion
             | MoveReason::Rescue
             | MoveReason::Drain
             | MoveReason::Spread
-            | MoveReason::Packing => None,
+            | MoveReason::Packing
+            | MoveReason::Evening => None,
         }
     }
 

@@ -9,10 +9,11 @@ use tidemill_model::slot::SlotId;
 use tidemill_model::status::ReshapeKind;
 use tidemill_model::time::Instant;
 
+use super::exchange::{EveningProgress, ExchangeStep};
 use super::moves::{Move, MoveReason, Situation, Way, next_move};
-use super::packing::PackingStep;
 use super::slots::scheduled_slots;
 use super::{JobMaster, JobMasterAction};
+use crate::engine::leader::evening::SlotShift;
 use crate::engine::leader::placement::slot_keys;
 use crate::engine::replicated::{CommandBody, ReshapeCommand};
 
@@ -36,6 +37,7 @@ impl JobMaster {
             is_hung: self.is_hung(now),
             lacks_slots: self.shrinking.shortage > 0,
             fits_one_zone: self.fits_one_zone(now),
+            has_shift: self.evening.as_ref().is_some_and(|evening| evening.is_current(now)),
         })
     }
 
@@ -60,6 +62,9 @@ impl JobMaster {
         }
         if self.is_changing() || self.fits_one_zone(now) && kind != Some((MoveReason::Packing, Way::HandOver)) {
             self.packing = None;
+        }
+        if kind != Some((MoveReason::Evening, Way::HandOver)) {
+            self.evening = None;
         }
         match next {
             Some(next) => self.carry_out(now, next, actions),
@@ -109,6 +114,7 @@ impl JobMaster {
             MoveReason::Drain => self.prepare_drain_by_restart(leaving, actions),
             MoveReason::Spread => self.prepare_spread(now, actions),
             MoveReason::Packing => self.prepare_packing(now, actions),
+            MoveReason::Evening => self.prepare_evening(now, actions),
         }
     }
 
@@ -155,18 +161,50 @@ impl JobMaster {
     }
 
     fn prepare_packing(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> Option<String> {
-        let mut packing = self.packing.take()?;
-        match packing.take_slots(now, slot_keys(&self.job.spec.graph), &self.hosts, &mut self.slots) {
-            PackingStep::Begin => return Some(format!("into zone {}", packing.room.zone)),
-            PackingStep::Request(missing) => {
+        let packing = self.packing.as_mut()?;
+        let is_in_zone = |slot: SlotId| {
+            let host = slot.task_manager;
+            self.hosts.is_usable(host) && self.hosts.zone(host).is_some_and(|zone| zone.name == packing.zone)
+        };
+        let step = packing.exchange.take_slots(now, slot_keys(&self.job.spec.graph), &mut self.slots, is_in_zone);
+        let packing = self.packing.take_if(|_| step.is_last());
+        self.follow_exchange(step, actions)?;
+        Some(format!("into zone {}", packing?.zone))
+    }
+
+    fn prepare_evening(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) -> Option<String> {
+        let evening = self.evening.as_mut()?;
+        let scheduled = scheduled_slots(self.job.schedule.as_ref());
+        let chosen = evening.exchange.hosts.clone();
+        let is_wanted = |slot: SlotId| {
+            let is_planned = scheduled.contains(&slot) || chosen.contains(&slot.task_manager);
+            is_planned && !evening.leaving.contains(&slot) && self.hosts.is_usable(slot.task_manager)
+        };
+        let step = evening.exchange.take_slots(now, slot_keys(&self.job.spec.graph), &mut self.slots, is_wanted);
+        self.evening.take_if(|_| step.is_last());
+        self.follow_exchange(step, actions)?;
+        Some("to even out the task managers".to_owned())
+    }
+
+    /// Returns `None` unless the move can begin.
+    fn follow_exchange(&mut self, step: ExchangeStep, actions: &mut Vec<JobMasterAction>) -> Option<()> {
+        match step {
+            ExchangeStep::Begin => return Some(()),
+            ExchangeStep::Request(missing) => {
                 let count = missing.len();
                 self.request_missing(missing, count, false, actions);
-                self.packing = Some(packing);
             }
-            PackingStep::Wait => self.packing = Some(packing),
-            PackingStep::GiveUp => self.stay(actions),
+            ExchangeStep::Wait => {}
+            ExchangeStep::GiveUp => self.stay(actions),
         }
         None
+    }
+
+    /// Notes a shift, unless the job is just taking the slots of another.
+    pub(super) fn shift_wanted(&mut self, now: Instant, shift: SlotShift) {
+        if !self.evening.as_ref().is_some_and(|evening| evening.is_current(now)) {
+            self.evening = Some(EveningProgress::new(now, shift));
+        }
     }
 
     /// Gives up the slots and the request of a move that will not happen.

@@ -93,6 +93,7 @@ impl JobMaster {
     /// Ends a restart. After a loss, the sinks' output should not also wait for the checkpoint interval.
     pub(super) fn note_restart(&mut self, now: Instant) {
         self.packing = None;
+        self.evening = None;
         if self.moving.is_after_loss() {
             self.slots.skipped_delay = Some(now);
             self.slots.start_at = None;

@@ -58,6 +58,7 @@ pub(super) async fn route(context: &Context<'_>, path: &[&str]) -> Answer {
         }
         ("POST", ["applications", job, "cancel"]) => cancel(context, owned(job)?).await,
         ("DELETE", ["tidemill", "programs", program]) => super::programs::delete(context, program).await,
+        ("POST", ["tidemill", "even-out"]) => super::evening::even_out(context).await,
         ("POST", ["savepoint-disposal"]) => dispose(context).await,
         ("POST", ["tidemill", "jobs"]) => submissions::submit(context).await,
         ("POST", ["jars", jar, call @ ("run" | "run-application")]) => jars::run(context, jar, call).await,

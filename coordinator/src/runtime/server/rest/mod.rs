@@ -5,6 +5,7 @@
 mod actions;
 mod autoscaler;
 mod context;
+mod evening;
 mod flink;
 mod logs;
 mod own;

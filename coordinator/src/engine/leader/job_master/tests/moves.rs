@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::checkpoints::{SECOND, checkpointed};
 use super::{CommandBody, Harness, JobMasterEvent, JobReport, Response, host};
 use crate::engine::fixture::{attempt, task_manager};
+use crate::engine::leader::evening::SlotShift;
 use crate::engine::leader::job_master::hosts::JobTaskManagers;
 use crate::engine::leader::job_master::moves::{Move, MoveReason, Situation, next_move};
 use crate::engine::replicated::ReshapeCommand;
@@ -57,6 +58,7 @@ fn decide(reasons: &[MoveReason], obstacle: Obstacle) -> Option<Move> {
         is_hung: holds(MoveReason::Rescue),
         lacks_slots: holds(MoveReason::Spread),
         fits_one_zone: holds(MoveReason::Packing),
+        has_shift: holds(MoveReason::Evening),
     })
 }
 
@@ -81,14 +83,15 @@ fn of_two_reasons_the_job_follows_the_stronger() {
         format!("{:?}", next.reason)
     });
     expect![[r#"
-        reason     Unfitness  Preemption Suspicion  Rescue     Drain      Spread     Packing
-        Unfitness  Unfitness  Unfitness  Unfitness  Unfitness  Unfitness  Unfitness  Unfitness
-        Preemption Unfitness  Preemption Preemption Preemption Preemption Preemption Preemption
-        Suspicion  Unfitness  Preemption Suspicion  Suspicion  Suspicion  Suspicion  Suspicion
-        Rescue     Unfitness  Preemption Suspicion  Rescue     Rescue     Rescue     Rescue
-        Drain      Unfitness  Preemption Suspicion  Rescue     Drain      Drain      Drain
-        Spread     Unfitness  Preemption Suspicion  Rescue     Drain      Spread     Spread
-        Packing    Unfitness  Preemption Suspicion  Rescue     Drain      Spread     Packing
+        reason     Unfitness  Preemption Suspicion  Rescue     Drain      Spread     Packing    Evening
+        Unfitness  Unfitness  Unfitness  Unfitness  Unfitness  Unfitness  Unfitness  Unfitness  Unfitness
+        Preemption Unfitness  Preemption Preemption Preemption Preemption Preemption Preemption Preemption
+        Suspicion  Unfitness  Preemption Suspicion  Suspicion  Suspicion  Suspicion  Suspicion  Suspicion
+        Rescue     Unfitness  Preemption Suspicion  Rescue     Rescue     Rescue     Rescue     Rescue
+        Drain      Unfitness  Preemption Suspicion  Rescue     Drain      Drain      Drain      Drain
+        Spread     Unfitness  Preemption Suspicion  Rescue     Drain      Spread     Spread     Spread
+        Packing    Unfitness  Preemption Suspicion  Rescue     Drain      Spread     Packing    Packing
+        Evening    Unfitness  Preemption Suspicion  Rescue     Drain      Spread     Packing    Evening
     "#]]
     .assert_eq(&winners);
 }
@@ -109,6 +112,7 @@ fn obstacles_postpone_a_move_or_change_its_way() {
         Drain      HandOver 2 -          -          -          Restart 2  -          -
         Spread     HandOver 0 -          -          -          -          HandOver 0 -
         Packing    HandOver 0 -          -          -          -          HandOver 0 -
+        Evening    HandOver 0 -          -          -          -          HandOver 0 -
     "#]]
     .assert_eq(&ways);
     assert_eq!(decide(&[], Nothing), None);
@@ -167,4 +171,33 @@ fn upgrade_stops_a_hung_job_once_its_successor_is_planned() {
     let planned = harness.step(JobMasterEvent::Prepared { task_manager: host(1), report });
     assert!(planned.starts_with("propose relocation of v0[0] v0[1] v1[0] v1[1]: an upgrade replaces"), "{planned}");
     assert!(planned.contains("propose HandOver"), "{planned}");
+}
+
+/// Returns a job that has requested a slot on task manager 3, in place of its slot on task manager 2.
+fn shifting() -> Harness {
+    let mut harness = movable();
+    let leaving = [SlotId { task_manager: host(1), index: 0 }].into();
+    let shift = SlotShift { leaving, hosts: vec![task_manager(3).id] };
+    assert_eq!(harness.step(JobMasterEvent::ShiftWanted(shift)), "request 1 slots\n");
+    harness
+}
+
+#[test]
+fn shifted_job_is_handed_over_to_the_chosen_task_manager() {
+    expect![[r#"
+        propose MoveJob
+        tm-1 <- prepare
+        tm-3 <- prepare
+    "#]]
+    .assert_eq(&shifting().grant_slots(&[(3, 0)]));
+}
+
+#[test]
+fn shift_is_dropped_if_its_slot_is_late_or_elsewhere() {
+    assert_eq!(shifting().grant_slots(&[(1, 1)]), "return tm-1/1\n");
+    let mut harness = shifting();
+    let late = harness.tick_after(SECOND);
+    assert!(late.ends_with("request 0 slots\n"), "{late}");
+    assert_eq!(harness.grant_slots(&[(3, 0)]), "return tm-3/0\n");
+    assert!(harness.master.job().reshaping.is_empty());
 }

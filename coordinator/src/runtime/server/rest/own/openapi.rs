@@ -5,7 +5,7 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::{Page, cluster, history, jobs, subtasks, trend};
-use crate::runtime::server::rest::{autoscaler, logs, priority, programs, reshapes, submissions};
+use crate::runtime::server::rest::{autoscaler, evening, logs, priority, programs, reshapes, submissions};
 
 fn query(name: &str, schema: &Value, description: &str) -> Value {
     json!({ "name": name, "in": "query", "schema": schema, "description": description })
@@ -119,6 +119,11 @@ pub(super) fn document() -> Value {
     let delete =
         operation("/programs/{sha256}", "Deletes a program that no active job needs.", ("200", &stored), Vec::new());
     paths.insert("/v1/tidemill/programs/{sha256}".to_owned(), json!({ "delete": delete }));
+    let round = types.subschema_for::<evening::EveningRound>();
+    let except = query("except", &json!({ "type": "string" }), "The ids of jobs that must stay, with commas.");
+    let even_out =
+        operation("/even-out", "Begins the next moves that even out the task managers.", ("200", &round), vec![except]);
+    paths.insert("/v1/tidemill/even-out".to_owned(), json!({ "post": even_out }));
     let program = types.subschema_for::<programs::UploadedProgram>();
     let executable = json!({ "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } });
     let rescale = json!({ "application/json": { "schema": bodies.subschema_for::<reshapes::RescaleRequest>() } });
