@@ -196,6 +196,11 @@ pub(super) fn is_unknown_call(status: &tonic::Status) -> bool {
     status.code() == tonic::Code::Unimplemented || refusal::has_code(status, RefusalCode::MembersOnly)
 }
 
+/// Turns the answer to an unknown call into a refusal with this message. Other statuses stay as they are.
+pub(super) fn refuse_unknown_call(status: tonic::Status, message: &str) -> tonic::Status {
+    if is_unknown_call(&status) { convert::status(pb::ErrorKind::User, message, None) } else { status }
+}
+
 fn judge_transport(coordinator: &str, status: &tonic::Status) -> CallFailureKind {
     let message = status.message().to_owned();
     match status.code() {

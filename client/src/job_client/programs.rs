@@ -2,9 +2,9 @@
 
 use tidemill_model::id::BlobId;
 use tidemill_model::status::StoredPrograms;
-use tidemill_proto::{convert, pb};
+use tidemill_proto::pb;
 
-use super::connections::{CoordinatorStub, is_unknown_call};
+use super::connections::{CoordinatorStub, refuse_unknown_call};
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, Error, JobClient};
 
@@ -36,9 +36,6 @@ impl JobClient {
 }
 
 fn name_earlier_release(status: tonic::Status) -> tonic::Status {
-    if !is_unknown_call(&status) {
-        return status;
-    }
     let reason = "cannot manage programs: a coordinator runs an earlier release; upgrade all coordinators first";
-    convert::status(pb::ErrorKind::User, reason.to_owned(), None)
+    refuse_unknown_call(status, reason)
 }

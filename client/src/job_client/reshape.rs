@@ -8,7 +8,7 @@ use tidemill_model::status::{JobDetails, Reshape, ReshapePhase};
 use tidemill_proto::{convert, pb};
 use uuid::Uuid;
 
-use super::connections::{CoordinatorStub, is_unknown_call};
+use super::connections::{CoordinatorStub, refuse_unknown_call};
 use super::error::Error;
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, JobClient};
@@ -215,5 +215,5 @@ pub(crate) fn reshape_failure(job: JobId, reshape: &Reshape) -> Option<String> {
 fn explain_earlier_release(status: tonic::Status) -> tonic::Status {
     let message = "cannot change a running job: a coordinator runs an earlier release; upgrade the cluster, or stop \
                    the job with a savepoint and start it from there";
-    if is_unknown_call(&status) { convert::status(pb::ErrorKind::User, message, None) } else { status }
+    refuse_unknown_call(status, message)
 }

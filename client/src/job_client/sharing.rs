@@ -4,7 +4,7 @@ use tidemill_model::id::JobId;
 use tidemill_model::sharing::{Priority, Quota, QuotaUsage};
 use tidemill_proto::{convert, pb};
 
-use super::connections::{CoordinatorStub, is_unknown_call};
+use super::connections::{CoordinatorStub, refuse_unknown_call};
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, Error, JobClient};
 
@@ -52,10 +52,7 @@ impl JobClient {
 }
 
 fn name_earlier_release(status: tonic::Status) -> tonic::Status {
-    if !is_unknown_call(&status) {
-        return status;
-    }
     let reason =
         "cannot use priorities or quotas: a coordinator runs an earlier release; upgrade all coordinators first";
-    convert::status(pb::ErrorKind::User, reason.to_owned(), None)
+    refuse_unknown_call(status, reason)
 }

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use tidemill_model::job_request::{JobRequest, JobSource, KEY_AND_ID, RequestRefusal, RequestedJob};
-use tidemill_proto::{convert, pb};
+use tidemill_proto::pb;
 use uuid::Uuid;
 
-use super::connections::{CoordinatorStub, is_unknown_call};
+use super::connections::{CoordinatorStub, refuse_unknown_call};
 use super::leader_search::CallRouting;
 use super::request::Source;
 use super::{Error, Job, JobClient, JobError, JobId, Request, pause};
@@ -118,5 +118,5 @@ async fn unshipped_variables(program: &Path, shipped: Vec<String>) -> Option<Str
 fn explain_earlier_release(status: tonic::Status) -> tonic::Status {
     let message =
         "cannot submit job: a coordinator runs an earlier release; upgrade the cluster, or use `tidemill run`";
-    if is_unknown_call(&status) { convert::status(pb::ErrorKind::User, message, None) } else { status }
+    refuse_unknown_call(status, message)
 }

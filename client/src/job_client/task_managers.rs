@@ -7,7 +7,7 @@ use tidemill_model::status::{Reshape, ReshapePhase};
 use tidemill_proto::{convert, pb};
 
 use super::TaskManagerStatus;
-use super::connections::{CoordinatorStub, is_unknown_call};
+use super::connections::{CoordinatorStub, refuse_unknown_call};
 use super::error::Error;
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, JobClient};
@@ -134,10 +134,7 @@ impl JobClient {
 }
 
 fn name_earlier_release(status: tonic::Status) -> tonic::Status {
-    if !is_unknown_call(&status) {
-        return status;
-    }
     let reason =
         "cannot even out the task managers: a coordinator runs an earlier release; upgrade all coordinators first";
-    convert::status(pb::ErrorKind::User, reason.to_owned(), None)
+    refuse_unknown_call(status, reason)
 }
