@@ -31,45 +31,56 @@ units_of() { # PART...
 }
 
 # Hashes the names and contents of all files that git has or would add.
-hash_sources() {
-  git ls-files -z --cached --others --exclude-standard | sort -z -u |
+hash_files() { # PATHSPEC...
+  git ls-files -z --cached --others --exclude-standard -- "$@" | sort -z -u |
     while IFS= read -r -d '' file; do [ ! -f "$file" ] || printf '%s\0' "$file"; done |
     xargs -0 sha256sum | sha256sum | cut -c 1-16
 }
 
+# Prints each unit with the hash of its sources. The manual is among them only if the unit reads it.
+with_sources() { # UNIT...
+  local all code
+  all=$(hash_files .)
+  code=$(hash_files . ':!docs' ':!README.md' ':!tests/bench/README.md')
+  printf '%s\n' "$@" | awk -v all="$all" -v code="$code" '
+    FILENAME != "-" { sources[$1] = /# reads the manual$/ ? all : code; next }
+    { print $1, sources[$1] }' tests/units.txt -
+}
+
 # Prints the units that have not passed on these sources, each with its last time. Those that never passed come first.
 due_units() { # UNIT...
-  printf '%s\n' "$@" | awk -v sources="$sources" -v usual=$USUAL_SECONDS '
-    FILENAME != "-" { if ($3 == "passed") { ended[$2] = $4; seconds[$2] = $5; if ($1 == sources) done[$2] = 1 } next }
-    !done[$1] { print ended[$1] + 0, $1, $1 in seconds ? seconds[$1] : usual }' "$results" - |
+  with_sources "$@" | awk -v usual=$USUAL_SECONDS '
+    FILENAME != "-" { if ($3 == "passed") { ended[$2] = $4; seconds[$2] = $5; done[$2, $1] = 1 } next }
+    !done[$1, $2] { print ended[$1] + 0, $1, $1 in seconds ? seconds[$1] : usual }' "$results" - |
     sort -s -n -k 1,1 | cut -d ' ' -f 2-
 }
 
 make_unit() { # UNIT LOG
   local arguments
-  read -r -a arguments < <(awk -v unit="$1" '$1 == unit { $1 = ""; print }' tests/units.txt)
+  read -r -a arguments < <(awk -v unit="$1" '$1 == unit { sub(/#.*/, ""); $1 = ""; print }' tests/units.txt)
   # The variables of this call of make, such as MINUTES, mean something else to other targets.
   env -u MAKEFLAGS -u MAKEOVERRIDES -u MINUTES make "${arguments[@]}" 2>&1 | tee "$2" && scripts/check_skips.sh "$2"
 }
 
 run_unit() { # UNIT
-  local result=passed wall cpu
+  local result=passed wall cpu before
+  before=$(with_sources "$1")
   step "$1" make_unit "$1" "$folder/${1//\//-}.log"
   if grep -q -x -F "FAILED: $1" "$steps/failed"; then result=failed; fi
   read -r wall _ cpu _ < <(tail -n 1 "$steps/times")
-  [ "$(hash_sources)" = "$sources" ] || die "cannot record $1: the sources have changed while it ran; run it again"
-  echo "$sources $1 $result $(date +%s) $wall $cpu" >>"$results"
+  [ "$(with_sources "$1")" = "$before" ] || die "cannot record $1: the sources have changed while it ran; run it again"
+  echo "${before#* } $1 $result $(date +%s) $wall $cpu" >>"$results"
 }
 
 # Prints a line for each unit. Fails unless all have passed.
 report() { # UNIT...
-  printf '%s\n' "$@" | awk -v sources="$sources" '
-    FILENAME != "-" { if ($1 == sources) { tries[$2]++; result[$2] = $3; seconds[$2] = $5; cpu[$2] = $6 } next }
-    !tries[$1] { left++; printf "%21s%s: not run\n", "", $1; next }
+  with_sources "$@" | awk '
+    FILENAME != "-" { run = $2 " " $1; tries[run]++; result[run] = $3; seconds[run] = $5; cpu[run] = $6; next }
+    !tries[$0] { left++; printf "%21s%s: not run\n", "", $1; next }
     {
-      left += result[$1] != "passed"
-      retry = result[$1] == "passed" && tries[$1] > 1 ? " ONLY AT TRY " tries[$1] : ""
-      printf "%5d s %5d CPU-s  %s: %s%s\n", seconds[$1], cpu[$1], $1, result[$1], retry
+      left += result[$0] != "passed"
+      retry = result[$0] == "passed" && tries[$0] > 1 ? " ONLY AT TRY " tries[$0] : ""
+      printf "%5d s %5d CPU-s  %s: %s%s\n", seconds[$0], cpu[$0], $1, result[$0], retry
     }
     END { print FNR - left " of " FNR " units have passed on these sources"; exit left > 0 }' "$results" -
 }
@@ -101,7 +112,6 @@ fi
 git rev-parse --git-dir &>/dev/null || die "cannot tell the sources from other files: this is no git checkout"
 selected=$(units_of "${@:2}")
 mapfile -t units < <(awk '!seen[$0]++' <<<"$selected")
-sources=$(hash_sources)
 mkdir -p "$folder"
 touch "$results"
 if [ "$action" = run ]; then run "${units[@]}"; else report "${units[@]}"; fi

@@ -18,7 +18,7 @@ impl Checkout {
         let folder = checkout.0.path().display();
         assert!(bash(&format!("cp --parents {files} '{folder}' && cd '{folder}' && mkdir target && git init -q")).0);
         checkout.write(".gitignore", "target\n");
-        checkout.write("tests/units.txt", "# A comment.\nfirst/a a\nfirst/b b\nsecond c\n");
+        checkout.write("tests/units.txt", "# A comment.\nfirst/a a\nfirst/b b\nsecond c # reads the manual\n");
         checkout.write(
             "Makefile",
             "a b c:\n\t@printf $@ >>target/ran; cat target/$@-prints || true; [ ! -e target/$@-fails ]\n",
@@ -65,6 +65,16 @@ fn verify_all_resumes_and_reports_a_second_try() {
     checkout.assert_runs("check", "", false, "");
     checkout.assert_runs("run first", "", true, "ab");
     checkout.assert_runs("run third", "", false, "");
+}
+
+#[test]
+fn changed_page_repeats_only_the_units_that_read_it() {
+    let checkout = Checkout::new();
+    checkout.assert_runs("run", "", true, "abc");
+    checkout.write("README.md", "A new page.\n");
+    checkout.assert_runs("check", "", false, "");
+    checkout.assert_runs("run", "", true, "c");
+    checkout.assert_runs("check", "", true, "");
 }
 
 #[test]
