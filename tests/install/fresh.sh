@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Types the README's commands as a newcomer would. scripts/test_fresh.sh starts this as process 1 of a minimal system.
+# Types the commands of the README and docs/setup.md as a newcomer would. scripts/test_fresh.sh starts this as process 1 of a minimal system.
 set -euo pipefail
 [ $$ = 1 ] || { echo "cannot run outside a system of its own: use 'make test-fresh'" && exit 2; }
 cd "$(dirname "$0")/../.."
@@ -18,7 +18,7 @@ is_refused() { # TARGET WORD...
 }
 
 counts_words() {
-  "${AS_USER[@]}" bash -c "$(grep -m 1 '^cargo run -p tidemill-word-count' README.md)" &&
+  "${AS_USER[@]}" bash -c "$(grep -m 1 '^cargo run -p tidemill-word-count' docs/setup.md)" &&
     grep -r -E '^license [0-9]+$' /tmp/word-counts && rm -r /tmp/word-counts
 }
 

@@ -88,7 +88,7 @@ const CRATES: &[Crate] = &[
     },
     Crate {
         name: "tidemill-word-count",
-        contents: "the README's first command: the example `word_count`, without the tests' dependencies",
+        contents: "the manual's quickest build: the example `word_count`, without the tests' dependencies",
         may_use: "client",
     },
     Crate { name: "tidemill-contract", contents: "the conformance test of connectors", may_use: "client" },
