@@ -8,6 +8,8 @@ use super::{report, root, sources};
 
 /// The page with a row for each guarantee.
 const PAGE: &str = "docs/guarantees.md";
+/// The page whose rows name each guarantee's code and tests.
+const ENFORCEMENT_PAGE: &str = "docs/enforcement.md";
 
 #[test]
 fn guarantees_cited_in_code_match_the_docs() {
@@ -22,13 +24,22 @@ fn guarantees_cited_in_code_match_the_docs() {
 }
 
 #[test]
+fn enforcement_page_names_each_guarantee_and_existing_files() {
+    let guarantees = fs::read_to_string(root().join(PAGE)).expect("the page of guarantees");
+    let page = fs::read_to_string(root().join(ENFORCEMENT_PAGE)).expect("the page of enforcement");
+    assert_eq!(names(&page), names(&guarantees), "{ENFORCEMENT_PAGE} and {PAGE} must name the same guarantees");
+    report(&missing_files(&page, |file| root().join(file).exists()));
+}
+
+#[test]
 fn each_guarantee_has_a_cluster_test_in_the_gate() {
-    let page = fs::read_to_string(root().join(PAGE)).expect("the page of guarantees");
+    let page = fs::read_to_string(root().join(ENFORCEMENT_PAGE)).expect("the page of enforcement");
     let mut violations = Vec::new();
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let test = row.split('`').skip(1).step_by(2).find(|word| word.contains("::"));
         if !test.is_some_and(is_in_gate) {
-            violations.push(format!("{PAGE}: the gate runs no test {test:?} of {}", names(row).first().unwrap_or(&"")));
+            let name = names(row).pop_first().unwrap_or_default();
+            violations.push(format!("{ENFORCEMENT_PAGE}: the gate runs no test {test:?} of {name}"));
         }
     }
     report(&violations);
