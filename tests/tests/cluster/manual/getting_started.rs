@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tidemill_tests::cluster::sorted_lines;
 
-use super::page;
 use super::reader::Reader;
+use super::{crates, page, root};
 
 pub(super) const PAGE: &str = "docs/getting-started.md";
 
@@ -54,4 +54,12 @@ fn check_sales(folder: &Path) -> Result<()> {
     }
     ensure!(written == expected, "written: {written:?}\nexpected: {expected:?}");
     Ok(())
+}
+
+#[test]
+fn setup_page_installs_packages_with_their_features() -> Result<()> {
+    let page = std::fs::read_to_string(root().join("docs/setup.md"))?;
+    let packages: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("cargo install --git URL ")).collect();
+    ensure!(!packages.is_empty(), "docs/setup.md has no `cargo install` command");
+    packages.into_iter().try_for_each(crates::check_package)
 }
