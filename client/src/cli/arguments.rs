@@ -29,6 +29,8 @@ use super::top::TopCommand;
 use super::users::{JobCommand, LoginCommand, UserCommand};
 
 const EXAMPLES: &str = "\
+`tidemill help COMMAND` describes a command.
+
 Try it on this machine:
   tidemill cluster start --dir /tmp/tide --coordinators 3 --taskmanagers 2 --slots 2
   export TIDEMILL_COORDINATORS=...          (printed by `cluster start`)

@@ -13,6 +13,7 @@ mod contents;
 mod declaration_file;
 mod error;
 mod figures;
+mod help;
 mod install;
 mod job_name;
 mod job_record;
@@ -55,7 +56,7 @@ mod zones;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches;
 
 use self::admin::AdminCommand;
 use self::arguments::{Arguments, Command};
@@ -64,7 +65,7 @@ use self::error::Error;
 /// Runs the command line of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    let arguments = match Arguments::try_parse() {
+    let arguments = match help::command().try_get_matches().and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         // clap also reports `--help` and `--version` as errors, and chooses the output stream.
         Err(error) => error.exit(),
