@@ -146,11 +146,6 @@ struct MonitoringDocTests;
 #[doc = include_str!("../../docs/client.md")]
 struct ClientDocTests;
 
-/// Doc tests for the guide to files.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/files.md")]
-struct FilesDocTests;
-
 /// Doc tests for the guide to event time.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/event-time.md")]

@@ -9,12 +9,14 @@ const PAGES: [&str; 7] = ["files", "formats", "http", "kafka", "nats", "postgres
 fn main() -> Result<(), Box<dyn Error>> {
     let (mut modules, mut arms) = (String::new(), String::new());
     for page in PAGES {
-        let path = format!("../../docs/connectors/{page}.md");
+        let folder = if page == "files" { "docs" } else { "docs/connectors" };
+        let path = format!("../../{folder}/{page}.md");
         println!("cargo::rerun-if-changed={path}");
         let text = fs::read_to_string(&path)?;
-        let block = text.split("```").nth(1).and_then(|block| block.strip_prefix("rust,no_run"));
+        let mut programs = text.split("```").filter_map(|block| block.strip_prefix("rust,no_run"));
+        let block = programs.find(|block| block.contains(&format!("tidemill_{page}")));
         let mut program =
-            block.ok_or(format!("{path} does not begin with a program"))?.replace("fn main", "pub(super) fn main");
+            block.ok_or(format!("{path} has no program with its connector"))?.replace("fn main", "pub(super) fn main");
         let is_place = |text: &&str| text.contains("://") || text.ends_with(":9092") || text.starts_with("/run/");
         for place in text.split('"').filter(is_place).collect::<std::collections::BTreeSet<_>>() {
             program = program.replace(&format!("\"{place}\""), &format!("super::place(\"{place}\")"));

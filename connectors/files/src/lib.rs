@@ -1,6 +1,6 @@
 //! Parquet, Avro and text files for Tidemill, on disk and in buckets: [`FolderSource`] and [`FolderSink`].
 //!
-//! The manual is `docs/connectors/files.md`.
+//! The manual is `docs/files.md`.
 
 #![deny(missing_docs, clippy::missing_errors_doc)]
 
@@ -29,5 +29,5 @@ pub use source::FolderSource;
 pub use tidemill_types::TimeUnit;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/connectors/files.md")]
+#[doc = include_str!("../../../docs/files.md")]
 struct ManualDocTests;

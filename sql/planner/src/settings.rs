@@ -171,7 +171,7 @@ fn check_unread(key: &str, value: &str) -> Result<Option<String>> {
         (Some(fixed), _) if value.trim().eq_ignore_ascii_case(fixed) => Ok(None),
         (Some(fixed), _) => Err(Error::unsupported(format!("'{key}' = '{value}'"), &format!("use '{fixed}'"))),
         (None, None) if key.starts_with("table.") => {
-            Err(Error::unsupported(format!("the setting '{key}'"), "docs/sql.md lists the settings"))
+            Err(Error::unsupported(format!("the setting '{key}'"), "docs/sql-language.md lists the settings"))
         }
         (None, warning) => Ok(warning),
     }

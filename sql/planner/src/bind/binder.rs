@@ -139,12 +139,13 @@ pub(super) fn place(node: &impl Spanned) -> Place {
 /// Refuses the first clause that is present.
 pub(super) fn refuse_any(clauses: &[(bool, &str)]) -> Result<()> {
     match clauses.iter().find(|(is_present, _)| *is_present) {
-        Some((_, clause)) => Err(Error::unsupported(clause, "docs/sql.md lists the language")),
+        Some((_, clause)) => Err(Error::unsupported(clause, "docs/sql-language.md lists the language")),
         None => Ok(()),
     }
 }
 
 /// Refuses a part of a query by its text.
 pub(super) fn unsupported(node: &(impl Spanned + std::fmt::Display)) -> Error {
-    Error::unsupported(crate::data::text::quoted(&node.to_string()), "docs/sql.md lists the language").at(place(node))
+    Error::unsupported(crate::data::text::quoted(&node.to_string()), "docs/sql-language.md lists the language")
+        .at(place(node))
 }

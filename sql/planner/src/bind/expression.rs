@@ -311,7 +311,7 @@ impl ExprBinder<'_, '_> {
                 self.call("negative", vec![value.clone()]).map(|_| value)
             }
             (UnaryOperator::Not, _) => self.apply("not", [value]),
-            _ => Err(Error::unsupported(format!("the operator {op}"), "docs/sql.md lists the operators")),
+            _ => Err(Error::unsupported(format!("the operator {op}"), "docs/sql-language.md lists the operators")),
         }
     }
 
@@ -320,7 +320,7 @@ impl ExprBinder<'_, '_> {
         if "+ - * / % || = <> < <= > >=".split(' ').any(|known| known == name) {
             return self.apply(&name, [left, right]);
         } else if !matches!(op, BinaryOperator::And | BinaryOperator::Or) {
-            return Err(Error::unsupported(format!("the operator {op}"), "docs/sql.md lists the operators"));
+            return Err(Error::unsupported(format!("the operator {op}"), "docs/sql-language.md lists the operators"));
         }
         // A long chain counts as one level.
         let mut waiting = vec![right, left];

@@ -97,7 +97,7 @@ fn plain(parser: &mut Parser<'_>, depth: usize) -> Parsed<(Type, Option<(i64, bo
         }
         _ => {
             parser.prev_token();
-            return unsupported(parser, &format!("the type {name}"), "docs/sql.md lists the types");
+            return unsupported(parser, &format!("the type {name}"), "docs/sql-language.md lists the types");
         }
     };
     Ok((ty, None))

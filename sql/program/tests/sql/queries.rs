@@ -4,7 +4,7 @@ use crate::program::{RunningScript, folder_with, json_files, lines, program, row
 
 #[test]
 fn each_query_of_the_manual_has_rows() {
-    let manual = include_str!("../../../../docs/sql.md");
+    let manual = include_str!("../../../../docs/sql-language.md");
     let section = manual.split("\n## ").find(|section| section.starts_with("Queries")).unwrap();
     let blocks = section.split("```sql").skip(1).map(|rest| rest.split_once("```").unwrap().0);
     let queries: Vec<&str> = blocks.flat_map(|block| block.split_terminator(";\n")).collect();

@@ -180,15 +180,36 @@ pub(super) async fn cluster(context: &Context<'_>) -> Cluster {
 
 #[cfg(test)]
 mod tests {
-    use tidemill_model::status::AlarmCode;
+    use std::collections::BTreeSet;
+
+    use schemars::{Schema, schema_for};
+    use tidemill_model::facts::FailureCause;
+    use tidemill_model::id::TaskManagerName;
+    use tidemill_model::status::{AlarmCode, CauseKind};
+
+    /// Lists an enum's names. Its schema has a constant for each variant with a comment, and one list for the others.
+    fn names(schema: Schema) -> Vec<String> {
+        let schema = schema.to_value();
+        let mut names = Vec::new();
+        for choice in schema["oneOf"].as_array().unwrap() {
+            let listed = choice["enum"].as_array().cloned().unwrap_or_else(|| vec![choice["const"].clone()]);
+            names.extend(listed.iter().map(|name| name.as_str().unwrap().to_owned()));
+        }
+        names
+    }
 
     #[test]
-    fn manual_lists_each_alarm_code_once() {
-        let schema = schemars::schema_for!(AlarmCode).to_value();
-        let codes = schema["oneOf"].as_array().unwrap().iter().map(|code| code["const"].as_str().unwrap());
+    fn manual_has_one_entry_for_each_code() {
+        let unreachable = FailureCause::Unreachable(TaskManagerName(String::new()));
+        let failures = [FailureCause::OutOfMemory, unreachable, FailureCause::TakenOver, FailureCause::NotResumed];
+        let mut codes: BTreeSet<String> = failures.iter().map(|cause| cause.code().to_owned()).collect();
+        codes.extend(names(schema_for!(AlarmCode)));
+        codes.extend(names(schema_for!(CauseKind)));
+
         let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/troubleshooting.md"));
-        let section = page.split("\n## ").find(|section| section.starts_with("Alarms\n")).unwrap();
-        let listed = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next());
-        assert_eq!(listed.collect::<Vec<_>>(), codes.collect::<Vec<_>>());
+        let mut entries: Vec<&str> =
+            page.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`')).collect();
+        entries.sort_unstable();
+        assert_eq!(entries, Vec::from_iter(codes));
     }
 }
