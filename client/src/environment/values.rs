@@ -24,9 +24,9 @@ impl Environment {
     /// Computes a value once, and gives every process of the job that same value.
     ///
     /// On a cluster, each executor runs `main` again, on another machine and at a later time. Use this for whatever
-    /// `main` reads from the clock, the environment, a local file or a service. The value stays the same through restarts,
-    /// rescales and upgrades. An upgrade computes only values with a new name, and does so on a task manager. A job that
-    /// starts from a savepoint is a new job, and computes all its values.
+    /// `main` reads from the clock, the environment, a local file or a service. The value stays the same through restarts
+    /// and rescales. `tidemill upgrade` computes the values with a new name, and an upgrade by `tidemill apply` computes
+    /// all; both do so on a task manager. A job that starts from a savepoint is a new job, and computes all its values.
     ///
     /// The cluster stores the value unencrypted; use [`secret`](Self::secret) for passwords.
     ///

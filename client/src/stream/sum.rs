@@ -10,8 +10,8 @@ use super::{DataStream, KeyedStream, combining};
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
     /// Sums one field per key. The other fields come from the key's first record.
     ///
-    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record. If
-    /// overflow checks are enabled, an overflow panics.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
+    /// An integer overflow panics.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -222,7 +222,8 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// exchange. A very small drift therefore slows a backfill. If the leader or a task manager stays silent, sources
     /// go on with a warning in the job's log. Batch mode ignores alignment.
     ///
-    /// Only [`from_source_with_watermarks`](crate::Environment::from_source_with_watermarks) supports alignment. With
+    /// Alignment needs the strategy at the source, as in
+    /// [`from_source_with_watermarks`](crate::Environment::from_source_with_watermarks). With
     /// [`assign_timestamps_and_watermarks`](crate::DataStream::assign_timestamps_and_watermarks), which cannot pause
     /// splits, `execute` fails.
     ///

@@ -174,7 +174,8 @@ impl<T: Data> PostgresSink<T> {
         self
     }
 
-    /// Gives a zone to the times without one that are bound for `timestamptz`. By default, they count as UTC.
+    /// Gives a zone to the times without one that are bound for `timestamptz`. By default, they are refused
+    /// unless the session's zone is UTC.
     ///
     /// The function gets a text such as `2026-03-01 12:00:00`, and returns it with a zone, or `None` to leave it alone.
     pub fn time_zone(mut self, with_zone: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Self {

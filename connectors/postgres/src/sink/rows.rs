@@ -52,7 +52,7 @@ pub(super) struct RowWriteOptions {
     pub(super) current_fields: Option<Vec<String>>,
     /// The columns of the unique index by which rows are upserted. Empty for the primary key.
     pub(super) key: Vec<String>,
-    /// `None`: a time without a zone counts as UTC.
+    /// `None`: a time without a zone is refused, unless the session's zone is UTC.
     pub(super) zone: Option<AddZone>,
 }
 
