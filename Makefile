@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help help-all matrix-stored chaos chaos-proxies chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe verify-speed fix sim sim-pairs sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-large-state bench-outage bench-release bench-reshape bench-scale bench-slow bench-sql record-flink \
+.PHONY: help help-all matrix-stored chaos chaos-proxies chaos-random chaos-mutants demo docs install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe verify-speed fix sim sim-pairs sim-soak mutants bench bench-checkpoints bench-control bench-disk bench-large-state bench-outage bench-release bench-reshape bench-scale bench-slow bench-sql record-flink \
   package test-install test-chart soak bench-sizing fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka bench-buckets build build-programs servers advisories \
   test-all test-repeats test-benchmarks test-upgrade test-fresh verify-all release record-snapshots requirements list-parts
 
@@ -35,7 +35,7 @@ MUTANTS := $(WORKSPACE) $(patsubst %,--features tidemill-%/mutants,coordinator t
 
 CORE_PROGRAMS := $(addprefix --test ,cluster simulation parsers tidy)
 
-MAIN_TARGETS := demo install package test test-all chaos sim fix verify verify-all bench help-all
+MAIN_TARGETS := demo docs install package test test-all chaos sim fix verify verify-all bench help-all
 # Prints the comments of the targets whose names match the pattern.
 describe = awk -F ':.*\#\# ' '/^[a-z%-]+:.*\#\# / && $$1 ~ /^($(1))$$/ { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
@@ -56,6 +56,10 @@ demo: setup ## Run a job on a local cluster, and kill the machine of the job and
 	cargo build $(CORE) --profile test --bin tidemill $(addprefix --bin tidemill-,coordinator taskmanager demo demo-job) \
 	  --example word_count --example generate_text
 	exec scripts/contain.sh --strict "$(CARGO_TARGET_DIR)/debug/tidemill-demo"
+
+docs: ## Build the manual as a book with search.
+	@scripts/book.sh "$(CARGO_TARGET_DIR)/book"
+	echo "Open file://$(CARGO_TARGET_DIR)/book/index.html in a browser."
 
 PREFIX ?= /usr/local
 BIN = "$(DESTDIR)$(PREFIX)/bin"
@@ -179,7 +183,7 @@ example-%: ## Run a connector's example with its own server, such as example-kaf
 	scripts/connector_servers.sh $*
 	cargo run -p tidemill-$* --example $*
 
-example-sql: build-programs ## Run a script over PostgreSQL, Kafka and S3 through four faults; see docs/sql.md.
+example-sql: build-programs ## Run a script over PostgreSQL, Kafka and S3 through four faults; see docs/sql-tables.md.
 	scripts/connector_servers.sh
 	$(TEST_ENVIRONMENT)
 	cargo build $(EVERYTHING) --profile test --example sql

@@ -3,6 +3,7 @@
 //! Each rule is a function from text to violations. A test shows that each rule detects a violation.
 
 mod access;
+mod book;
 mod builds;
 mod code;
 mod compile_units;
