@@ -9,8 +9,9 @@ set -euo pipefail
 
 programs=(tidemill tidemill-coordinator tidemill-taskmanager tidemill-jepsen tidemill-sql)
 what=$1 folder=$(realpath -m "$2") built=${3:-}
-# The library with which `tidemill chaos` slows disks down.
-library=$(dirname "$folder")/lib/tidemill/libtidemill_chaos.so
+# The chaos harness's own job, and the library with which it slows disks down.
+harness_files=(tidemill-jepsen-job libtidemill_chaos.so)
+harness_folder=$(dirname "$folder")/lib/tidemill
 
 refuse_unwritable() {
   # Check the nearest existing ancestor.
@@ -39,8 +40,10 @@ case $what in
       mv "$folder/$program.new" "$folder/$program"
       echo "installed $folder/$program"
     done
-    install -D -m 644 "$built/${library##*/}" "$library"
-    echo "installed $library"
+    for file in "${harness_files[@]}"; do
+      install -D -m 755 "$built/$file" "$harness_folder/$file"
+      echo "installed $harness_folder/$file"
+    done
     # The hints do not apply to a staged install.
     if [ -n "${DESTDIR:-}" ]; then exit; fi
     if [ "$(command -v tidemill || true)" != "$folder/tidemill" ]; then
@@ -57,11 +60,12 @@ case $what in
         echo "removed $folder/$program"
       fi
     done
-    if [ -e "$library" ]; then
-      rm "$library"
-      rmdir --ignore-fail-on-non-empty "${library%/*}"
-      echo "removed $library"
-    fi
+    for file in "${harness_files[@]}"; do
+      [ -e "$harness_folder/$file" ] || continue
+      rm "$harness_folder/$file"
+      rmdir --ignore-fail-on-non-empty "$harness_folder"
+      echo "removed $harness_folder/$file"
+    done
     ;;
   *)
     echo "usage: scripts/install.sh check|install|uninstall FOLDER [BUILT]" >&2

@@ -33,6 +33,7 @@ stage_programs() {
     chmod 755 "$tree/usr/bin/$program"
   done
   install -D -m 644 -t "$tree/usr/lib/tidemill" "$built/libtidemill_chaos.so"
+  install -m 755 -t "$tree/usr/lib/tidemill" "$built/tidemill-jepsen-job"
   strip --strip-unneeded --remove-section=.comment "$tree"/usr/lib/tidemill/*
 }
 
@@ -59,6 +60,8 @@ stage_files() {
   install -D -m 644 -t "$doc" docs/*.{md,svg,png}
   install -D -m 644 -t "$doc/tutorials" docs/tutorials/*.md
   install -D -m 644 -t "$doc/connectors" docs/connectors/*.md
+  scripts/book.sh "$doc/html"
+  find "$doc/html" -type f -exec chmod 644 {} +
   gzip -9n <CHANGELOG.md >"$doc/NEWS.gz"
 }
 

@@ -7,8 +7,9 @@ use tidemill_model::mutant::Mutant;
 
 use crate::shim::LIBRARY;
 
-/// The folder of the installed library, from that of the programs.
+/// The folder of the installed library and job, from that of the programs.
 const INSTALLED: &str = "../lib/tidemill";
+const JOB: &str = "tidemill-jepsen-job";
 
 #[derive(Debug, Clone)]
 pub struct Binaries {
@@ -47,7 +48,10 @@ impl Binaries {
         Ok(Self {
             coordinator,
             task_manager,
-            job: job.map_or_else(|| Self::installed("tidemill-jepsen-job"), Ok)?,
+            job: match job {
+                Some(job) => job,
+                None => Self::installed(&format!("{INSTALLED}/{JOB}")).or_else(|_| Self::installed(JOB))?,
+            },
             command_line: folder.join("tidemill"),
             library: Some(folder.join(LIBRARY))
                 .filter(|built| built.exists())

@@ -21,7 +21,7 @@ find usr etc -type f | while read -r file; do
     *) if [ -e "/$file" ]; then continue; else target=/$file; fi ;;
   esac
   case $file in
-    usr/bin/*) mode=755 ;;
+    usr/bin/* | usr/lib/tidemill/tidemill-*) mode=755 ;;
     *) mode=644 ;;
   esac
   # Replace by rename, since the program may be running.

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -22,9 +23,11 @@ COMMON_FILES = {
     *(f"usr/share/man/man1/{page}.1.gz" for page in ["tidemill", "tidemill-run", "tidemill-jepsen", "tidemill-sql"]),
     "usr/lib/sysusers.d/tidemill.conf",
     "usr/lib/tidemill/libtidemill_chaos.so",
+    "usr/lib/tidemill/tidemill-jepsen-job",
     "usr/lib/tmpfiles.d/tidemill.conf",
     "usr/share/bash-completion/completions/tidemill",
     "usr/share/doc/tidemill/configuration.md",
+    "usr/share/doc/tidemill/html/index.html",
     "usr/share/tidemill/tidemill.toml",
     "usr/share/fish/vendor_completions.d/tidemill.fish",
 }
@@ -67,6 +70,18 @@ class Package(unittest.TestCase):
         self.assertEqual((COMMON_FILES | own) - files(self.archive), set())
         for program in PROGRAMS:
             self.assertEqual(run(self.archive / "usr/bin" / program, "--version"), f"{program} {VERSION}\n")
+
+    def test_the_books_links_resolve(self) -> None:
+        book = self.package / "usr/share/doc/tidemill/html"
+        pages = {page: page.read_text() for page in book.rglob("*.html")}
+        self.assertIn(book / "docs/operating.html", pages)
+        broken: list[str] = []
+        for page, text in pages.items():
+            for path, anchor in re.findall(r'<(?:a|img) [^>]*(?:href|src)="([^"#:]*)(?:#([^"]*))?"', text):
+                target = (page.parent / path).resolve() if path else page
+                if not target.is_file() or (anchor and f'id="{anchor}"' not in pages[target]):
+                    broken.append(f"{page.relative_to(book)}: {path}#{anchor}")
+        self.assertEqual(broken, [])
 
     def test_systemd_accepts_the_units(self) -> None:
         for tree, prefix in [(self.package, "usr"), (self.archive, "usr/local")]:

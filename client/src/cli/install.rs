@@ -22,8 +22,7 @@ pub(super) const COORDINATOR: ServerBinary =
     ServerBinary { name: "tidemill-coordinator", folder: "coordinator", features: " --features raft" };
 pub(super) const TASK_MANAGER: ServerBinary =
     ServerBinary { name: "tidemill-taskmanager", folder: "taskmanager", features: "" };
-pub(super) const HARNESS: ServerBinary =
-    ServerBinary { name: "tidemill-jepsen", folder: "jepsen", features: " --bin tidemill-jepsen" };
+pub(super) const HARNESS: ServerBinary = ServerBinary { name: "tidemill-jepsen", folder: "jepsen", features: "" };
 
 pub(super) const SQL: ServerBinary = ServerBinary { name: "tidemill-sql", folder: "sql/program", features: "" };
 
