@@ -17,7 +17,7 @@ Unknown keys and invalid values are refused. An option without effect causes a w
 
 A job's options come from `-D`, else from `--config`, else from its program, else from the leader's configuration.
 The leader's job options are thus the cluster's defaults; give all coordinators the same. `execution.state-recovery.path` and `client.*` have no such default.
-Programs that were built before `--config` existed ignore these defaults, and so does `tidemill info`.
+`tidemill info` ignores these defaults.
 
 Times take a unit (`ms`, `s`, `min`, `h`, `d`) or ISO 8601 (`PT1M`); a bare number is milliseconds.
 Memory sizes take `b`, `kb`, `mb`, `gb` or `tb`, which are powers of 1024. Choices ignore letter case, `-` and `_`.

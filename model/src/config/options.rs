@@ -224,7 +224,7 @@ options! {
     EXECUTION_CHECKPOINTING_TIMEOUT: Duration = "execution.checkpointing.timeout", JOB, duration("10 min");
     /// Maximum number of pending checkpoints.
     EXECUTION_CHECKPOINTING_MAX_CONCURRENT: u32 = "execution.checkpointing.max-concurrent-checkpoints", JOB, count(1, 1000, "1");
-    /// Number of consecutive checkpoint failures to tolerate; the next failure fails the job. A timeout does not count while records flow.
+    /// Number of consecutive checkpoint failures to tolerate; the next failure restarts the job. A timeout does not count while records flow.
     EXECUTION_CHECKPOINTING_TOLERABLE_FAILED: u32 = "execution.checkpointing.tolerable-failed-checkpoints", JOB, count(0, u32::MAX, "0");
     /// Number of completed checkpoints to retain.
     EXECUTION_CHECKPOINTING_NUM_RETAINED: u32 = "execution.checkpointing.num-retained", JOB, count(1, 1000, "1");
