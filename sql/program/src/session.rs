@@ -26,7 +26,8 @@ const HELP: &str = "\
 CREATE TABLE name (columns) WITH (options);   CREATE VIEW name AS query;   DROP TABLE|VIEW name;
 SELECT ...;   INSERT INTO name query;   EXECUTE STATEMENT SET BEGIN INSERT ...; INSERT ...; END;
 EXPLAIN [UPGRADE FROM 'savepoint'] statement;   DESCRIBE name;   SHOW TABLES|VIEWS|FUNCTIONS;
-CREATE|DROP DATABASE name;   USE name;   SHOW DATABASES;
+CREATE TABLE name WITH (options) AS query;   CREATE FUNCTION name AS 'registered name';
+CREATE|DROP DATABASE name;   CREATE CATALOG name WITH (options);   USE name;   SHOW DATABASES;
 SET 'key' = 'value';   SET;   RESET ['key'];   QUIT;
 The manual is docs/sql.md.
 ";
