@@ -79,11 +79,6 @@ impl Reader {
 
     /// Runs a command of the page and returns what it prints.
     fn type_in(&mut self, command: &str) -> Result<String> {
-        if let Some(package) = command.strip_prefix("cargo install --git URL ") {
-            // Use the workspace's built programs instead of installing.
-            crates::check_package(package)?;
-            return Ok(String::new());
-        }
         let filled = self.fill(&self.redirect(command))?;
         let outcome = self.shell.run(&filled)?;
         let entry = format!("$ {filled}\n{}", outcome.printed);
