@@ -97,6 +97,9 @@ async fn fresh_join_token_replaces_outdated_credentials() -> Result<()> {
     site.until_complete().await?;
     site.until_logged("w1", "run `chmod 600`").await?;
 
+    let refusal = site.start("c2", &[REMOTE, "-Dsecurity.join-file=absent"]).await.err().context("c2 has no keys")?;
+    assert!(refusal.to_string().contains("join-token coordinator"), "{refusal}");
+
     // The prepared folder holds the first CA, which the cluster now leaves behind.
     rotate(&site).await?;
     site.start("c2", &[REMOTE, "-Dsecurity.join-file=keys"]).await?;

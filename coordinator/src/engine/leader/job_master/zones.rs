@@ -12,8 +12,12 @@ use super::slots::scheduled_slots;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 
-const NO_COPY: &str = "a mirror reports no current copy; see its progress in `tidemill logs`, and rebuild a program of \
-                       an earlier release";
+const NO_COPY: &str = "a mirror has no current copy yet; if that lasts, see its progress in `tidemill logs`, and rebuild \
+                       a program of release 0.3.0 or earlier";
+const NO_HOST: &str = "no other host has a mirror yet; the next checkpoint starts one where slots are free; if none are, \
+                       add a host, or set taskmanager.zone";
+const NO_ZONE: &str = "no other zone has a mirror yet; the next checkpoint starts one where slots are free; if none are, \
+                       add a task manager in another zone";
 
 impl JobMaster {
     /// Asks for a zone with room for the whole job, if the job spans zones.
@@ -47,9 +51,9 @@ impl JobMaster {
             } else if self.job.checkpoints.latest().is_none() {
                 gap = Some("the job has no checkpoint");
             } else if !is_apart && !zone.is_named {
-                gap = Some("no other host had free slots at the last checkpoint; add one, or set taskmanager.zone");
+                gap = Some(NO_HOST);
             } else if !is_apart {
-                gap = Some("the other zones had too few free slots at the last checkpoint; add a task manager there");
+                gap = Some(NO_ZONE);
             } else if copy.is_none() {
                 gap = gap.or(Some(NO_COPY));
             }

@@ -70,7 +70,13 @@ impl KeyStore {
             store.token = fresh.and_then(|path| Token::read(&path).ok()).filter(is_later);
             store.activate(Arc::new(keyring))?;
         } else if let Some(path) = &settings.security.join_file {
-            match JoinFileContent::read(path)? {
+            let path = join_file(path, MemberRole::Coordinator);
+            if path.try_exists().is_ok_and(|exists| !exists) {
+                let reason = "the file is missing, and this coordinator has no keys; save the output of `tidemill \
+                              security join-token coordinator` there, or for a new cluster the prepared coordinator.join";
+                return Err(Error::Content { path, reason: reason.to_owned() });
+            }
+            match JoinFileContent::read(&path)? {
                 JoinFileContent::Token(token) => store.token = Some(token),
                 JoinFileContent::Prepared(keyring) => store.adopt(keyring)?,
             }
