@@ -65,7 +65,7 @@ pub(super) struct RestoreCommand {
     /// Backup file.
     #[arg(value_name = "FILE")]
     pub(super) file: PathBuf,
-    /// The coordinator's data directory, which must be empty.
+    /// The coordinator's data directory, which must be empty, except for a secured cluster's cluster.key.
     #[arg(long, value_name = "DIR")]
     pub(super) dir: PathBuf,
     /// The coordinator's name (`coordinator.name`).

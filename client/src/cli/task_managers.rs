@@ -144,7 +144,8 @@ fn still_used(managers: &[TaskManagerStatus], set: &DrainingSet) -> Option<Strin
     let used = manager.slots.saturating_sub(manager.free_slots);
     let jobs = jobs.join(", ");
     Some(format!(
-        "task manager {name} waits for its jobs to move: {used} slots are used there, by {jobs}; {free} are free elsewhere"
+        "task manager {name} waits for its jobs to move: {used} slots are used there, by {jobs}; {free} are free \
+         elsewhere, besides those that the jobs have already taken"
     ))
 }
 
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!(
             still_used(&managers, &set(&managers[0])).unwrap(),
             "task manager tm-1 waits for its jobs to move: 2 slots are used there, by 00000000000000000000000000000007; \
-             0 are free elsewhere"
+             0 are free elsewhere, besides those that the jobs have already taken"
         );
         assert_eq!(still_used(&managers, &set(&managers[2])), None, "nothing runs there");
         assert_eq!(still_used(&managers[1..], &set(&managers[0])), None, "it is gone");
