@@ -106,7 +106,9 @@ pub(super) fn notes(runs: &[Outcome]) -> Vec<String> {
         let restored: Vec<String> = restored(runs).into_iter().map(|step| format!("{step:?}")).collect();
         notes.push(match &restored[..] {
             [] if runs[0].checkpoints.is_none() => {
-                "no operator was restored, because a batch job starts again".to_owned()
+                "no operator was restored, because a batch job starts again; if the job streams in production, this \
+                 test has not tried its state, so add -D execution.runtime-mode=streaming"
+                    .to_owned()
             }
             [] => "no operator was restored with state".to_owned(),
             steps => format!("restored with state: {}", steps.join(", ")),
