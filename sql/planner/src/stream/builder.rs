@@ -106,7 +106,8 @@ impl PlanBuilder {
         let is_keyed = keys.iter().any(|own| own.iter().all(|column| key.contains(column)));
         match sink.accepted {
             Accepted::Inserts if *updates => {
-                let remedy = "use windows or batch mode, or write to a table with a PRIMARY KEY that takes upserts";
+                let remedy = "use windows, or write to a table with a PRIMARY KEY that takes upserts; if the \
+                              input ends, SET 'execution.runtime-mode' = 'batch'";
                 return Err(self.updating(input, "write to a table that only appends", remedy).at(sink.place));
             }
             Accepted::Upserts if !*updates => input = self.by_key(input, key, &sink.columns),
