@@ -245,6 +245,8 @@ impl Cluster {
             match self.client(leader).change_membership(request).await {
                 Ok(changed) => Some(Ok(changed.into_inner())),
                 Err(status) if lacks_leader(&status) => None,
+                // A new leader says this until its first entry is committed.
+                Err(status) if status.message().contains("another change is in progress") => None,
                 Err(status) => Some(Err(status)),
             }
         })
