@@ -38,7 +38,7 @@ pub fn phases(chance: &mut RandomStream) -> Vec<Phase> {
 /// Builds the suite of task managers that are cut off or paused while a third stands free.
 pub fn workers(seed: u64) -> Schedule {
     let chance = &mut RandomStream::new(seed, "schedule");
-    let cut = vec![fault(chance, 0, Fault::CutPair, Target::TwoWorkers, 12_000)];
+    let cut = vec![fault(chance, 0, Fault::CutPair, Target::SenderAndReceiver, 12_000)];
     let zombies = vec![
         fault(chance, 0, Fault::Pause, Target::Worker, 5_000),
         fault(chance, 6_000, Fault::Freeze, Target::Worker, 5_000),
