@@ -177,11 +177,18 @@ impl<'a, M: Model> LinearizationSearch<'a, M> {
         LinearizabilityVerdict::Exhausted
     }
 
-    /// Linearizes the operation and returns the next state; `None` if the model rejects it or the configuration was
-    /// seen.
+    /// Linearizes the operation and returns the next state; `None` if the model rejects it, the configuration was
+    /// seen, or nothing is gained.
+    ///
+    /// An operation without an end may take effect later or never. Where it changes nothing, leaving it open therefore
+    /// allows every order that linearizing it would. Otherwise the search would try each subset of the retries that a
+    /// client made during an outage.
     fn fits(&mut self, operation: usize, state: &M::State) -> Option<M::State> {
         let op = &self.operations[operation];
         let after = self.model.step(state, &op.input, op.output.as_ref())?;
+        if op.latest == u64::MAX && after == *state {
+            return None;
+        }
         self.mark(operation, true);
         if self.seen.insert((self.done.clone(), after.clone())) {
             return Some(after);

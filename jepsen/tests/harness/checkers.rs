@@ -1,6 +1,8 @@
 //! Tests of the history checkers: valid generated histories pass, and the expected checker detects each corruption.
 
+use tidemill_jepsen::check::models::Job;
 use tidemill_jepsen::check::verdict::Verdict;
+use tidemill_jepsen::check::wgl::{self, LinearizabilityVerdict, Operation};
 use tidemill_jepsen::check::{append, linearizable, replay};
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::seed::RandomStream;
@@ -273,6 +275,28 @@ fn every_injected_history_anomaly_is_detected() {
         }
         assert!(applied >= SEEDS / 4, "{name}: only {applied} histories had anything to spoil");
     }
+}
+
+/// Judges 30 unanswered submissions of one job, and then reads of that job with the given answers.
+fn after_retries(answers: Vec<Answer>) -> LinearizabilityVerdict {
+    let mut operations = Vec::new();
+    for call in 0..30 {
+        operations.push(Operation { call, latest: u64::MAX, input: CallKind::Submit, output: None });
+    }
+    for (call, answer) in (100..).step_by(2).zip(answers) {
+        operations.push(Operation { call, latest: call + 1, input: CallKind::Get, output: Some(answer) });
+    }
+    wgl::check(&Job, &operations, 1_000_000)
+}
+
+#[test]
+fn many_unanswered_retries_get_a_verdict() {
+    let absent = vec![Answer::NotFound; 100];
+    let late = [absent.clone(), vec![Answer::Status("RUNNING".to_owned())]].concat();
+    let lost = [late.clone(), vec![Answer::NotFound]].concat();
+    assert_eq!(after_retries(absent), LinearizabilityVerdict::Linearizable);
+    assert_eq!(after_retries(late), LinearizabilityVerdict::Linearizable);
+    assert!(matches!(after_retries(lost), LinearizabilityVerdict::Not { .. }));
 }
 
 #[test]
