@@ -29,7 +29,9 @@ CORE := $(addprefix -p tidemill-,model proto $(notdir $(wildcard lib/*)) dataflo
 WORKSPACE := --workspace --features tidemill-tests/failpoints
 # The drivers of benchmarks are built only for their own tests. Clippy checks them.
 EVERYTHING = $(WORKSPACE) $(if $(filter benchmarks,$(BUILT_SUITES)),,--exclude tidemill-benchmarks)
-BENCHMARKS := $(addprefix -p tidemill-,coordinator taskmanager tests benchmarks workloads) -p tidemill
+# The benchmarks share one build. Each builds an example, because that too changes the dependencies' features.
+BENCHMARKS := $(addprefix -p tidemill-,coordinator taskmanager tests benchmarks workloads jepsen sql kafka) -p tidemill \
+  --example generate_text
 # This compiles only Tidemill's own crates again.
 MUTANTS := $(WORKSPACE) $(patsubst %,--features tidemill-%/mutants,coordinator taskmanager jepsen tests simulation)
 
@@ -189,13 +191,19 @@ example-sql: build-programs ## Run a script over PostgreSQL, Kafka and S3 throug
 	cargo build $(EVERYTHING) --profile test --example sql
 	exec scripts/contain.sh --strict "$(CARGO_TARGET_DIR)/debug/examples/sql"
 
-bench-buckets: build-programs ## Write and read partitions in a local S3 server with 30 ms of delay; REPETITIONS=3.
+bench-buckets: setup ## Write and read partitions in a local S3 server with 30 ms of delay; REPETITIONS=3.
+	scripts/requirements.sh connectors
 	scripts/connector_servers.sh files
-	python3 tests/bench/peers/buckets_sql.py "$(CARGO_TARGET_DIR)/debug/tidemill-sql" $(or $(REPETITIONS),3)
+	$(ENVIRONMENT)
+	cargo build --release $(BENCHMARKS) --bin tidemill-sql
+	python3 tests/bench/peers/buckets_sql.py "$(CARGO_TARGET_DIR)/release/tidemill-sql" $(or $(REPETITIONS),3)
 
-bench-kafka: ## Compare the Kafka connector's throughput and delay with plain rdkafka.
+bench-kafka: setup ## Compare the Kafka connector's throughput and delay with plain rdkafka; ARGS=json converts orders.
+	scripts/requirements.sh connectors
 	scripts/connector_servers.sh kafka
-	cargo run --release -p tidemill-kafka --example kafka_bench
+	$(ENVIRONMENT)
+	cargo build --release $(BENCHMARKS) --example kafka_bench
+	"$(CARGO_TARGET_DIR)/release/examples/kafka_bench" $(ARGS)
 
 verify-unsafe: servers build ## Run the tests of unsafe code under valgrind.
 	$(TEST_ENVIRONMENT)
@@ -278,7 +286,7 @@ bench-large-state: setup ## Measure jobs whose state is ten times their memory, 
 bench-sql: setup ## Run SQL beside DuckDB, typed jobs and Flink; FILTER='distinct q5', REPETITIONS=3, SCALE=1, EVENTS=1000000.
 	scripts/requirements.sh connectors
 	$(ENVIRONMENT)
-	cargo build --release -p tidemill-sql -p tidemill-workloads --bin tidemill-sql --example workloads
+	cargo build --release $(BENCHMARKS) --bin tidemill-sql --example workloads
 	scripts/bench_peers.sh "$(CARGO_TARGET_DIR)/bench/peers"
 	python3 tests/bench/peers/clicks_sql.py "$(CARGO_TARGET_DIR)/release" "$(CARGO_TARGET_DIR)/bench" \
 	  --scale $(or $(SCALE),1) --repetitions $(or $(REPETITIONS),3) $(FILTER)
@@ -306,14 +314,17 @@ bench-outage: setup ## Measure the pause in output after a killed or frozen mach
 bench-scale: setup ## Measure the leader of 50 and of 500 simulated machines, and kill it under 300 real jobs; ARGS=--help.
 	scripts/requirements.sh connectors
 	$(ENVIRONMENT)
-	cargo build --release $(BENCHMARKS) -p tidemill-sql $(addprefix --bin tidemill-,coordinator taskmanager sql bench-scale)
+	cargo build --release $(BENCHMARKS) $(addprefix --bin tidemill-,coordinator taskmanager sql bench-scale)
 	exec scripts/contain.sh "$(CARGO_TARGET_DIR)/release/tidemill-bench-scale" --dir "$(CARGO_TARGET_DIR)/bench-scale" \
 	  --bin-dir "$(CARGO_TARGET_DIR)/release" $(ARGS)
 
-bench-slow: build-programs ## Give Tidemill and etcd the same slow disks, links and processors, and compare their elections; needs root.
+bench-slow: setup ## Give Tidemill and etcd the same slow disks, links and processors, and compare their elections; needs root.
+	$(ENVIRONMENT)
+	cargo build --release $(BENCHMARKS) --bin tidemill $(addprefix --bin tidemill-,coordinator taskmanager jepsen jepsen-job)
+	cargo build --release -p tidemill-chaos
 	report="$(CARGO_TARGET_DIR)/chaos/bench-slow"
 	rm -rf "$$report"
-	"$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" run --suite slow --etcd --out "$$report" $(if $(SEED),--seed $(SEED))
+	"$(CARGO_TARGET_DIR)/release/tidemill-jepsen" run --suite slow --etcd --out "$$report" $(if $(SEED),--seed $(SEED))
 
 soak: build-release ## Kill and restart a cluster's processes for two hours, and check output and resources; MINUTES=120.
 	rm -rf "$(CARGO_TARGET_DIR)/soak"
@@ -365,10 +376,11 @@ build build-programs: setup
 
 # Binaries that the benchmarks start. Optimising the matrix and the chaos harness as well would add minutes.
 BENCH_BINARIES := coordinator taskmanager test-job bench bench-control bench-recovery disk failover sizing soak
+BENCH_EXAMPLES := workloads hand_written_loop timely_peer orders lean_orders parquet_orders nexmark
 
 build-release: setup
 	$(ENVIRONMENT)
-	cargo build --release $(BENCHMARKS) --bin tidemill $(BENCH_BINARIES:%=--bin tidemill-%) --examples
+	cargo build --release $(BENCHMARKS) --bin tidemill $(BENCH_BINARIES:%=--bin tidemill-%) $(BENCH_EXAMPLES:%=--example %)
 
 .ONESHELL:
 # Requirements are checked before anything is compiled, also with -j.

@@ -21,7 +21,6 @@ rm -rf "$folder/checkpoints"
 "$release/examples/workloads" widest -p 512 -D 'execution.checkpointing.interval=1 s' \
   -D "execution.checkpointing.dir=$folder/checkpoints"
 echo "== JSON from Kafka to Kafka"
-scripts/connector_servers.sh kafka
-cargo run --quiet --release -p tidemill-kafka --example kafka_bench -- json
+make bench-kafka ARGS=json
 echo "== leader kills"
 "$release/tidemill-failover" --kills "${BENCH_KILLS:-10}"
