@@ -74,7 +74,7 @@ async fn main() -> Result<()> {
         let begin = bench.time()?;
         let (submitted, output) = bench.submit(&["-D", &from]).await?;
         let took = until_output(&output, &BTreeSet::new(), begin).await?;
-        println!("cannot start from savepoint {number}: output of all subtasks {took:.0} ms after the command");
+        println!("start from savepoint {number}: output of all subtasks {took:.0} ms after the command");
         starts.add(took);
         bench.cancel(submitted.job).await?;
     }
