@@ -207,7 +207,9 @@ fn each_kind_stays_the_same_or_is_named() -> Result<(), Box<dyn std::error::Erro
 
     let kinds = kinds();
     let moved = kinds.iter().filter(|kind| cfg!(feature = "rocksdb") && kind.warning.is_none()).count();
-    let expected: Vec<&str> = kinds.iter().filter_map(|kind| kind.warning).chain(["the field `fee` of"]).collect();
+    // Without RocksDB or a checkpoint, that state is never encoded, so it loses nothing.
+    let late = cfg!(feature = "rocksdb").then_some("the field `fee` of");
+    let expected: Vec<&str> = kinds.iter().filter_map(|kind| kind.warning).chain(late).collect();
     let doubts: Vec<&str> = kinds.iter().filter_map(|kind| kind.doubt).collect();
     for (expected, start) in [(&expected, "values change"), (&doubts, "values may change")] {
         let warnings: Vec<&str> = log.lines().filter(|line| line.contains(start)).collect();
