@@ -44,8 +44,9 @@ impl TestStore {
         self.store.table(&id(name))
     }
 
-    /// Runs a full compaction, so that no background compaction starts until much more is written.
+    /// Runs a full compaction as the store's last one, so that its tables stay from then on.
     pub(crate) fn compact(&self) {
+        self.store.opened.db.set_options(&[("disable_auto_compactions", "true")]).unwrap();
         self.store.opened.db.compact_range(None::<&[u8]>, None::<&[u8]>);
     }
 }
