@@ -9,19 +9,21 @@ use tidemill::{BadRecord, CsvOptions, Files, JsonOptions, OutputTag};
 use crate::events::{Event, events};
 use crate::reference::{lines, ms};
 use crate::row::{ROW, Row};
-use crate::setting::ExecutionScenario;
+use crate::setting::{ExecutionScenario, RunConfiguration};
 
 const FILES: usize = 8;
 
-/// Copies of each event, so that jobs are still reading when interrupted.
-const REPEATED: usize = 10;
-
 const INPUT: &str = "input";
 
+/// Returns so many copies of the events that jobs are still reading at their last interruption.
+fn input(setting: RunConfiguration) -> Vec<Event> {
+    events().repeat(if setting.course == ExecutionScenario::HandOver { 50 } else { 10 })
+}
+
 /// Writes the input files: the header `before`, then one line per event.
-fn write(folder: &Path, before: &str, line: impl Fn(&Event) -> String) -> Result<()> {
+fn write(folder: &Path, setting: RunConfiguration, before: &str, line: impl Fn(&Event) -> String) -> Result<()> {
     fs::create_dir(folder.join(INPUT))?;
-    let events = events().repeat(REPEATED);
+    let events = input(setting);
     for (number, events) in events.chunks(events.len().div_ceil(FILES)).enumerate() {
         let text = events.iter().map(|event| line(event) + "\n").collect::<String>();
         fs::write(folder.join(INPUT).join(number.to_string()), before.to_owned() + &text)?;
@@ -38,36 +40,36 @@ fn json(event: &Event) -> String {
     serde_json::to_string(event).expect("an event has a JSON form")
 }
 
-fn written(text: impl Fn(&Event) -> String) -> Vec<String> {
-    lines(events().repeat(REPEATED).iter().map(text))
+fn written(setting: RunConfiguration) -> Vec<String> {
+    lines(input(setting).iter().map(csv))
 }
 
 /// Placeholder for a malformed line.
 const BAD: Event = Event { number: u64::MAX, key: 0, time: 0, value: 0 };
 
 /// Returns the combined output of a skipping and a diverting source. Each file has one malformed line.
-fn good_and_bad() -> Vec<String> {
-    lines(events().repeat(2 * REPEATED).into_iter().chain([BAD; FILES]))
+fn good_and_bad(setting: RunConfiguration) -> Vec<String> {
+    lines(input(setting).repeat(2).into_iter().chain([BAD; FILES]))
 }
 
 pub(super) const ROWS: &[Row] = &[
     Row {
         name: "read_text_file",
         tries: &["Environment::read_text_file"],
-        prepare: |folder, _| write(folder, "", csv),
+        prepare: |folder, setting| write(folder, setting, "", csv),
         run: |job| job.write(job.slowly("text", job.env.read_text_file(job.folder.join(INPUT)).uid("text"))),
-        expected: |_| written(csv),
+        expected: written,
         ..ROW
     },
     Row {
         name: "watch_text_files",
         tries: &["Environment::watch_text_files"],
-        prepare: |folder, _| write(folder, "", csv),
+        prepare: |folder, setting| write(folder, setting, "", csv),
         run: |job| {
             let text = job.env.watch_text_files(job.folder.join(INPUT), ms(1)).uid("text");
             job.write_in_parts(job.slowly("text", text))
         },
-        expected: |_| written(csv),
+        expected: written,
         endless: true,
         except: &[(ExecutionScenario::Batch, "it never ends")],
         ..ROW
@@ -75,7 +77,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "watched CSV",
         tries: &["Files::watch", "Files::ignore_changes"],
-        prepare: |folder, _| write(folder, "", |event| csv(event).replace(';', ",")),
+        prepare: |folder, setting| write(folder, setting, "", |event| csv(event).replace(';', ",")),
         run: |job| {
             let events = job
                 .env
@@ -83,7 +85,7 @@ pub(super) const ROWS: &[Row] = &[
                 .uid("events");
             job.write_in_parts(job.slowly("events", events))
         },
-        expected: |_| lines(events().repeat(REPEATED)),
+        expected: |setting| lines(input(setting)),
         endless: true,
         except: &[(ExecutionScenario::Batch, "it never ends")],
         ..ROW
@@ -91,9 +93,9 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "read_csv",
         tries: &["Environment::read_csv"],
-        prepare: |folder, _| write(folder, "", |event| csv(event).replace(';', ",")),
+        prepare: |folder, setting| write(folder, setting, "", |event| csv(event).replace(';', ",")),
         run: |job| job.write(job.slowly("events", job.env.read_csv::<Event>(job.folder.join(INPUT)).uid("events"))),
-        expected: |_| lines(events().repeat(REPEATED)),
+        expected: |setting| lines(input(setting)),
         ..ROW
     },
     Row {
@@ -115,7 +117,7 @@ pub(super) const ROWS: &[Row] = &[
             "Files::of",
             "Files::encoding",
         ],
-        prepare: |folder, _| write(folder, "Events\nNumber;Key;Time;Value\nbad;1;2;3\n# by hand\n", csv),
+        prepare: |folder, setting| write(folder, setting, "Events\nNumber;Key;Time;Value\nbad;1;2;3\n# by hand\n", csv),
         run: |job| {
             let bad = OutputTag::new("bad");
             let options = || {
@@ -130,18 +132,18 @@ pub(super) const ROWS: &[Row] = &[
             let bad = diverting.side_output(&bad).map(|_: BadRecord| BAD).uid("bad");
             job.write(job.slowly("skipping", skipping).union(job.slowly("diverting", diverting)).union(bad))
         },
-        expected: |_| good_and_bad(),
+        expected: good_and_bad,
         ..ROW
     },
     Row {
         name: "read_json_lines",
         tries: &["Environment::read_json_lines"],
-        prepare: |folder, _| write(folder, "", json),
+        prepare: |folder, setting| write(folder, setting, "", json),
         run: |job| {
             let events = job.env.read_json_lines::<Event>(job.folder.join(INPUT)).uid("events");
             job.write(job.slowly("events", events))
         },
-        expected: |_| lines(events().repeat(REPEATED)),
+        expected: |setting| lines(input(setting)),
         ..ROW
     },
     Row {
@@ -152,7 +154,7 @@ pub(super) const ROWS: &[Row] = &[
             "JsonOptions::divert_bad_records",
             "JsonOptions::max_line_bytes",
         ],
-        prepare: |folder, _| write(folder, "{}\n", json),
+        prepare: |folder, setting| write(folder, setting, "{}\n", json),
         run: |job| {
             let bad = OutputTag::new("bad");
             let read = |uid, options| job.env.read_json_lines_with::<Event>(job.folder.join(INPUT), options).uid(uid);
@@ -162,7 +164,7 @@ pub(super) const ROWS: &[Row] = &[
             let bad = diverting.side_output(&bad).map(|_: BadRecord| BAD).uid("bad");
             job.write(job.slowly("skipping", skipping).union(job.slowly("diverting", diverting)).union(bad))
         },
-        expected: |_| good_and_bad(),
+        expected: good_and_bad,
         ..ROW
     },
 ];
