@@ -6,6 +6,7 @@ mod leader;
 mod moved;
 mod paused;
 mod programs;
+mod results;
 mod spilled;
 #[cfg(feature = "rocksdb")]
 mod stored_timers;
@@ -25,6 +26,8 @@ use crate::state::TimeToLive;
 const ROUND: CheckpointAction = CheckpointAction::Round { slowdown: 0 };
 const TRIGGER: CheckpointAction = CheckpointAction::Trigger(CheckpointKind::Periodic);
 const HOLD: CheckpointAction = CheckpointAction::Hold(CheckpointKind::Periodic);
+/// The snapshot format of a paused firing.
+const PAUSED: u8 = 7;
 const RECORDS: u64 = 80;
 /// Enough for a pane to outgrow its single table after the first step.
 const MANY_RECORDS: u64 = 26_000;

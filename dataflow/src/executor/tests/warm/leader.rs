@@ -234,7 +234,7 @@ impl Leader {
             let end = ends(&running.events, 1);
             assert!(matches!(end[0], TerminalState::Finished { .. }), "{end:?}");
         }
-        let mut output = self.surroundings.output.lock().unwrap().clone();
+        let mut output = self.surroundings.output.committed.lock().unwrap().clone();
         output.sort_unstable();
         output
     }

@@ -2,9 +2,6 @@
 
 use super::*;
 
-/// The snapshot format of a paused firing.
-const PAUSED: u8 = 7;
-
 const TUMBLING: Program = Program::Sliding { size: 200, slide: 200, lateness: 0 };
 const SLIDING: Program = Program::Sliding { size: 600, slide: 100, lateness: 0 };
 
@@ -84,6 +81,23 @@ fn barrier_passes_between_results_of_windows() {
 #[test]
 fn records_stay_late_while_the_firing_pauses() {
     check(&[TUMBLING, SLIDING, Program::Sessions { lateness: 0 }, Program::Sessions { lateness: 200 }], false);
+}
+
+#[test]
+fn restart_repeats_no_result_of_a_paused_firing() {
+    let mut leader = Leader::new(Program::Sessions { lateness: 0 }, StateBackend::Heap, 1, RECORDS);
+    leader.surroundings.is_punctual = true;
+    let mut running = leader.start(1);
+    for _ in 0..5 {
+        leader.step(&mut running, TRIGGER);
+    }
+    while leader.index()[0] != PAUSED {
+        assert!(leader.checkpoint < 40, "no barrier has passed a firing");
+        slow_steps(&mut leader, &mut running, TRIGGER);
+    }
+    let restored = leader.standby(1);
+    leader.switch(&mut running, restored);
+    assert_undisturbed(&mut leader, running);
 }
 
 #[test]

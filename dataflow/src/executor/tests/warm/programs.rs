@@ -1,8 +1,8 @@
 //! Programs with each kind of keyed operator. Their seeded input arrives in steps that a test releases.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidemill_model::execution::Failure;
@@ -10,6 +10,7 @@ use tidemill_model::job::RuntimeMode;
 use tidemill_test_servers::pace;
 
 use super::leader::block_on;
+use super::results::Results;
 use crate::engine::window::{AnyTrigger, Assigner, FiredWindowContents, PaneSharingMode, WindowDefinition};
 use crate::flow::{Flow, FlowBuilder, OperatorIndex};
 use crate::function::{
@@ -22,7 +23,6 @@ use crate::operator::{Distinct, FoldFunction, IntervalJoin, KeyedProcess, Map, R
 use crate::pipe::Pipe;
 use crate::push::{Push, TaskStopped};
 use crate::record::{ControlElement, Timestamp};
-use crate::sink::DiscardSink;
 use crate::source::{FromSource, Reading, SplitlessReader, SplitlessSource, StartPosition};
 use crate::state::{StateDescriptor, StateKind, TimeToLive};
 use crate::support::counter::Counters;
@@ -56,7 +56,7 @@ pub(super) struct Surroundings {
     pub(super) released: Arc<AtomicU64>,
     pub(super) emitted: Arc<AtomicU64>,
     pub(super) idle_turns: Arc<AtomicU64>,
-    pub(super) output: Arc<Mutex<Vec<String>>>,
+    pub(super) output: Results,
 }
 
 pub(super) struct StepReader {
@@ -395,15 +395,14 @@ impl Surroundings {
         builder.exchange_hashed(from, FromSource::new(self.clone()), key(), to);
         let operators = ["First", "Second"].map(|name| builder.add_operator(to, name, Vec::new()));
         builder.mark_needs_time(operators[0]);
-        let output = Arc::clone(&self.output);
         let result_ms = Arc::clone(&self.result_ms);
         let show = move |result: P::Out| {
             if let millis @ 1.. = result_ms.load(Ordering::SeqCst) {
                 block_on(pace(Duration::from_millis(millis)));
             }
-            output.lock().unwrap().push(format!("{result:?}"));
+            format!("{result:?}")
         };
-        builder.end_in_sink(to, Map::new(keyed(operators), show, operators[1]), DiscardSink);
+        builder.end_in_sink(to, Map::new(keyed(operators), show, operators[1]), self.output.clone());
         let mut flow = builder.build(RuntimeMode::Streaming).unwrap();
         flow.set_key_groups(|_| Some(12)).unwrap();
         flow

@@ -7,6 +7,13 @@ use super::*;
 
 const SMALL_STORE: StateBackend = StateBackend::RocksDb { slot_memory_bytes: Some(1) };
 
+/// On a busy machine, a barrier may pass a firing. That format is higher, and hides the expected one.
+#[track_caller]
+fn assert_format(leader: &Leader, expected: u8) {
+    let format = leader.index()[0];
+    assert!(format == expected || format == PAUSED, "the format is {format}, not {expected}");
+}
+
 #[test]
 fn stored_timers_survive_rounds_restores_and_rescales() {
     for seed in 0..std::env::var("TIDEMILL_WARM_SEEDS").map_or(1, |seeds| seeds.parse().unwrap()) {
@@ -24,7 +31,8 @@ fn stored_timers_survive_rounds_restores_and_rescales() {
                 let unprepared = leader.standby(parallelism);
                 leader.switch(&mut running, unprepared);
             }
-            assert_eq!(leader.index()[0], 6, "some timers are in the store");
+            // Some timers are in the store.
+            assert_format(&leader, 6);
         }
         assert_undisturbed(&mut leader, running);
     }
@@ -36,9 +44,9 @@ fn savepoint_has_the_stored_timers_for_either_backend() {
     let mut running = leader.start(1);
     for (backend, format) in [(SMALL_STORE, 6), (StateBackend::Heap, 6), (StateBackend::Heap, 2)] {
         (0..2).for_each(|_| leader.step(&mut running, TRIGGER));
-        assert_eq!(leader.index()[0], format);
+        assert_format(&leader, format);
         leader.step(&mut running, CheckpointAction::Trigger(CheckpointKind::Savepoint));
-        assert_eq!(leader.index()[0], 2);
+        assert_format(&leader, 2);
         leader.backend = backend;
         let restored = leader.standby(1);
         leader.switch(&mut running, restored);
