@@ -33,6 +33,9 @@ git clone --quiet --no-local . "$root/home/user/tidemill"
 # Root gets no more rights than it has in a container.
 RIGHTS=-all,+chown,+dac_override,+fowner,+fsetid,+kill,+setgid,+setuid,+setpcap,+setfcap,+sys_chroot,+audit_write
 
+# Elsewhere, this reason for a skipped check is not excused.
+mark_skips() { sed --unbuffered 's/SKIPPED.*: no mount namespace$/& in a container/'; }
+
 # All processes and mounts end with the namespaces.
 unshare --mount --pid --kill-child --mount-proc="$root/proc" bash -ec '
   mount --bind -o ro "$1" "$0/opt/rust"
@@ -40,4 +43,5 @@ unshare --mount --pid --kill-child --mount-proc="$root/proc" bash -ec '
   mount -t tmpfs none "$0/dev/shm"
   exec setpriv --bounding-set "$2" \
     chroot "$0" /usr/bin/env -i HOME=/home/user PATH=/opt/rust/bin:/usr/bin:/usr/sbin CARGO_NET_OFFLINE=true \
-    /home/user/tidemill/tests/install/fresh.sh' "$root" "$(rustc --print sysroot)" "$RIGHTS"
+    /home/user/tidemill/tests/install/fresh.sh' "$root" "$(rustc --print sysroot)" "$RIGHTS" 2>&1 | mark_skips | tee "$root/log"
+scripts/check_skips.sh "$root/log"
