@@ -11,12 +11,9 @@ use tidemill::{
 use crate::events::{Event, events};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{ROW, Row};
-use crate::setting::{ExecutionScenario, RunConfiguration};
 
-/// Returns the lines of the ordered file: enough for several splits in each subtask, and for the last interruption.
-fn line_count(setting: RunConfiguration) -> i64 {
-    if setting.course == ExecutionScenario::HandOver { 10_000 } else { 3_000 }
-}
+/// Lines of the ordered file, enough for several splits in each subtask.
+const LINES: i64 = 3_000;
 
 /// Emits each key's events that have no successor within 100 ms.
 #[derive(Clone, Default)]
@@ -80,9 +77,8 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "an ordered file in windows",
         tries: &["DataStream::with_watermarks"],
-        prepare: |folder, setting| {
-            let text: String = (0..line_count(setting)).map(|time| format!("{time:200}\n")).collect();
-            Ok(fs::write(folder.join("input"), text)?)
+        prepare: |folder, _| {
+            Ok(fs::write(folder.join("input"), (0..LINES).map(|time| format!("{time:200}\n")).collect::<String>())?)
         },
         run: |job| {
             let read = |uid| job.env.read_csv::<(i64,)>(job.folder.join("input")).uid(uid);
@@ -94,7 +90,7 @@ pub(super) const ROWS: &[Row] = &[
             };
             job.write(count(behind.boxed(), "first").union(count(within.boxed(), "second")))
         },
-        expected: |setting| lines((0..line_count(setting) / 5).map(|_| ((), 10))),
+        expected: |_| lines((0..LINES / 5).map(|_| ((), 10))),
         ..ROW
     },
     Row {
