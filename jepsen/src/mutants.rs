@@ -30,7 +30,11 @@ const UNSYNCED_LOG: MutantCase = MutantCase {
 
 const MATRIX: [MutantCase; 13] = [
     MutantCase { bug: InjectedBug::Server(Mutant::RestartsAtTakeover), schedule: schedule::kill_once, checker: "D1" },
-    MutantCase { bug: InjectedBug::Server(Mutant::ReadsWithoutQuorum), schedule: schedule::pause_often, checker: "K1" },
+    MutantCase {
+        bug: InjectedBug::Server(Mutant::ReadsWithoutQuorum),
+        schedule: schedule::isolate_once,
+        checker: "K1",
+    },
     UNSYNCED_LOG,
     MutantCase {
         bug: InjectedBug::Disk(InjectedFsyncBug::UnsyncedIdentity),

@@ -325,12 +325,11 @@ pub fn kill_once(seed: u64) -> Schedule {
     alone(seed, phase("kill-leader", 12_000, 1, vec![kill]))
 }
 
-/// Repeatedly pauses the leader for long enough that another coordinator takes over.
-pub fn pause_often(seed: u64) -> Schedule {
+/// Isolates the leader while its clients still reach it, and another coordinator takes over.
+pub fn isolate_once(seed: u64) -> Schedule {
     let mut chance = RandomStream::new(seed, "schedule");
-    let pauses = (0..6).map(|number| fault(&mut chance, 1_000 + number * 6_000, Fault::Pause, Target::Leader, 4_000));
-    let pauses = pauses.collect();
-    alone(seed, phase("pause-leader", 42_000, 3, pauses))
+    let isolation = fault(&mut chance, 1_000, Fault::Isolate, Target::Leader, 12_000);
+    alone(seed, phase("isolate-leader", 20_000, 1, vec![isolation]))
 }
 
 /// Builds a schedule of a short baseline phase and the given phase.
@@ -367,7 +366,7 @@ mod tests {
             check(&slow::suite(seed));
             check(&zones::suite(seed));
             check(&kill_once(seed));
-            check(&pause_often(seed));
+            check(&isolate_once(seed));
             check(&sequence::kill_executors(seed));
             check(&sequence::kill_leader_and_executors(seed));
             check(&sequence::lose_power_of_store(seed));

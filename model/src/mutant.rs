@@ -123,7 +123,7 @@ mutants! {
     RemovalNotNoted = "removal-not-noted",
     /// A restore loses one of the timers that windows have stored.
     DerivedTimerLost = "derived-timer-lost",
-    /// A leader serves reads from local state without confirming its leadership with a quorum.
+    /// A coordinator serves reads from local state without asking a quorum.
     ReadsWithoutQuorum = "reads-without-quorum",
     /// A leader that cannot use the storage keeps leading beside a fit follower.
     UnfitLeaderStays = "unfit-leader-stays",

@@ -41,7 +41,7 @@ pub(super) async fn serve(
     }
 }
 
-async fn read(node: &Node, replica: &Replica, key: &str) -> Result<pb::ChaosResponse, Status> {
+pub(super) async fn read(node: &Node, replica: &Replica, key: &str) -> Result<pb::ChaosResponse, Status> {
     replica.log.linearize().await.map_err(|error| node.refused_by_log(&error))?;
     Ok(replica.log.state().read_with_index(|log_index, state| pb::ChaosResponse {
         log_index,

@@ -8,6 +8,7 @@ use futures::stream::BoxStream;
 use tidemill_model::facts::Facts;
 use tidemill_model::id::{BlobId, CheckpointId, JobId};
 use tidemill_model::job::{JobStatus, StopMode};
+use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::status::JobDetails;
 use tidemill_model::status::VersionPhase;
 use tidemill_proto::{convert, pb};
@@ -442,6 +443,13 @@ impl pb::client_server::Client for ClientService {
     }
 
     async fn chaos(&self, request: Request<pb::ChaosRequest>) -> Result<Response<pb::ChaosResponse>, Status> {
+        if mutant::active(Mutant::ReadsWithoutQuorum)
+            && let Some(pb::chaos_request::Operation::Read(_)) = request.get_ref().operation
+        {
+            return Ok(Response::new(
+                chaos::read(&self.node, &self.node.initialized()?, &request.get_ref().key).await?,
+            ));
+        }
         let leading = self.node.leading()?;
         Ok(Response::new(chaos::serve(&self.node, leading, request.into_inner()).await?))
     }
