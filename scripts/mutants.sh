@@ -37,7 +37,7 @@ in_servers() {
 }
 
 in_dataflow() {
-  tests=(-p tidemill-coordinator -p tidemill-dataflow --features mutants,tidemill-dataflow/rocksdb --lib)
+  tests=(-p tidemill-coordinator -p tidemill-dataflow --features 'mutants,tidemill-dataflow/rocksdb' --lib)
   # Engine code cannot read the environment, so this test activates its bug itself.
   passes_alone unchecked_quota_is_found
   echo "quota-unchecked is found by the test no_order_of_requests_exceeds_a_quota"
