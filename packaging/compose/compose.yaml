@@ -2,7 +2,7 @@
 name: tidemill
 
 x-container: &container
-  image: ${TIDEMILL_IMAGE:-tidemill:0.5.0}
+  image: ${TIDEMILL_IMAGE:-tidemill:0.6.0}
   # You build the image yourself. A registry's image of that name is a stranger's.
   pull_policy: never
   cap_drop: [ALL]
