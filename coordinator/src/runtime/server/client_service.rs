@@ -16,19 +16,30 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::blob_exchange::receive;
-use super::bootstrap::Error as BootstrapError;
-use super::comparison::program;
-use super::membership::MembershipChange;
+use super::health::comparison::program;
+use super::http::chaos;
+use super::membership::bootstrap::Error as BootstrapError;
+use super::membership::changes::MembershipChange;
+use super::membership::draining;
+use super::membership::processes;
 use super::node::Node;
-use super::planned_requests::answered;
-use super::reads::ReadView;
+use super::programs::blob_exchange::receive;
+use super::programs::budget;
+use super::refusal;
+use super::rest;
 use super::security::CallerContext;
-use super::status::MetricsDetailLevel;
-use super::{
-    apply, chaos, draining, job_list, job_records, job_requests, logs, processes, programs, refusal, reshape, rest,
-    script_upgrades, sharing, submission,
-};
+use super::submit::apply;
+use super::submit::job_records;
+use super::submit::job_requests;
+use super::submit::planned_requests::answered;
+use super::submit::reshape;
+use super::submit::script_upgrades;
+use super::submit::sharing;
+use super::submit::submission;
+use super::views::job_list;
+use super::views::logs;
+use super::views::reads::ReadView;
+use super::views::status::MetricsDetailLevel;
 use crate::engine::leader::SavepointLease;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -363,7 +374,7 @@ impl pb::client_server::Client for ClientService {
             let received = receive(node.blobs(), request.into_inner()).await;
             let (blob, received) = received.map_err(|refused| node.refused_upload(refused))?;
             let size_bytes = received.map_or_else(|| node.blobs().size(blob), Ok)?;
-            programs::register(&node, &replica, &handle, blob, size_bytes).await
+            budget::register(&node, &replica, &handle, blob, size_bytes).await
         };
         // If the disk hangs, another coordinator takes over, and the client must turn to it.
         tokio::select! {
@@ -375,12 +386,12 @@ impl pb::client_server::Client for ClientService {
 
     async fn list_programs(&self, _: Request<pb::Empty>) -> Result<Response<pb::StoredPrograms>, Status> {
         let (replica, _) = self.node.leading()?;
-        Ok(Response::new(programs::list(&self.node, &replica).into()))
+        Ok(Response::new(budget::list(&self.node, &replica).into()))
     }
 
     async fn delete_program(&self, request: Request<pb::BlobId>) -> Result<Response<pb::Empty>, Status> {
         let (replica, handle) = self.node.leading_for(&request)?;
-        programs::delete(&self.node, &replica, &handle, request.into_inner().try_into()?).await?;
+        budget::delete(&self.node, &replica, &handle, request.into_inner().try_into()?).await?;
         Ok(Response::new(pb::Empty {}))
     }
 
@@ -437,7 +448,7 @@ impl pb::client_server::Client for ClientService {
                 | BootstrapError::NotAMember { .. } => refusal::user(message),
             }
         })?;
-        super::format_version::await_recorded(&self.node).await;
+        super::membership::format_version::await_recorded(&self.node).await;
         self.node.after_init().await?;
         Ok(Response::new(pb::InitClusterResponse { cluster_id: convert::uuid_bytes(cluster.0) }))
     }

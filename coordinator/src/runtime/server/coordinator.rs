@@ -23,12 +23,12 @@ use tokio::task::JoinHandle;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 
-use super::blob_exchange::sweep_regularly;
-use super::blob_store::{self, BlobStore};
 use super::client_service::ClientService;
 use super::data_directory::{self, DataDirectory};
-use super::http;
+use super::http::routes;
 use super::node::{self, Node};
+use super::programs::blob_exchange::sweep_regularly;
+use super::programs::blob_store::{self, BlobStore};
 use super::raft_service::RaftService;
 use super::security::{self, JOIN_MESSAGE_BYTES_MAX, JoinService, SecurityService};
 use super::settings::CoordinatorSettings;
@@ -274,7 +274,7 @@ async fn grpc_port(node: Arc<Node>, port: Port, routes: Routes, stopped: impl Fu
 }
 
 async fn http_port(node: Arc<Node>, port: Port, stopped: impl Future<Output = ()>) {
-    let router = http::router(node.clone());
+    let router = routes::router(node.clone());
     let answer = move |peer, request| security::answer_http(node.clone(), router.clone(), peer, request);
     port.serve(stopped, |accepted| serve_http(accepted, answer.clone())).await;
 }

@@ -12,9 +12,9 @@ use tidemill_storage::{CheckpointStorage, RunningJob, SavepointTarget, TakingErr
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::folder_claim::{Claimant, FolderClaim, Sighting};
 use super::node::Replica;
-use super::status::MetricsDetailLevel;
+use super::submit::folder_claim::{Claimant, FolderClaim, Sighting};
+use super::views::status::MetricsDetailLevel;
 use crate::engine::leader::SavepointLease;
 use crate::engine::replicated::{JobState, Operation, OperationCommand, OperationKind, OperationOutcome};
 use crate::runtime::codec;

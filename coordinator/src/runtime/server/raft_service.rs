@@ -10,10 +10,10 @@ use tidemill_proto::version::PROTOCOL_VERSION;
 use tidemill_proto::{convert, pb};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::blob_exchange::{check_cluster, chunks, receive};
-use super::folder_claim::FolderClaim;
+use super::health::roster::member_zone;
 use super::node::{Error, Node, Replica};
-use super::roster::member_zone;
+use super::programs::blob_exchange::{check_cluster, chunks, receive};
+use super::submit::folder_claim::FolderClaim;
 use super::{data_directory, refusal};
 use crate::runtime::codec;
 use crate::runtime::raft::RaftLog;

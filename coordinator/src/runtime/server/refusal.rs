@@ -4,10 +4,10 @@ use tidemill_proto::convert;
 use tidemill_proto::pb::ErrorKind;
 use tonic::Status;
 
-use super::blob_exchange::UploadError;
-use super::blob_store::Error as BlobError;
-use super::membership;
+use super::membership::changes;
 use super::node::{Node, Replica};
+use super::programs::blob_exchange::UploadError;
+use super::programs::blob_store::Error as BlobError;
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::raft::MembershipError;
 use crate::runtime::replicated_log::{self, Leadership, ReplicatedLog};
@@ -103,27 +103,25 @@ impl Node {
     pub(super) fn refused_by_membership(&self, error: &membership::Error) -> Status {
         let message = error.to_string();
         match error {
-            membership::Error::NotLeading
-            | membership::Error::Log(MembershipError::NotLeading | MembershipError::Unknown { .. }) => {
-                self.not_leading()
-            }
-            membership::Error::Adoption(_) | membership::Error::Stalled { .. } => internal(message),
-            membership::Error::Busy
-            | membership::Error::OldRelease { .. }
-            | membership::Error::AwaitsReplacement { .. }
-            | membership::Error::Unknown { .. }
-            | membership::Error::Unidentified(_)
-            | membership::Error::OtherCluster { .. }
-            | membership::Error::SameName { .. }
-            | membership::Error::SameAddress { .. }
-            | membership::Error::Itself { .. }
-            | membership::Error::VotesAlready { .. }
-            | membership::Error::Copy { .. }
-            | membership::Error::LastVoter { .. }
-            | membership::Error::NoQuorumLeft { .. }
-            | membership::Error::Learner { .. }
-            | membership::Error::Absent { .. }
-            | membership::Error::Log(
+            changes::Error::NotLeading
+            | changes::Error::Log(MembershipError::NotLeading | MembershipError::Unknown { .. }) => self.not_leading(),
+            changes::Error::Adoption(_) | changes::Error::Stalled { .. } => internal(message),
+            changes::Error::Busy
+            | changes::Error::OldRelease { .. }
+            | changes::Error::AwaitsReplacement { .. }
+            | changes::Error::Unknown { .. }
+            | changes::Error::Unidentified(_)
+            | changes::Error::OtherCluster { .. }
+            | changes::Error::SameName { .. }
+            | changes::Error::SameAddress { .. }
+            | changes::Error::Itself { .. }
+            | changes::Error::VotesAlready { .. }
+            | changes::Error::Copy { .. }
+            | changes::Error::LastVoter { .. }
+            | changes::Error::NoQuorumLeft { .. }
+            | changes::Error::Learner { .. }
+            | changes::Error::Absent { .. }
+            | changes::Error::Log(
                 MembershipError::InProgress
                 | MembershipError::Refused { .. }
                 | MembershipError::NotElected { .. }

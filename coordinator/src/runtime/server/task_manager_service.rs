@@ -15,11 +15,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::health::shared_health::CheckLists;
+use super::membership::draining;
 use super::node::{Node, Replica};
+use super::oversized_commands;
+use super::refusal;
 use super::security::CallerContext;
-use super::shared_health::CheckLists;
+use super::views::logs;
 use super::watermarks::WatermarkResponder;
-use super::{draining, logs, oversized_commands, refusal};
 use crate::runtime::leader::{LeaderHandle, SessionInbox};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;

@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
-use super::address_check::watch_address;
-use super::cluster_time::watch_clock;
-use super::comparison::compare_regularly;
-use super::default_folder::mark_default_folder;
-use super::fitness::watch_fitness;
-use super::format_version::raise_when_possible;
-use super::job_programs::store_changed_programs;
-use super::membership::settle_regularly;
-use super::network_mounts::record_mounts;
+use super::health::cluster_time::watch_clock;
+use super::health::comparison::compare_regularly;
+use super::health::default_folder::mark_default_folder;
+use super::health::fitness::watch_fitness;
+use super::health::network_mounts::record_mounts;
+use super::health::silence::watch_silence;
+use super::health::stall::watch_stall;
+use super::membership::address_check::watch_address;
+use super::membership::changes::settle_regularly;
+use super::membership::format_version::raise_when_possible;
 use super::node::Node;
 use super::operations::carry_out_operations;
-use super::programs::remove_deleted_files;
-use super::scheduled_backups::back_up_regularly;
-use super::silence::watch_silence;
-use super::stall::watch_stall;
-use super::traces::export_traces;
-use super::trend_recording::record_trends;
+use super::programs::budget::remove_deleted_files;
+use super::programs::job_programs::store_changed_programs;
+use super::recovery::scheduled_backups::back_up_regularly;
+use super::views::traces::export_traces;
+use super::views::trend_recording::record_trends;
 use crate::runtime::spawn::{spawn_vital, within};
 
 pub(super) async fn start_upkeep(node: Arc<Node>) {

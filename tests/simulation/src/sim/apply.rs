@@ -1,6 +1,6 @@
 //! One call of `apply` on the leader: it decides on a step, plans the program, proposes the step, and decides again.
 //!
-//! Models `coordinator/src/runtime/server/apply.rs` and `runtime/leader/names.rs`, without the markers in the storage. A
+//! Models `coordinator/src/runtime/server/submit/apply.rs` and `runtime/leader/names.rs`, without the markers in the storage. A
 //! real leader lets one user's calls for a name take turns. Here they race, as do those of an owner and an administrator.
 
 use std::time::Duration;

@@ -129,7 +129,7 @@ pub(super) fn live_job<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Jo
     state.jobs.values().find(|job| job.spec.name == name && !job.status.is_terminal())
 }
 
-/// Plans a decision's program. Models `run_planner` in `coordinator/src/runtime/server/apply/next_program.rs`.
+/// Plans a decision's program. Models `run_planner` in `coordinator/src/runtime/server/submit/apply/next_program.rs`.
 pub(super) fn plan_program(template: &JobSpec, wanted: &Declaration, decision: &NameDecision) -> JobSpec {
     let JobSource::Executable(artifact, _) = wanted.request.source else { unreachable!("no client declares a script") };
     let mut program = wanted.planned_request(decision.parallelism).program(artifact);

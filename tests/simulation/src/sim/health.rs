@@ -1,6 +1,6 @@
 //! The servers' periodic checks, and the hand-over of an unfit leader.
 //!
-//! Models `coordinator/src/runtime/server/fitness.rs`. The servers learn which folders to check, and the leader its
+//! Models `coordinator/src/runtime/server/health/fitness.rs`. The servers learn which folders to check, and the leader its
 //! followers' verdicts, without delay.
 
 use std::time::Duration;

@@ -15,7 +15,7 @@ use super::context::{Answer, Context, ok, segments};
 use super::job_records::Version;
 use super::programs::ProgramReference;
 use super::submissions::{check_parameters, planned_answer, source};
-use crate::runtime::server::apply;
+use crate::runtime::server::submit::apply;
 
 /// What should run under a name. Has either a program or a script. Absent fields have their defaults.
 #[derive(Debug, Deserialize, JsonSchema)]

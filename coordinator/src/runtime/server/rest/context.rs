@@ -21,7 +21,7 @@ use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::node::{Node, Replica};
 use crate::runtime::server::refusal;
 use crate::runtime::server::security::CallerContext;
-use crate::runtime::server::status::MetricsDetailLevel;
+use crate::runtime::server::views::status::MetricsDetailLevel;
 
 pub(super) type Answer = Result<pb::RestResponse, Status>;
 

@@ -6,7 +6,7 @@ use tidemill_security::access::AccessLevel;
 
 use super::context::{Answer, Context, job_id, ok};
 use super::reshapes::Reshape;
-use crate::runtime::server::draining;
+use crate::runtime::server::membership::draining;
 
 /// Both lists are empty if no further move helps.
 #[derive(Debug, Serialize, JsonSchema)]

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::context::{Answer, Context, ok};
 use crate::runtime::replicated_log::ReplicatedLog;
-use crate::runtime::server::job_records;
+use crate::runtime::server::submit::job_records;
 
 /// One change to what runs under a declared name.
 #[derive(Debug, Serialize, JsonSchema)]

@@ -8,7 +8,7 @@ use tidemill_proto::{convert, pb};
 use tonic::Status;
 
 use super::context::{Context, not_found};
-use crate::runtime::server::logs;
+use crate::runtime::server::views::logs;
 
 /// Bytes from a log's end that a read without an offset returns.
 const TAIL_BYTES: u64 = 64 << 10;

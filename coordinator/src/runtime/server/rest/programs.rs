@@ -10,12 +10,12 @@ use tonic::Status;
 
 use super::context::{Answer, Context, ok, parse};
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
-use crate::runtime::server::blob_exchange::chunks;
 use crate::runtime::server::node::Node;
-use crate::runtime::server::programs;
+use crate::runtime::server::programs::blob_exchange::chunks;
+use crate::runtime::server::programs::budget;
+use crate::runtime::server::programs::upload::LocalProgram;
 use crate::runtime::server::refusal::internal;
 use crate::runtime::server::security::CallerContext;
-use crate::runtime::server::upload::LocalProgram;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct UploadedProgram {
@@ -58,7 +58,7 @@ struct Program {
 }
 
 pub(super) fn list(context: &Context<'_>) -> Programs {
-    let stored = programs::list(context.node, &context.replica);
+    let stored = budget::list(context.node, &context.replica);
     let programs = stored.programs.into_iter().map(|it| Program {
         sha256: it.id.to_string(),
         name: it.name,
@@ -74,7 +74,7 @@ pub(super) async fn delete(context: &Context<'_>, id: &str) -> Answer {
     if !AccessLevel::Admin.admits(&context.call.caller) {
         return Err(context.node.forbid(context.call, "deleting a program needs the role admin; ask an administrator"));
     }
-    programs::delete(context.node, &context.replica, &context.handle, parse("a program's SHA-256", id)?).await?;
+    budget::delete(context.node, &context.replica, &context.handle, parse("a program's SHA-256", id)?).await?;
     ok(list(context))
 }
 
@@ -98,7 +98,7 @@ impl LocalProgram {
             }
         } else {
             let (replica, handle) = node.leading()?;
-            programs::register(node, &replica, &handle, blob, size_bytes).await?;
+            budget::register(node, &replica, &handle, blob, size_bytes).await?;
         }
         ok(UploadedProgram { sha256: blob.to_string(), size_bytes })
     }

@@ -5,7 +5,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use tidemill_model::sharing::{Priority, Quota, QuotaChange, QuotaUsage};
 
 use super::context::{Answer, Context, ok};
-use crate::runtime::server::{refusal, sharing};
+use crate::runtime::server::refusal;
+use crate::runtime::server::submit::sharing;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Quotas {

@@ -20,7 +20,8 @@ use super::context::{Answer, Context, millis, not_found, parse, with_status};
 use super::programs::ProgramReference;
 use super::submissions::planned_answer;
 use crate::runtime::server::refusal::user;
-use crate::runtime::server::{reshape, script_upgrades};
+use crate::runtime::server::submit::reshape;
+use crate::runtime::server::submit::script_upgrades;
 
 /// One change to a running job.
 #[derive(Debug, Serialize, JsonSchema)]

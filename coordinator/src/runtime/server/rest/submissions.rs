@@ -14,9 +14,9 @@ use uuid::Uuid;
 
 use super::context::{Answer, Context, is_passing, ok, segments, with_status};
 use super::programs::ProgramReference;
-use crate::runtime::server::job_requests;
-use crate::runtime::server::planned_requests::{RequestError, answered};
 use crate::runtime::server::refusal::user;
+use crate::runtime::server::submit::job_requests;
+use crate::runtime::server::submit::planned_requests::{RequestError, answered};
 
 /// The header in which many HTTP clients send a key.
 const KEY_HEADER: &str = "idempotency-key";

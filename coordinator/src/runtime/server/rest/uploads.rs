@@ -16,9 +16,9 @@ use uuid::Uuid;
 use super::flink::jars;
 use super::{ORDINARY, UPLOAD_LEADER_TIMEOUT, answer_within, check_site, context, to_http, until_led};
 use crate::runtime::server::node::Node;
+use crate::runtime::server::programs::upload::{STALL_TIMEOUT, receive};
 use crate::runtime::server::refusal::user;
 use crate::runtime::server::security::CallerContext;
-use crate::runtime::server::upload::{STALL_TIMEOUT, receive};
 
 /// Limit on the part of a form before its file, which the parser may hold in memory.
 const FORM_HEAD_BYTES: u64 = 16 << 20;

@@ -13,7 +13,7 @@ use super::CallerContext;
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::raft::ReadIndexPolicy;
 use crate::runtime::replicated_log::ReplicatedLog;
-use crate::runtime::server::status::MetricsDetailLevel;
+use crate::runtime::server::views::status::MetricsDetailLevel;
 use crate::runtime::server::{Node, Replica};
 
 impl CallerContext {

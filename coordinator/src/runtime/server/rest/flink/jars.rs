@@ -14,9 +14,9 @@ use tidemill_model::job_request::{Invocation, JobSource, RequestedJob};
 use tidemill_security::access::AccessLevel;
 use tonic::Status;
 
+use crate::runtime::server::membership::processes::program_platform;
 use crate::runtime::server::node::Node;
-use crate::runtime::server::processes::program_platform;
-use crate::runtime::server::programs;
+use crate::runtime::server::programs::budget;
 use crate::runtime::server::refusal::user;
 use crate::runtime::server::rest::context::{Answer, Context, not_found, ok, parse, with_status};
 use crate::runtime::server::rest::submissions;
@@ -84,7 +84,7 @@ pub(in crate::runtime::server::rest) async fn name(context: &Context<'_>, jar: &
 
 /// Lists the newest first. Viewers see no programs.
 pub(super) async fn list(context: &Context<'_>) -> Answer {
-    let mut stored = programs::list(context.node, &context.replica).programs;
+    let mut stored = budget::list(context.node, &context.replica).programs;
     stored.retain(|_| AccessLevel::Submitter.admits(&context.call.caller));
     let mut files = Vec::new();
     for id in context.node.jars.lock().await.iter() {

@@ -7,7 +7,7 @@ use tidemill_model::status::TrendPoint;
 use tonic::Status;
 
 use crate::runtime::server::rest::context::{Context, millis};
-use crate::runtime::server::trends::STEP;
+use crate::runtime::server::views::trends::STEP;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Trend {
