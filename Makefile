@@ -19,18 +19,17 @@ ENVIRONMENT := source "$(CARGO_TARGET_DIR)/tidemill-env.sh"
 TEST_ENVIRONMENT := source "$(CARGO_TARGET_DIR)/tidemill-test-env.sh"
 
 # The cluster's binaries.
-PROGRAMS := -p tidemill-coordinator -p tidemill-taskmanager -p tidemill --bins \
-  --features tidemill-coordinator/raft,tidemill/cli
+PROGRAMS := -p tidemill-coordinator -p tidemill-taskmanager -p tidemill-cli --bins --features tidemill-coordinator/raft
 
 # Another selection of crates may give their dependencies other features, and Cargo would then compile them again.
 # `make test` and `make demo` build the first, which tests/features makes a part of the others.
-CORE := $(addprefix -p tidemill-,model proto $(notdir $(wildcard lib/*)) dataflow coordinator taskmanager job-client demo tests simulation) \
+CORE := $(addprefix -p tidemill-,model proto $(notdir $(wildcard lib/*)) dataflow coordinator taskmanager job-client cli demo tests simulation) \
   -p tidemill --features tidemill-tests/failpoints
 WORKSPACE := --workspace --features tidemill-tests/failpoints
 # The drivers of benchmarks are built only for their own tests. Clippy checks them.
 EVERYTHING = $(WORKSPACE) $(if $(filter benchmarks,$(BUILT_SUITES)),,--exclude tidemill-benchmarks)
 # The benchmarks share one build. Each builds an example, because that too changes the dependencies' features.
-BENCHMARKS := $(addprefix -p tidemill-,coordinator taskmanager tests benchmarks workloads jepsen sql kafka) -p tidemill \
+BENCHMARKS := $(addprefix -p tidemill-,coordinator taskmanager cli tests benchmarks workloads jepsen sql kafka) -p tidemill \
   --example generate_text
 # This compiles only Tidemill's own crates again.
 MUTANTS := $(WORKSPACE) $(patsubst %,--features tidemill-%/mutants,coordinator taskmanager jepsen tests simulation)

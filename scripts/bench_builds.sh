@@ -49,7 +49,7 @@ timed() { # WHAT COMMAND...
 command_line() {
   export CARGO_TARGET_DIR=$scratch/target-tools
   if [ ! -e "$CARGO_TARGET_DIR/debug/tidemill" ]; then
-    cargo build --quiet -p tidemill --features cli --bin tidemill
+    cargo build --quiet -p tidemill-cli --bin tidemill
   fi
 }
 

@@ -53,7 +53,7 @@ done)
 
 check "a job with the feature tls" "$(path client '"tls"')"
 check "a job with the other features and the connectors" "$(path client '"s3", "rocksdb"')"$'\n'"$connectors"
-check "the command line" "$(path client '"cli"')" -p tidemill --bins
+check "the command line" "$(path client/cli)" -p tidemill-cli --bins
 check "the task manager" "$(path taskmanager)" -p tidemill-taskmanager --bins
 check "SQL" "$(path sql/program)" -p tidemill-sql --bins
 check "the coordinator" "$(path coordinator '"raft"')" -p tidemill-coordinator --bins

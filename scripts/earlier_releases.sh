@@ -29,8 +29,8 @@ build() ( # COMMIT FOLDER
   git archive "$1" | tar -x --touch -C "$sources"
   target=$(realpath -m "${CARGO_TARGET_DIR:-target}/releases")
   if [ "$(rocksdb_version "$sources")" != "$(rocksdb_version .)" ]; then unset ROCKSDB_LIB_DIR ROCKSDB_STATIC; fi
-  CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_STRIP=symbols env -C "$sources" cargo build --locked --target-dir "$target" \
-    -p tidemill -p tidemill-coordinator -p tidemill-taskmanager -p tidemill-tests "${PROGRAMS[@]/#/--bin=}"
+  CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_STRIP=symbols env -C "$sources" cargo build --locked --target-dir "$target" --workspace \
+    "${PROGRAMS[@]/#/--bin=}"
   mkdir -p "$2"
   tar -c -C "$target/debug" --transform 's|^|bin/|' "${PROGRAMS[@]}" | xz -0 -T0 >"$2/bin.tar.xz.new"
   mv "$2/bin.tar.xz.new" "$2/bin.tar.xz"

@@ -48,12 +48,9 @@
 //! | `rocksdb` | state on disk |
 //! | `s3` | checkpoints in S3, Azure and Google Cloud Storage |
 //! | `tls` | connections to a secured cluster without `tidemill run` |
-//! | `cli` | the command line `tidemill` |
 
 #![deny(missing_docs, clippy::missing_errors_doc)]
 
-#[cfg(feature = "cli")]
-pub mod cli;
 mod cluster_defaults;
 mod embedded;
 mod environment;

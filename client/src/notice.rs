@@ -1,43 +1,14 @@
 //! Notices and warnings printed to standard error before and after a job.
 
-use std::pin::pin;
-use std::time::Duration;
-
 use tidemill_dataflow::engine::snapshot::StateId;
 use tidemill_dataflow::flow::Flow;
 use tidemill_model::id::JobId;
 use tidemill_model::job::{HistoryEntry, JobSettings};
 use tidemill_model::visible::visible_lines;
 
-use crate::job_client::{Error, JobClient};
-
-/// Delay before reporting a slow leader search. A killed leader is replaced much sooner.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
-
 /// Prints a message about a job, escaping control characters in user-supplied text.
 pub(crate) fn tell(job: JobId, news: &str) {
     eprintln!("job {job}: {}", visible_lines(news));
-}
-
-/// Waits for a leader and prints a notice if the search is slow.
-///
-/// # Errors
-/// No leader is found within the client's timeout.
-pub(crate) async fn find_leader(client: &JobClient) -> Result<crate::job_client::ClusterStatus, Error> {
-    let mut search = pin!(client.leader_status());
-    match tokio::time::timeout(SILENCE_MAX, &mut search).await {
-        Ok(found) => found,
-        Err(_) => {
-            eprintln!("looking for a leader at {}", client.coordinators().join(", "));
-            let impatient = client.clone().with_timeout(Duration::ZERO);
-            tokio::select! {
-                biased;
-                found = &mut search => return found,
-                Err(error) = impatient.leader_status() => eprintln!("{error}; trying again until client.timeout has passed"),
-            }
-            search.await
-        }
-    }
 }
 
 /// Formats a restart notice with the latest failure cause.

@@ -1,9 +1,8 @@
 //! Handles to passwords and keys. Unlike arguments, their values are not recorded with the job.
 
-use std::io::Read;
 use std::path::PathBuf;
 
-use tidemill_model::security::{SECRET_BYTES_MAX, SecretValue};
+use tidemill_model::security::{SecretValue, read_secret};
 
 use crate::role::ProgramRole;
 
@@ -71,31 +70,11 @@ impl Secret {
             SecretSource::File(path) => {
                 let file =
                     std::fs::File::open(path).map_err(|error| format!("{error}; check the path and permissions"));
-                (path.display().to_string(), file.and_then(read_value))
+                (path.display().to_string(), file.and_then(read_secret))
             }
         };
         value.map_err(|reason| SecretError { name, reason })
     }
-}
-
-/// Reads a value as editors and `echo` write it, ignoring a byte order mark and one final line break.
-pub(crate) fn read_value(input: impl Read) -> Result<String, String> {
-    let mut bytes: Vec<u8> = Vec::new();
-    input.take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    if bytes.len() > SECRET_BYTES_MAX {
-        return Err(format!("the secret exceeds {SECRET_BYTES_MAX} bytes; check that this is the right file"));
-    }
-    let whole = text(bytes)?;
-    let value = whole.strip_prefix('\u{feff}').unwrap_or(&whole);
-    match value.strip_suffix("\r\n").or(value.strip_suffix('\n')).unwrap_or(value) {
-        "" => Err("the secret is empty; check its source".to_owned()),
-        value => Ok(value.to_owned()),
-    }
-}
-
-fn text(bytes: Vec<u8>) -> Result<String, String> {
-    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| "the secret is not UTF-8 text; save it as UTF-8, or encode binary data as Base64".to_owned())
 }
 
 #[cfg(test)]

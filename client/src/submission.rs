@@ -2,7 +2,6 @@
 
 mod following;
 mod key;
-mod script;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -23,17 +22,14 @@ use tokio::runtime::Runtime;
 use uuid::Uuid;
 
 use self::following::{follow, taken_up};
-pub use self::script::ScriptJob;
-use crate::job_client::{self, JobClient, JobDetails};
-use crate::notice::find_leader;
+pub use crate::job_client::ScriptJob;
+use crate::job_client::notice::find_leader;
+use crate::job_client::{self, JobClient, JobDetails, PROXIED_VARIABLE};
 use crate::signals::{self, SignalGuard};
 use crate::{recovery_hints, savepoint, variables};
 
 /// The running executable, even if the file was renamed or replaced since startup.
 const OWN_EXECUTABLE: &str = "/proc/self/exe";
-
-/// The addresses behind the proxy of `tidemill run`. Advice names them, because the proxy ends with the program.
-pub(crate) const PROXIED_VARIABLE: &str = "TIDEMILL_PROXIED_COORDINATORS";
 
 /// An error in submitting or running a job on a cluster.
 #[derive(Debug, thiserror::Error)]

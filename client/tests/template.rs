@@ -3,5 +3,5 @@
 //! The job sets the global allocator, so it needs a test program of its own.
 
 #[allow(dead_code, unreachable_pub, clippy::cast_possible_truncation, reason = "a user's crate has the default lints")]
-#[path = "../src/cli/new/template/main.rs"]
+#[path = "../cli/src/new/template/main.rs"]
 mod job;

@@ -1,6 +1,7 @@
 //! Roles, replicated keys and secrets. The crate `tidemill-security` does the cryptography.
 
 use std::fmt;
+use std::io::Read;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -169,6 +170,29 @@ pub fn url_password(text: &str) -> Option<std::ops::Range<usize>> {
 pub fn url_has_credentials(text: &str) -> bool {
     let query = text.split_once('?').filter(|(url, _)| url.contains("://")).map_or("", |(_, query)| query);
     url_password(text).is_some() || mask_option("", query) != query
+}
+
+/// Reads a secret as editors and `echo` write it, ignoring a byte order mark and one final line break.
+///
+/// # Errors
+/// The input is unreadable, empty, too long or not text.
+pub fn read_secret(input: impl Read) -> Result<String, String> {
+    let mut bytes: Vec<u8> = Vec::new();
+    input.take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    if bytes.len() > SECRET_BYTES_MAX {
+        return Err(format!("the secret exceeds {SECRET_BYTES_MAX} bytes; check that this is the right file"));
+    }
+    let whole = secret_text(bytes)?;
+    let value = whole.strip_prefix('\u{feff}').unwrap_or(&whole);
+    match value.strip_suffix("\r\n").or(value.strip_suffix('\n')).unwrap_or(value) {
+        "" => Err("the secret is empty; check its source".to_owned()),
+        value => Ok(value.to_owned()),
+    }
+}
+
+fn secret_text(bytes: Vec<u8>) -> Result<String, String> {
+    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    text.ok_or_else(|| "the secret is not UTF-8 text; save it as UTF-8, or encode binary data as Base64".to_owned())
 }
 
 #[cfg(test)]

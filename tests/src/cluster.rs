@@ -7,8 +7,8 @@ use std::process::{ChildStderr, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 use tempfile::TempDir;
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 use tidemill::job_client::{ClusterStatus, JobClient, JobDetails};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 pub use tidemill_demo::observe::{is_alive, sorted_lines};
 use tidemill_model::id::JobId;
 use tidemill_test_servers::{KillOnDrop, Process, http, poll};

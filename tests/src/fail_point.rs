@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use tidemill::cli::local_cluster::ProcessName;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::{http, poll};
 
 use crate::cluster::TestCluster;

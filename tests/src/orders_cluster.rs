@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{AttemptDetails, JobDetails};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::id::{CheckpointId, JobId, TaskManagerName};
 
 use crate::cluster::{SubmittedProgram, TestCluster, sorted_lines};

@@ -9,6 +9,10 @@ use super::{Error, JobClient};
 #[doc(hidden)]
 pub const COORDINATORS_VARIABLE: &str = "TIDEMILL_COORDINATORS";
 
+/// The addresses behind the proxy of `tidemill run`. Advice names them, because the proxy ends with the program.
+#[doc(hidden)]
+pub const PROXIED_VARIABLE: &str = "TIDEMILL_PROXIED_COORDINATORS";
+
 /// Holds a token that overrides all stored logins.
 #[doc(hidden)]
 pub const TOKEN_VARIABLE: &str = "TIDEMILL_TOKEN";

@@ -54,6 +54,8 @@ mod leader_search;
 pub mod logins;
 mod logs;
 mod membership;
+#[doc(hidden)]
+pub mod notice;
 mod once;
 #[cfg(feature = "dataflow")]
 mod pending_sinks;
@@ -67,6 +69,7 @@ mod reshape;
 mod retries;
 mod savepoint;
 mod savepoint_calls;
+mod script_job;
 #[cfg(feature = "cli")]
 mod security;
 mod sharing;
@@ -133,7 +136,7 @@ pub use self::fall_back::{FallBack, FallBackError};
 #[doc(hidden)]
 pub use self::from_env::COORDINATORS_VARIABLE;
 #[doc(hidden)]
-pub use self::from_env::{TOKEN_VARIABLE, is_address};
+pub use self::from_env::{PROXIED_VARIABLE, TOKEN_VARIABLE, is_address};
 pub use self::job::Job;
 pub use self::job_error::JobError;
 pub use self::job_output::JobOutput;
@@ -153,6 +156,8 @@ pub use self::reshape::reshape_request;
 #[doc(hidden)]
 pub use self::savepoint::WHY_NO_CHECKPOINTS;
 pub use self::savepoint::{JobSavepoint, SavepointError, savepoint_folder};
+#[doc(hidden)]
+pub use self::script_job::ScriptJob;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use self::security::{JoinTokens, SecurityStatus, UserChange};

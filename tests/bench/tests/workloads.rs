@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 use tidemill_benchmarks::throughput::{ThroughputBench, WORKLOADS};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 
 fn compare(is_chosen: fn(&&str) -> bool, events: u64) -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;

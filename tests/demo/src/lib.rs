@@ -10,8 +10,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 use tidemill::job_client::JobClient;
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 use tidemill_model::id::JobId;
 use tidemill_test_servers::{KillOnDrop, poll};
 

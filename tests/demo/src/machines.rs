@@ -8,8 +8,8 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 use tidemill::job_client::JobDetails;
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 
 /// Starts the server beside it in the zone of its number. A local cluster gives all its processes the same options.
 const LAUNCHER: &str = r#"#!/bin/sh

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{ProcessName, Programs};
+use tidemill_cli::local_cluster::{ProcessName, Programs};
 use tidemill_model::id::JobId;
 use tidemill_test_servers::{KillOnDrop, poll};
 use tidemill_tests::aligned::{DRIFT_MS, STEP_MS, time_in};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{ApplyAction, Declaration, JobDetails, JobId, JobSummary, Program, Script};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::job::JobStatus;
 use tidemill_test_servers::{http, pace, poll};
 use tidemill_tests::cluster::TestCluster;

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::JobDetails;
+use tidemill_cli::local_cluster::{ProcessName, Programs};
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch};
 use tidemill_model::job::JobStatus;
 use tidemill_test_servers::poll;

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{AttemptDetails, JobDetails};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::job::JobStatus;
 use tidemill_test_servers::poll;

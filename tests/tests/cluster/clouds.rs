@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::JobDetails;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::{S3Proxy, Service, azure_options, output, poll};
 use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{Error, JobDetails, TaskManagerStatus};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::execution::FailureKind;
 use tidemill_model::id::TaskManagerName;
 use tidemill_test_servers::poll;

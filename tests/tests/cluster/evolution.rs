@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::Programs;
+use tidemill_cli::local_cluster::Programs;
 use tidemill_tests::cluster::{TestCluster, sorted_lines};
 use tidemill_tests::orders::{expected, sums_of_windows};
 use tidemill_tests::orders_cluster::OrdersCluster;

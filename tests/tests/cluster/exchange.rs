@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::ProcessName;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::{GatedJobInput, TestCluster};
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{AlarmCode, ClusterStatus, JobDetails};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_test_servers::{http, poll};
 use tidemill_tests::cluster::{GatedJobInput, ManuallyEndedJob, TestCluster, expected_sums, is_alive, sorted_lines};

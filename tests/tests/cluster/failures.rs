@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::JobDetails;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::execution::FailureKind;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;

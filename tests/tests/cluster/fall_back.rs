@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::JobDetails;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::execution::FailureKind;
 use tidemill_model::job::JobStatus;
 use tidemill_tests::cluster::{TestCluster, sorted_lines};

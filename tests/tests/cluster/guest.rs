@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobError, Program, blocking};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_demo::observe::now;
 use tidemill_test_servers::{http, poll};
 use tidemill_tests::cluster::TestCluster;

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::JobClient;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::id::JobId;
 use tidemill_model::protocol::InputWatermark;
 use tidemill_tests::cluster::{TestCluster, sorted_lines};
@@ -144,7 +144,7 @@ async fn a_data_directory_serves_one_process_and_one_cluster() -> Result<()> {
         assert!(!output.status.success());
         Ok(String::from_utf8_lossy(&output.stderr).into_owned())
     };
-    let programs = tidemill::cli::local_cluster::Programs::find()?;
+    let programs = tidemill_cli::local_cluster::Programs::find()?;
     let printed = second(&programs.coordinator, "coordinator.dir", ProcessName::Coordinator(1))?;
     assert!(printed.contains("coordinator-1"), "{printed}");
     let printed = second(&programs.task_manager, "taskmanager.dir", ProcessName::TaskManager(1))?;
@@ -155,7 +155,7 @@ async fn a_data_directory_serves_one_process_and_one_cluster() -> Result<()> {
 
 #[tokio::test]
 async fn servers_refuse_unknown_keys_bad_values_and_wildcard_hosts() -> Result<()> {
-    let programs = tidemill::cli::local_cluster::Programs::find()?;
+    let programs = tidemill_cli::local_cluster::Programs::find()?;
     let dir = tempfile::tempdir()?;
     for (program, prefix) in [(&programs.coordinator, "coordinator"), (&programs.task_manager, "taskmanager")] {
         let refuse = |option: &str| -> Result<String> {

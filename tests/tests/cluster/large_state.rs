@@ -4,8 +4,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobDetails, VertexFigures};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::{SubmittedProgram, TestCluster};
 use tidemill_tests::spilling::{self, KEYS, LITTLE_MEMORY};

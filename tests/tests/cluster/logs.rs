@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::{ProcessName, Programs};
+use tidemill_cli::local_cluster::{ProcessName, Programs};
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
 

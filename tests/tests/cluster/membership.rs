@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::{JobClient, JobDetails};
+use tidemill_cli::local_cluster::{ProcessName, Programs};
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::{GatedJobInput, ManuallyEndedJob, TestCluster, expected_sums, sorted_lines};

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::JobClient;
+use tidemill_cli::local_cluster::{ProcessName, Programs};
 use tidemill_test_servers::{KillOnDrop, poll};
 use tidemill_tests::cluster::TestCluster;
 

@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::Value;
 use tempfile::TempDir;
-use tidemill::cli::local_cluster::Programs;
+use tidemill_cli::local_cluster::Programs;
 use tidemill_model::id::JobId;
 use tidemill_test_servers::{http, poll};
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{
     JobDetails, JobError, JobId, JobStatus, Program, ProgramChange, ReshapeTarget, Script, Uuid,
 };
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::{TestCluster, is_alive};
 use tidemill_tests::counting;

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobClient, JobDetails, JobId, reshape_request};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::job::JobStatus;
 use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget, ScalingPolicy};
 use tidemill_model::savepoint::UnclaimedStatePolicy;

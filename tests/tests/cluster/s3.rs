@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{CheckpointSettings, JobDetails, ReshapePhase};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::poll;
 use tidemill_test_servers::{FaultMode, S3Proxy};
 use tidemill_tests::cluster::TestCluster;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::JobDetails;
+use tidemill_cli::local_cluster::{ProcessName, Programs};
 use tidemill_model::id::CheckpointId;
 use tidemill_test_servers::poll;
 use tidemill_test_servers::{FaultMode, S3Proxy};

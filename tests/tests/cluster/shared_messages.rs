@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobId, JobStatus, Program};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::load::waiting_job;

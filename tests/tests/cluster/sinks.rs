@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobDetails, PendingSinks};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};

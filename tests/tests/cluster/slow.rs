@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use tidemill::cli::local_cluster::ProcessName;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::{http, poll};
 use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::OrdersCluster;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{Consistency, JobClient, JobDetails};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobSpec;
 use tidemill_test_servers::{http, poll};

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobDetails, ProgramChange, ReshapeTarget};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_tests::cluster::{TestCluster, sorted_lines};
 
 use crate::JOB;

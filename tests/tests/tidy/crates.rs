@@ -83,8 +83,13 @@ const CRATES: &[Crate] = &[
     },
     Crate {
         name: "tidemill",
-        contents: "the fluent API, submission, the embedded cluster, the command line",
-        may_use: "model proto durable storage startup security derive dataflow coordinator job-client test-servers test-standin",
+        contents: "the fluent API, submission, the embedded cluster",
+        may_use: "model proto storage security derive dataflow coordinator job-client test-servers test-standin",
+    },
+    Crate {
+        name: "tidemill-cli",
+        contents: "the command line, and its clusters on one machine",
+        may_use: "model proto storage startup security dataflow job-client test-servers test-standin",
     },
     Crate {
         name: "tidemill-word-count",
@@ -154,7 +159,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-demo",
         contents: "`make demo`: a cluster of real processes that loses the machine of its leader and its job",
-        may_use: "model client test-servers",
+        may_use: "model client cli test-servers",
     },
     Crate {
         name: "tidemill-jepsen",
@@ -174,7 +179,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-tests",
         contents: "cluster tests and their jobs, `tidy`",
-        may_use: "model proto security dataflow coordinator taskmanager client demo test-servers test-features",
+        may_use: "model proto security dataflow coordinator taskmanager client cli demo test-servers test-features",
     },
     Crate {
         name: "tidemill-simulation",
@@ -184,7 +189,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-benchmarks",
         contents: "drivers that start workloads and clusters, and print figures",
-        may_use: "model proto coordinator client demo tests test-servers",
+        may_use: "model proto coordinator client cli demo tests test-servers",
     },
     Crate {
         name: "tidemill-matrix",

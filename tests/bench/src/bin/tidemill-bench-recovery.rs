@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail};
 use clap::Parser;
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill_benchmarks::control::figures::SortedSamples;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_demo::observe::now;
 use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_test_servers::poll;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 use tidemill_demo::observe::{first_write, now};
 
 /// Repeatedly kills the leader of three idle coordinators with SIGKILL. Prints the time until a survivor acknowledges a

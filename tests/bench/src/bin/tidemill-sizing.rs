@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName};
 use tidemill_benchmarks::submitter::Submitter;
 use tidemill_benchmarks::usage::{ProcessUsage, disk_bytes, processor_time};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName};
 use tidemill_test_servers::poll;
 
 const SAMPLE: Duration = Duration::from_secs(20);

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{LocalCluster, ProcessName};
+use tidemill_cli::local_cluster::{LocalCluster, ProcessName};
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_proto::pb;
 use tidemill_test_servers::{KillOnDrop, poll};

@@ -105,7 +105,7 @@ pub(crate) async fn leader(addresses: &[String]) -> Result<(usize, u64)> {
 }
 
 /// Stores an artifact that will never be started.
-pub(crate) async fn artifact(cluster: &tidemill::cli::local_cluster::LocalCluster) -> Result<BlobId> {
+pub(crate) async fn artifact(cluster: &tidemill_cli::local_cluster::LocalCluster) -> Result<BlobId> {
     cluster.client().put_blob(bytes::Bytes::from_static(b"never started")).await.context("store an artifact")
 }
 

@@ -14,7 +14,7 @@ mod takeover;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 
 /// A part of the benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::event::Event;
 use tidemill_model::id::JobId;
 use tidemill_test_servers::poll;
@@ -60,7 +60,7 @@ pub(super) async fn measure(bench: &ControlPlaneBench) -> Result<String> {
     Ok(format!("{jobs} jobs {tasks} tasks adopted {figures} ms, 0 restarted"))
 }
 
-async fn start_jobs(bench: &ControlPlaneBench, cluster: &tidemill::cli::local_cluster::LocalCluster) -> Result<()> {
+async fn start_jobs(bench: &ControlPlaneBench, cluster: &tidemill_cli::local_cluster::LocalCluster) -> Result<()> {
     let artifact = jobs::artifact(cluster).await?;
     let addresses = cluster.addresses();
     let stub = jobs::stub(&addresses[jobs::leader(&addresses).await?.0])?;

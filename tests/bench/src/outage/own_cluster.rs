@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName};
 use tidemill::job_client::JobClient;
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName};
 use tidemill_demo::machines::{self, Machine};
 use tidemill_model::id::JobId;
 use tidemill_test_servers::poll;

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobDetails, ReshapePhase, ReshapeTarget, reshape_request};
+use tidemill_cli::local_cluster::ProcessName;
 
 use super::job::BenchJob;
 

@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill::job_client::{JobClient, JobDetails};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill_model::id::JobId;
 use tidemill_test_servers::pace;
 

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Seek, SeekFrom};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{LocalCluster, ProcessName};
+use tidemill_cli::local_cluster::{LocalCluster, ProcessName};
 use tidemill_demo::machines::Machine;
 use tidemill_model::id::JobId;
 use tidemill_model::sharing::Priority;

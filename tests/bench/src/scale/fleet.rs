@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::{LocalCluster, ProcessName};
+use tidemill_cli::local_cluster::{LocalCluster, ProcessName};
 use tidemill_model::checkpoint::CheckpointSettings;
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::job::{JobSpec, Program};

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 use tidemill_demo::machines;
 
 use self::fleet::Fleet;

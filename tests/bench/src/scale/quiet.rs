@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::ProcessName;
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::http;
 
 use super::fleet::{Fleet, ZONES};

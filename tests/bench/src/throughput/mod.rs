@@ -12,7 +12,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 
 use run::{ClusterCpu, RunMeasurements};
 pub use workload::WORKLOADS;

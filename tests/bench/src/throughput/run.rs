@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use procfs::process::Process;
 use serde_json::Value;
-use tidemill::cli::local_cluster::{LocalCluster, ProcessName};
+use tidemill_cli::local_cluster::{LocalCluster, ProcessName};
 
 /// Polling interval for executor memory. The kernel tracks the peak, which must be read before the executor exits.
 const MEMORY_POLL: Duration = Duration::from_millis(50);

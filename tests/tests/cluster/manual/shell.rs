@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
-use tidemill::cli::local_cluster::Programs;
+use tidemill_cli::local_cluster::Programs;
 
 use super::files_below;
 

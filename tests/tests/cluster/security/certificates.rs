@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec};
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill_security::Token;
 use tidemill_test_servers::poll;
 

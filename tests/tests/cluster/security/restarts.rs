@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::Programs;
+use tidemill_cli::local_cluster::Programs;
 use tidemill_model::execution::FailureKind;
 use tidemill_proto::version::RELEASE;
 use tidemill_test_servers::KillOnDrop;

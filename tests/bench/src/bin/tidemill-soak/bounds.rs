@@ -6,9 +6,9 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use tidemill::cli::local_cluster::{LocalCluster, ProcessName};
 use tidemill::job_client::JobDetails;
 use tidemill_benchmarks::usage::{ProcessUsage, disk_bytes};
+use tidemill_cli::local_cluster::{LocalCluster, ProcessName};
 
 const MB: u64 = 1 << 20;
 

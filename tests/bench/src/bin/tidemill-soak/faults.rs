@@ -1,9 +1,9 @@
 //! Kills and rolling restarts. One server of each kind is spared until the last roll, so that a leak can add up.
 
 use anyhow::{Context, Result};
-use tidemill::cli::local_cluster::LocalCluster;
-use tidemill::cli::local_cluster::ProcessName::{self, Coordinator, TaskManager};
 use tidemill::job_client::JobDetails;
+use tidemill_cli::local_cluster::LocalCluster;
+use tidemill_cli::local_cluster::ProcessName::{self, Coordinator, TaskManager};
 use tidemill_test_servers::{http, poll};
 use tidemill_tests::orders_cluster::kill_process;
 

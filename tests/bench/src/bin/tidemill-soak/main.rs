@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
-use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill::job_client::{JobClient, JobDetails};
 use tidemill::{JobId, JobStatus};
 use tidemill_benchmarks::submitter::Submitter;
+use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill_test_servers::poll;
 use tidemill_tests::counting;
 

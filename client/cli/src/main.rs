@@ -1,0 +1,5 @@
+//! The `tidemill` command line.
+
+fn main() -> std::process::ExitCode {
+    tidemill_cli::main()
+}

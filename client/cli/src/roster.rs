@@ -1,0 +1,54 @@
+//! A cluster's processes with their releases, for `cluster members` and `cluster may-stop`.
+
+use tidemill_model::id::JobId;
+use tidemill_proto::{convert, pb};
+
+use tidemill_job_client::{Error, JobClient, MemberStatus, TaskManagerStatus, ZoneStatus};
+
+pub(super) struct ClusterProcesses {
+    pub(super) members: Vec<MemberStatus>,
+    pub(super) task_managers: Vec<TaskManagerStatus>,
+    pub(super) zones: Vec<ZoneStatus>,
+    /// `None` if all coordinators run an earlier release.
+    pub(super) processes: Option<pb::ListProcessesResponse>,
+}
+
+impl ClusterProcesses {
+    pub(super) async fn read(client: &JobClient) -> Result<Self, Error> {
+        let status = client.leader_status().await?;
+        let (members, processes) = tokio::join!(client.members_of(&status), client.processes(&status));
+        Ok(Self { members, task_managers: status.task_managers, zones: status.zones, processes: processes? })
+    }
+
+    /// Returns `None` if the coordinator does not answer.
+    pub(super) fn member_release(&self, member: &MemberStatus) -> Option<&str> {
+        match &self.processes {
+            Some(processes) => processes.coordinators.get(&member.node.name).map(|release| or_earlier(release)),
+            None => member.lag.map(|_| or_earlier("")),
+        }
+    }
+
+    /// A release that does not report its health counts as healthy.
+    pub(super) fn health(&self, member: &MemberStatus) -> pb::MemberHealth {
+        self.processes.as_ref().and_then(|all| all.health.get(&member.node.name).cloned()).unwrap_or_default()
+    }
+
+    pub(super) fn can_run(&self, task_manager: &TaskManagerStatus, job: JobId) -> bool {
+        let pair =
+            pb::IncompatibleTaskManager { job_id: convert::uuid_bytes(job.0), name: task_manager.name.0.clone() };
+        self.processes.as_ref().is_none_or(|all| !all.incompatible.contains(&pair))
+    }
+
+    /// Returns `None` under a leader of an earlier release.
+    pub(super) fn installation(&self, task_manager: &TaskManagerStatus) -> Option<&pb::Installation> {
+        self.processes.as_ref()?.task_managers.get(&task_manager.name.0)
+    }
+
+    pub(super) fn task_manager_release(&self, task_manager: &TaskManagerStatus) -> Option<&str> {
+        self.installation(task_manager).map(|installation| or_earlier(&installation.release))
+    }
+}
+
+fn or_earlier(release: &str) -> &str {
+    if release.is_empty() { "earlier" } else { release }
+}

@@ -1,5 +1,0 @@
-//! The `tidemill` command line.
-
-fn main() -> std::process::ExitCode {
-    tidemill::cli::main()
-}
