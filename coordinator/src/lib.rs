@@ -6,4 +6,9 @@
 //! [`ReplicatedLog`]: runtime::replicated_log::ReplicatedLog
 
 pub mod engine;
+#[cfg(feature = "raft")]
+mod program;
 pub mod runtime;
+
+#[cfg(feature = "raft")]
+pub use program::main;

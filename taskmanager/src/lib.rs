@@ -3,4 +3,7 @@
 //! Architecture invariant: no user code runs in the agent's process, and [`engine`] makes all decisions.
 
 pub mod engine;
+mod program;
 pub mod runtime;
+
+pub use program::main;
