@@ -68,3 +68,31 @@ impl fmt::Display for Timestamp {
         write!(f, "{}ms", self.0)
     }
 }
+
+/// Formats a duration for a reader, rounded down to two units. Milliseconds appear only below ten seconds.
+#[must_use]
+pub fn duration_text(duration: Duration) -> String {
+    let millis = if duration.as_secs() < 10 { duration.subsec_millis() } else { 0 };
+    let rounded = Duration::new(duration.as_secs(), millis * 1_000_000);
+    humantime::format_duration(rounded).to_string().split(' ').take(2).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn duration_is_rounded_down_to_two_units() {
+        for (micros, text) in [
+            (999, "0s"),
+            (120_999, "120ms"),
+            (9_999_999, "9s 999ms"),
+            (10_999_999, "10s"),
+            (61_500_000, "1m 1s"),
+            (7_319_000_000, "2h 1m"),
+            (176_461_000_000, "2days 1h"),
+        ] {
+            assert_eq!(duration_text(Duration::from_micros(micros)), text);
+        }
+    }
+}

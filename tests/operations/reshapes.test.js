@@ -115,7 +115,7 @@ test("Flink's calls rescale the whole job", async () => {
 test("--fixed and a user's rescale turn the autoscaler off", async () => {
   for (const flag of ["--fixed", "--parallelism=3"]) {
     await cluster.tidemill("rescale", job, "--min", "1", "--max", "4", "--grow-after", "1h");
-    assert.match(await cluster.tidemill("status", job), /Autoscaler +parallelism 1 to 4, grows after 1 h/);
+    assert.match(await cluster.tidemill("status", job), /Autoscaler +parallelism 1 to 4, grows after 1h/);
     assert.equal((await cluster.job(job)).autoscaler?.grow_after_ms, 3_600_000);
     await cluster.tidemill("rescale", job, flag);
     assert.equal(JSON.parse(await cluster.tidemill("status", job, "--json")).autoscaler, null);

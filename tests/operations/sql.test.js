@@ -210,7 +210,7 @@ test("late rows tell how late they are", async () => {
   await cluster.sql("late", tables(cluster.dir) + feed("late", "ts TIMESTAMP(3), WATERMARK FOR ts AS ts") + insert);
   await eventually(async () => {
     await deliver("late", '{"ts":"2026-01-01 11:00:00"}\n'.repeat(10));
-    assert.match(await cluster.tidemill("status", "late"), /Cause .* 60 min behind the watermark; .* time zone/);
+    assert.match(await cluster.tidemill("status", "late"), /Cause .* 1h( \d+s)? behind the watermark; .* time zone/);
   });
   await cluster.tidemill("cancel", "late");
 });

@@ -2,9 +2,10 @@
 
 use std::fmt::Write;
 use std::path::Path;
-use std::time::Duration;
 
 use chrono::DateTime;
+use comfy_table::Table;
+use comfy_table::presets::NOTHING;
 use tidemill_model::id::AttemptNumber;
 use tidemill_model::job::JobStatus;
 use tidemill_model::labels::{Labels, labels_text};
@@ -22,9 +23,8 @@ use tidemill_job_client::{
     JobSummary, KeptLog, LogText, MemberStatus, Reshape, TaskManagerStatus,
 };
 
+pub(super) use tidemill_model::time::duration_text as duration;
 pub(super) use tidemill_model::visible::{visible, visible_lines};
-
-const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
 pub(super) fn jobs(jobs: &[(JobSummary, Labels)]) -> String {
     if jobs.is_empty() {
@@ -443,43 +443,22 @@ fn draining(manager: &TaskManagerStatus) -> &'static str {
     if manager.draining { "yes" } else { "no" }
 }
 
-/// Formats a table with aligned columns, two spaces apart.
+/// Formats a table with aligned columns, two spaces apart. A cell wraps at 65,535 columns.
 pub(super) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let mut table = Table::new();
+    table.load_style(NOTHING).set_header(header);
     // Escape user-supplied names so that each cell stays on one line.
-    let rows = rows.map(|row| row.iter().map(|cell| visible(cell)).collect());
-    let rows: Vec<Vec<String>> =
-        std::iter::once(header.iter().map(ToString::to_string).collect()).chain(rows).collect();
-    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
-    let widths: Vec<usize> = (0..header.len()).map(|column| width(column).unwrap_or(0)).collect();
-    // `format!` panics at a width beyond 65,535.
-    let padded = |(cell, width): (&String, &usize)| cell.clone() + &" ".repeat(width - cell.chars().count());
-    let mut text = String::new();
-    for row in &rows {
-        let cells = row.iter().zip(&widths).map(padded);
-        let line = cells.collect::<Vec<_>>().join("  ");
-        text.push_str(line.trim_end());
-        text.push('\n');
+    table.add_rows(rows.map(|row| row.into_iter().map(|cell| visible(&cell))));
+    for column in table.column_iter_mut() {
+        column.set_padding((0, 2));
     }
-    text
+    table.trim_fmt() + "\n"
 }
 
 /// Formats a timestamp in UTC, with millisecond precision.
 pub(super) fn moment(time: Timestamp) -> String {
     let date = i64::try_from(time.0).ok().and_then(DateTime::from_timestamp_millis);
     date.map_or_else(|| format!("{} ms after 1970", time.0), |date| date.format("%Y-%m-%d %H:%M:%S%.3f").to_string())
-}
-
-/// Formats a duration in at most two units.
-pub(super) fn duration(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    let millis = duration.subsec_millis();
-    match seconds {
-        0 => format!("{millis} ms"),
-        1..60 => format!("{seconds}.{:01} s", millis / 100),
-        60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
-        3600..SECONDS_PER_DAY => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
-        SECONDS_PER_DAY.. => format!("{} d {} h", seconds / SECONDS_PER_DAY, seconds / 3600 % 24),
-    }
 }
 
 /// Formats a size in B, KiB or MiB, rounded down.

@@ -55,20 +55,20 @@ fn job() -> JobDetails {
 #[test]
 fn text_shows_retained_pending_and_failed_checkpoints() {
     expect![[r#"
-        Checkpoints of job 01900000000070008000000000000001 every 1.0 s in file:///checkpoints
+        Checkpoints of job 01900000000070008000000000000001 every 1s in file:///checkpoints
         7 completed, 1 in progress, 2 failed
-        Recovery    from checkpoint 9, 2.0 s old, 3 MiB
+        Recovery    from checkpoint 9, 2s old, 3 MiB
 
-        RETAINED  TRIGGERED (UTC)          TOOK    SIZE   NOTIFIED
-        9         2023-11-14 22:13:27.900  100 ms  3 MiB  yes
+        RETAINED  TRIGGERED (UTC)          TOOK   SIZE   NOTIFIED
+        9         2023-11-14 22:13:27.900  100ms  3 MiB  yes
 
         Last failure: checkpoint 8: the checkpoint timed out; not acknowledged by v1[0]; held up by Sum
 
-        In progress: checkpoint 10 for 70 ms; held up by Sum
+        In progress: checkpoint 10 for 70ms; held up by Sum
 
         Checkpoint 9 by subtask
         OPERATORS  SUBTASK  ACKNOWLEDGED AFTER  SIZE
-        Sum        0        80 ms               3 MiB
+        Sum        0        80ms                3 MiB
     "#]]
     .assert_eq(&text(&job(), NOW));
 }
@@ -91,14 +91,14 @@ fn json_shows_retained_pending_and_failed_checkpoints() {
 #[test]
 fn status_shows_latest_checkpoint_and_flags_overdue() {
     let mut job = job();
-    assert_eq!(recovery(&job, NOW).as_deref(), Some("from checkpoint 9, 2.0 s old, 3 MiB"));
+    assert_eq!(recovery(&job, NOW).as_deref(), Some("from checkpoint 9, 2s old, 3 MiB"));
     let late = recovery(&job, Timestamp(NOW.0 + 2000)).unwrap_or_default();
-    assert!(late.ends_with("4.0 s old, 3 MiB; OVERDUE, the interval is 1.0 s"), "{late}");
+    assert!(late.ends_with("4s old, 3 MiB; OVERDUE, the interval is 1s"), "{late}");
     if let Some(details) = &mut job.checkpoints {
         details.newest_age = Some(Duration::from_secs(6));
     }
     let late = recovery(&job, Timestamp(0)).unwrap_or_default();
-    assert!(late.contains("6.0 s old") && late.contains("OVERDUE"), "whatever the clock here says: {late}");
+    assert!(late.contains("6s old") && late.contains("OVERDUE"), "whatever the clock here says: {late}");
     if let Some(details) = &mut job.checkpoints {
         details.retained.clear();
     }

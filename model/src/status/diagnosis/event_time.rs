@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::bad_records::is_much;
 use super::cause::{Cause, CauseKind};
 use super::measured_job::{JobWithMetrics, Observation, SubtaskWithMetrics};
-use super::words::{millis, moment, span, span_up};
+use super::words::{millis, moment, span};
 use crate::id::JobVertexId;
 use crate::status::symptoms::LATENESS_MS;
 use crate::status::{InputFigures, ReshapeKind, ReshapePhase};
@@ -167,7 +167,9 @@ pub(super) fn wrong_timestamps(patient: &JobWithMetrics<'_>) -> Option<Cause> {
             let dropping = patient.subtasks(*vertex).iter().filter(|it| it.figures.recent.late_records > 0);
             let lateness_ms = dropping.map(|it| it.gauge(LATENESS_MS, "")).max().unwrap_or(0);
             if lateness_ms > 0 {
-                let lateness = if lateness_ms < TIME_ZONE_MS { span_up(lateness_ms) } else { span(lateness_ms) };
+                // A setting has to cover a short lateness, so it is rounded up.
+                let is_rounded_up = (1000..TIME_ZONE_MS).contains(&lateness_ms);
+                let lateness = span(if is_rounded_up { lateness_ms.next_multiple_of(1000) } else { lateness_ms });
                 finding += &format!("; a recent one was {lateness} behind the watermark");
             }
             cause(finding, &late_remedy(patient, input, lateness_ms).replace("JOB", &patient.job.id.to_string()))

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use tidemill_model::refusal::RefusalCode;
-use tidemill_model::time::Timestamp;
+use tidemill_model::time::{Timestamp, duration_text};
 use tidemill_proto::refusal::has_code;
 use tidemill_proto::{convert, pb};
 use tidemill_security::ChannelPool;
@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Clock offset that raises an alarm. NTP keeps machines within milliseconds.
-const FAR_SECONDS: u64 = 5;
+const FAR: Duration = Duration::from_secs(5);
 
 impl Replica {
     /// Returns the cluster time elapsed since `then`.
@@ -91,29 +91,20 @@ pub(crate) async fn watch_clock(
 
 /// Returns the alarm text, or `None` if the wall clock is close enough.
 fn judge(name: &str, wall: Timestamp, time: Timestamp) -> Option<String> {
-    let ahead = wall.since(time).as_secs();
-    let behind = time.since(wall).as_secs();
-    if ahead.max(behind) < FAR_SECONDS {
+    let ahead = wall.since(time);
+    let behind = time.since(wall);
+    if ahead.max(behind) < FAR {
         return None;
     }
     let (far, side, remark) = if ahead > behind {
-        (span(ahead), "ahead of", "")
+        (duration_text(ahead), "ahead of", "")
     } else {
         let remark = "; if it is right, a leader's clock was ahead, and the cluster's time waits for the others";
-        (span(behind), "behind", remark)
+        (duration_text(behind), "behind", remark)
     };
     Some(format!(
         "the clock of {name} is {far} {side} the cluster's time; correct the clock, and check NTP there{remark}"
     ))
-}
-
-fn span(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        172_800.. => format!("{} days", seconds / 86_400),
-    }
 }
 
 #[cfg(test)]
@@ -126,8 +117,8 @@ mod tests {
         assert_eq!(judge("c1", at(4), at(0)), None);
         assert_eq!(judge("c1", at(0), at(4)), None);
         let ahead = judge("c1", at(8 * 3600), at(0)).unwrap_or_default();
-        assert!(ahead.starts_with("the clock of c1 is 8 h ahead of the cluster's time"), "{ahead}");
+        assert!(ahead.starts_with("the clock of c1 is 8h ahead of the cluster's time"), "{ahead}");
         let behind = judge("c2", at(0), at(90)).unwrap_or_default();
-        assert!(behind.starts_with("the clock of c2 is 90 s behind the cluster's time"), "{behind}");
+        assert!(behind.starts_with("the clock of c2 is 1m 30s behind the cluster's time"), "{behind}");
     }
 }

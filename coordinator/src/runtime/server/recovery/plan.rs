@@ -7,12 +7,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use std::{fs, io};
 
 use tidemill_model::id::{BlobId, ClusterId, JobId, NodeId};
 use tidemill_model::mutant::{self, Mutant};
-use tidemill_model::time::Timestamp;
+use tidemill_model::time::{Timestamp, duration_text};
 use uuid::Uuid;
 
 use super::backup::{self, Backup};
@@ -382,7 +381,7 @@ fn recovery_report(
 fn restore_report(backup: &Backup, now: Timestamp, jobs: &BTreeMap<JobId, String>) -> String {
     let header = &backup.header;
     let text = format!(
-        "Backup of cluster {} at index {}, written by node {} {}; {} blobs.\n\n\
+        "Backup of cluster {} at index {}, written by node {} {} ago; {} blobs.\n\n\
          A new cluster begins with this coordinator alone.\n\
          \x20 Lost: everything that was decided after index {}. Jobs submitted since are unknown; jobs cancelled or ended \
          since are not.\n\
@@ -391,26 +390,11 @@ fn restore_report(backup: &Backup, now: Timestamp, jobs: &BTreeMap<JobId, String
         header.cluster,
         header.index,
         header.node,
-        ago(now.since(header.written)),
+        duration_text(now.since(header.written)),
         header.blobs.len(),
         header.index,
     );
     text + &jobs_report(&backup.state, jobs)
-}
-
-/// Formats an age in the largest unit that gives a count of at least two.
-fn ago(age: Duration) -> String {
-    const HOUR: u64 = 60;
-    const DAY: u64 = 24 * HOUR;
-    const TWO_HOURS: u64 = 2 * HOUR;
-    const TWO_DAYS: u64 = 2 * DAY;
-    let minutes = age.as_secs() / 60;
-    match minutes {
-        0..2 => "less than two minutes ago".to_owned(),
-        2..TWO_HOURS => format!("{minutes} minutes ago"),
-        TWO_HOURS..TWO_DAYS => format!("{} hours ago", minutes / HOUR),
-        TWO_DAYS.. => format!("{} days ago", minutes / DAY),
-    }
 }
 
 const AFTERWARDS: &str = "\n\
@@ -436,24 +420,4 @@ fn jobs_report(state: &ClusterState, fates: &BTreeMap<JobId, String>) -> String 
         writeln!(text, "    {} {:?}: {fate}", spec.id, spec.name).expect("a String takes all text");
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn backup_age_is_formatted_in_words() {
-        let told = [0, 119, 120, 7199, 7200, 172_799, 172_800].map(|seconds| ago(Duration::from_secs(seconds)));
-        let expected = [
-            "less than two minutes",
-            "less than two minutes",
-            "2 minutes",
-            "119 minutes",
-            "2 hours",
-            "47 hours",
-            "2 days",
-        ];
-        assert_eq!(told, expected.map(|age| format!("{age} ago")));
-    }
 }

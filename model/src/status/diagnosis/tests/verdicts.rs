@@ -105,8 +105,8 @@ fn healthy_job_has_evidence_of_each_part() {
     expect![[r#"
         "Orders" has read 2000 records, lately 200 records/s
         "Refunds" has read 2000 records, lately 200 records/s
-        checkpoint 7 completed 1 s ago, and took 20 ms
-        "Out" has taken 2000 records, and last committed 1 s ago
+        checkpoint 7 completed 1s ago, and took 20ms
+        "Out" has taken 2000 records, and last committed 1s ago
     "#]]
     .assert_eq(&health.evidence.iter().map(|it| it.finding.clone() + "\n").collect::<String>());
 }
@@ -123,7 +123,7 @@ fn missing_figures_confirm_nothing() {
 fn failing_checkpoints_are_named_with_their_error() {
     let mut job = working();
     overdue(&mut job).failed = 648;
-    assert_verdict(&job, Verdict::Unconfirmed, "although the interval is 1 s");
+    assert_verdict(&job, Verdict::Unconfirmed, "although the interval is 1s");
     let failure = |id| {
         Some(CheckpointFailure {
             id: CheckpointId(id),
@@ -147,7 +147,7 @@ fn slow_checkpoint_names_the_first_missing_subtask() {
     let mut job = working();
     let missing = job.graph.execution_vertices().skip(5).collect();
     overdue(&mut job).pending = vec![PendingCheckpoint { id: CheckpointId(8), age: Duration::from_secs(59), missing }];
-    assert_verdict(&job, Verdict::Troubled, "checkpoint 8 has waited 59 s for subtask 1 of \"Count");
+    assert_verdict(&job, Verdict::Troubled, "checkpoint 8 has waited 59s for subtask 1 of \"Count");
     edit(&mut job, 3, &[0], |it| it.recent = work(0, 10_000, 0));
     assert_verdict(&job, Verdict::Troubled, "for subtask 0 of \"Out");
     assert_eq!(TrendPoint::of(&job, None).unwrap().checkpoint_ms, Some(59_000.0));
@@ -177,7 +177,7 @@ fn deadlock_in_one_subtask_is_no_skew() {
         it.recent = work(0, 10_000, 0);
         it.waits = Some(WaitFigures { call_ms: 60_000, ..WaitFigures::default() });
     });
-    assert_verdict(&job, Verdict::Troubled, "has processed nothing for 60 s in subtask 1 on w1");
+    assert_verdict(&job, Verdict::Troubled, "has processed nothing for 1m in subtask 1 on w1");
     assert_eq!(diagnose(&job).len(), 1);
 }
 
@@ -199,10 +199,10 @@ fn output_must_be_committed() {
         (
             CommitFigures { age_ms: None, gathering_ms: Some(1_800_000), ..committing() },
             Verdict::Unconfirmed,
-            "up to 30 min",
+            "up to 30m",
         ),
-        (CommitFigures { age_ms: Some(600_000), ..committing() }, Verdict::Unconfirmed, "last committed 10 min ago"),
-        (CommitFigures { writing_ms: 40_000, ..committing() }, Verdict::Troubled, "waited 40 s for its destination"),
+        (CommitFigures { age_ms: Some(600_000), ..committing() }, Verdict::Unconfirmed, "last committed 10m ago"),
+        (CommitFigures { writing_ms: 40_000, ..committing() }, Verdict::Troubled, "waited 40s for its destination"),
         (CommitFigures { gathering_ms: None, ..committing() }, Verdict::Troubled, "commits only when the job ends"),
     ] {
         set_commits(&mut job, commits);
@@ -221,13 +221,13 @@ fn silence_is_healthy_only_before_a_window_whose_time_advances() {
     job.graph.edges[1].target = job.graph.edges[0].source;
     assert_verdict(&job, Verdict::Healthy, "");
     edit(&mut job, 3, &[0, 1], |it| it.total = work(0, 0, 0));
-    assert_verdict(&job, Verdict::Unconfirmed, "which has reached 2027-01-15 07:59:55 UTC (5 s behind the clock)");
+    assert_verdict(&job, Verdict::Unconfirmed, "which has reached 2027-01-15 07:59:55 UTC (5s behind the clock)");
 }
 
 #[test]
 fn one_source_may_be_quiet_but_not_all() {
     let mut job = working();
-    for (source, verdict, text) in [(1, Verdict::Healthy, ""), (0, Verdict::Unconfirmed, "but none for 10 min")] {
+    for (source, verdict, text) in [(1, Verdict::Healthy, ""), (0, Verdict::Unconfirmed, "but none for 10m")] {
         set_waits(&mut job, source, WaitFigures { input_ms: 600_000, ..WaitFigures::default() });
         assert_verdict(&job, verdict, text);
     }
@@ -237,7 +237,7 @@ fn one_source_may_be_quiet_but_not_all() {
 fn full_load_is_a_cause_only_if_it_lasts_in_a_stream() {
     let mut job = working();
     edit(&mut job, 2, &[0, 1], |it| it.recent = work(1000, 10_000, 0));
-    assert_verdict(&job, Verdict::Unconfirmed, "has not lasted 30 s");
+    assert_verdict(&job, Verdict::Unconfirmed, "has not lasted 30s");
     set_waits(&mut job, 2, WaitFigures { loaded_ms: 30_000, ..WaitFigures::default() });
     assert_verdict(&job, Verdict::Troubled, "is busy 100 %");
     job.is_batch = true;
@@ -262,7 +262,7 @@ fn one_unread_split_of_an_idle_source_is_a_cause() {
     for (unread_ms, verdict, text) in [
         (8000, Verdict::Healthy, ""),
         (72_000, Verdict::Unconfirmed, "open transaction may hide them"),
-        (600_000, Verdict::Troubled, "nothing from orders-2 for 10 min, although 600 records wait"),
+        (600_000, Verdict::Troubled, "nothing from orders-2 for 10m, although 600 records wait"),
     ] {
         let split = UnreadSplit { name: "orders-2".to_owned(), backlog_records: 600, unread_ms };
         edit(&mut job, 0, &[1], |it| it.unread_split = Some(split.clone()));
@@ -413,7 +413,7 @@ fn absent_field_is_shown_and_doubted_only_if_expected() {
 fn lateness_points_to_a_time_zone_or_to_seconds() {
     let mut job = working();
     for (lateness_ms, text) in [
-        (597_866, "10 min behind the watermark; allow more"),
+        (597_866, "9m 58s behind the watermark; allow more"),
         (3_600_000, "time zone"),
         (1_798_200_000_000, "are seconds"),
     ] {
@@ -462,7 +462,7 @@ fn full_load_is_no_cause_while_each_subtask_catches_up() {
     edit(&mut job, 2, &[0, 1], |it| it.recent = work(1000, 10_000, 0));
     set_waits(&mut job, 2, WaitFigures { loaded_ms: 90_000, ..WaitFigures::default() });
     for (growths, backlog_age_ms, verdict, text) in [
-        ([-9000, -3000], 0, Verdict::Unconfirmed, "catches up, which takes about 10 min more"),
+        ([-9000, -3000], 0, Verdict::Unconfirmed, "catches up, which takes about 10m more"),
         ([-9000, -3000], 90_000, Verdict::Troubled, "busy 100 %"),
         ([-9000, 600], 0, Verdict::Troubled, "busy 100 %"),
         ([-300, -300], 0, Verdict::Troubled, "busy 100 %"),

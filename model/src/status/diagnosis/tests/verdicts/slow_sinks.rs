@@ -5,9 +5,9 @@ use super::*;
 #[test]
 fn slow_sink_is_not_healthy_between_its_writes() {
     for (previous_write_ms, writing_ms, age_ms, verdict, text) in [
-        (21_000, 900, 900, Verdict::Troubled, "waited 21 s for its destination to take a write, and is waiting"),
-        (6000, 900, 900, Verdict::Unconfirmed, "a write took 6 s, and the next had to wait"),
-        (50, 4000, 5000, Verdict::Unconfirmed, "a write has been waiting for 4 s"),
+        (21_000, 900, 900, Verdict::Troubled, "waited 21s for its destination to take a write, and is waiting"),
+        (6000, 900, 900, Verdict::Unconfirmed, "a write took 6s, and the next had to wait"),
+        (50, 4000, 5000, Verdict::Unconfirmed, "a write has been waiting for 4s"),
         // These sinks have caught up, have rested, and are fast enough.
         (21_000, 0, 500, Verdict::Healthy, ""),
         (21_000, 900, 5000, Verdict::Healthy, ""),
@@ -67,7 +67,7 @@ fn busy_sink_is_explained_by_its_slow_writes() {
     );
     set_commits(&mut job, CommitFigures { previous_write_ms: 4000, writing_ms: 900, ..committing() });
     assert_eq!(diagnose(&job)[0].kind, CauseKind::SlowSystem);
-    assert_verdict(&job, Verdict::Troubled, "writes to a slow system: a write took 4 s");
+    assert_verdict(&job, Verdict::Troubled, "writes to a slow system: a write took 4s");
 }
 
 #[test]
