@@ -186,7 +186,7 @@ Examples:
     /// List the coordinators with their roles and replication lag, and each process's release.
     #[command(after_help = "\
 ROLE is leader, voter or learner (receives the log without voting). LAG counts the leader's log entries that a \
-coordinator has not applied. RELEASE is \"earlier\" for a release that does not report itself.
+coordinator has not applied.
 
 Example:
   tidemill cluster members --coordinators a:6123,b:6123,c:6123")]

@@ -68,7 +68,6 @@ async fn status(before_command: Option<Vec<String>>, command: ClusterStatusComma
     let answers = ask(&client).await;
     let output = if command.json { json::cluster(&answers) } else { text::cluster(&answers, layout.as_ref()) };
     print(&output)?;
-    // Earlier releases do not know the request.
     if !command.json
         && leading(&answers).is_some()
         && let Ok(status) = client.security_status().await

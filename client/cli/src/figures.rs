@@ -51,8 +51,7 @@ pub(super) fn tables(job: &JobDetails) -> String {
         return String::new();
     }
     if job.executors.is_empty() {
-        return "No figures yet. They take a few seconds; programs built with an earlier release send none.\n\n"
-            .to_owned();
+        return "No figures yet. They take a few seconds.\n\n".to_owned();
     }
     let vertices = by_vertex(job);
     let groups = job.attempts_by_vertex();

@@ -55,7 +55,6 @@ impl JobNameOrId {
         }
         named.sort_by_key(|job| Reverse((job.submitted, job.id)));
         for job in named.into_iter().take(RECORDS_READ_MAX) {
-            // A cluster of an earlier release has no records.
             let versions = client.read_record(job.id, consistency).await.ok()?.versions;
             if versions.last().is_some_and(|version| version.job == job.id) {
                 return Some(job.id);

@@ -9,8 +9,7 @@ pub(super) struct ClusterProcesses {
     pub(super) members: Vec<MemberStatus>,
     pub(super) task_managers: Vec<TaskManagerStatus>,
     pub(super) zones: Vec<ZoneStatus>,
-    /// `None` if all coordinators run an earlier release.
-    pub(super) processes: Option<pb::ListProcessesResponse>,
+    pub(super) processes: pb::ListProcessesResponse,
 }
 
 impl ClusterProcesses {
@@ -22,33 +21,26 @@ impl ClusterProcesses {
 
     /// Returns `None` if the coordinator does not answer.
     pub(super) fn member_release(&self, member: &MemberStatus) -> Option<&str> {
-        match &self.processes {
-            Some(processes) => processes.coordinators.get(&member.node.name).map(|release| or_earlier(release)),
-            None => member.lag.map(|_| or_earlier("")),
-        }
+        self.processes.coordinators.get(&member.node.name).map(String::as_str)
     }
 
-    /// A release that does not report its health counts as healthy.
+    /// Returns the default if the coordinator does not answer.
     pub(super) fn health(&self, member: &MemberStatus) -> pb::MemberHealth {
-        self.processes.as_ref().and_then(|all| all.health.get(&member.node.name).cloned()).unwrap_or_default()
+        self.processes.health.get(&member.node.name).cloned().unwrap_or_default()
     }
 
     pub(super) fn can_run(&self, task_manager: &TaskManagerStatus, job: JobId) -> bool {
         let pair =
             pb::IncompatibleTaskManager { job_id: convert::uuid_bytes(job.0), name: task_manager.name.0.clone() };
-        self.processes.as_ref().is_none_or(|all| !all.incompatible.contains(&pair))
+        !self.processes.incompatible.contains(&pair)
     }
 
-    /// Returns `None` under a leader of an earlier release.
+    /// Returns `None` if the task manager has no session with the leader.
     pub(super) fn installation(&self, task_manager: &TaskManagerStatus) -> Option<&pb::Installation> {
-        self.processes.as_ref()?.task_managers.get(&task_manager.name.0)
+        self.processes.task_managers.get(&task_manager.name.0)
     }
 
     pub(super) fn task_manager_release(&self, task_manager: &TaskManagerStatus) -> Option<&str> {
-        self.installation(task_manager).map(|installation| or_earlier(&installation.release))
+        self.installation(task_manager).map(|installation| installation.release.as_str())
     }
-}
-
-fn or_earlier(release: &str) -> &str {
-    if release.is_empty() { "earlier" } else { release }
 }

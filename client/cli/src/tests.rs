@@ -409,7 +409,11 @@ fn mixed_cluster_ids_raise_an_alarm() {
 fn members_are_listed_with_their_lag_and_alarms() {
     let (_, status) = answers(Some(1)).remove(1);
     let mut own = status.unwrap();
-    own.alarm_details.push(job_client::Alarm::from_text("the disk is full", None));
+    own.alarm_details.push(job_client::Alarm::new(
+        job_client::AlarmCode::FullDisk,
+        None,
+        "the disk is full".to_owned(),
+    ));
     let node = own.nodes[1].clone();
     let answered = Some(std::time::Duration::from_millis(40));
     let member = MemberStatus { node: NodeStatus { answered, ..node }, own: Ok(own), lag: Some(3) };
@@ -417,13 +421,16 @@ fn members_are_listed_with_their_lag_and_alarms() {
         members: vec![member],
         task_managers: Vec::new(),
         zones: Vec::new(),
-        processes: None,
+        processes: tidemill_proto::pb::ListProcessesResponse {
+            coordinators: [("coordinator-2".to_owned(), "0.6.0".to_owned())].into(),
+            ..Default::default()
+        },
     };
     expect![[r"
         NODE  NAME           ROLE   APPLIED  LAG  ANSWERED  RAFT            CLIENT          RELEASE
-        2     coordinator-2  voter  99       3    40ms ago  127.0.0.1:2002  127.0.0.1:1002  earlier
+        2     coordinator-2  voter  99       3    40ms ago  127.0.0.1:2002  127.0.0.1:1002  0.6.0
 
-        ALARM coordinator-2: the disk is full
+        ALARM coordinator-2: the disk is full [full_disk]
     "]]
     .assert_eq(&text::members(&roster));
     let value: serde_json::Value = serde_json::from_str(&json::members(&roster)).unwrap();

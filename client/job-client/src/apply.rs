@@ -7,7 +7,7 @@ use tidemill_model::job_request::{JobRequest, JobSource};
 use tidemill_proto::pb;
 use uuid::Uuid;
 
-use super::connections::{CoordinatorStub, refuse_unknown_call};
+use super::connections::CoordinatorStub;
 use super::leader_search::CallRouting;
 use super::request::Source;
 use super::{
@@ -107,8 +107,7 @@ impl JobClient {
         let message = pb::ApplyRequest::from(wanted);
         let call = |mut stub: CoordinatorStub| {
             let message = message.clone();
-            let earlier = "cannot apply: a coordinator runs an earlier release; upgrade the cluster";
-            async move { stub.apply(message).await.map_err(|status| refuse_unknown_call(status, earlier)) }
+            async move { stub.apply(message).await }
         };
         let ask = || async {
             let answer = self.searcher().ask(CallRouting::Leader, None, call).await?.into_inner();

@@ -5,11 +5,10 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use tidemill_model::refusal::RefusalCode;
 use tidemill_proto::calls::{FORWARD_HEADER, STAY_HEADER, UPLOAD_KEEP_ALIVE_TIMEOUT};
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::version::AddVersionInterceptor;
-use tidemill_proto::{convert, pb, refusal};
+use tidemill_proto::{convert, pb};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -189,16 +188,6 @@ pub(crate) fn judge(audience: CallRouting, coordinator: &str, status: &tonic::St
             }
         },
     }
-}
-
-/// Tells whether a server of an earlier release lacks the called method. A secured server denies such a call.
-pub(super) fn is_unknown_call(status: &tonic::Status) -> bool {
-    status.code() == tonic::Code::Unimplemented || refusal::has_code(status, RefusalCode::MembersOnly)
-}
-
-/// Turns the answer to an unknown call into a refusal with this message. Other statuses stay as they are.
-pub(super) fn refuse_unknown_call(status: tonic::Status, message: &str) -> tonic::Status {
-    if is_unknown_call(&status) { convert::status(pb::ErrorKind::User, message, None) } else { status }
 }
 
 fn judge_transport(coordinator: &str, status: &tonic::Status) -> CallFailureKind {

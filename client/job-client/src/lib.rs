@@ -129,7 +129,7 @@ pub use tidemill_storage::{Error as StorageError, JobStorage, TakenSavepoint};
 pub use uuid::Uuid;
 
 pub use self::backup::BackupSummary;
-use self::connections::{CallOptions, Connections, CoordinatorStub, is_unknown_call};
+use self::connections::{CallOptions, Connections, CoordinatorStub};
 pub use self::declaration::Declaration;
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
@@ -277,8 +277,7 @@ impl JobClient {
         };
         let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
-            let explain = |status| if is_unknown_call(&status) { tonic::Status::unimplemented("") } else { status };
-            async move { stub.submit_keyed_job(request).await.map_err(explain) }
+            async move { stub.submit_keyed_job(request).await }
         };
         let limit = submission_timeout(request.spec.as_ref());
         let answer = self.ask(CallRouting::Leader, Some(limit), call).await?.into_inner();

@@ -60,11 +60,8 @@ impl JobClient {
     ///
     /// # Errors
     ///
-    /// When no leader responds, or the leader's release does not support logs.
+    /// When no leader responds.
     pub async fn list_logs(&self, job: JobId) -> Result<JobLogs, Error> {
-        // During an upgrade, a follower may not implement this call and so cannot redirect to the leader.
-        let status = self.leader_status().await?;
-        self.remember_leader(status.leader().map(|leader| leader.client_address.clone()));
         let call = |mut stub: CoordinatorStub| {
             let request = pb::ListLogsRequest { job_id: convert::uuid_bytes(job.0) };
             async move { stub.list_logs(request).await }

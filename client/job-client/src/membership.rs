@@ -62,7 +62,7 @@ impl JobClient {
         join_all(members).await
     }
 
-    /// Names the task managers that fail a check of storage that the jobs need. An earlier release names none.
+    /// Names the task managers that fail a check of storage that the jobs need.
     #[cfg(feature = "cli")]
     #[doc(hidden)]
     pub async fn unfit_task_managers(&self, jobs: &[super::JobId]) -> Result<Vec<String>, Error> {
@@ -70,51 +70,29 @@ impl JobClient {
         let request = pb::ListProcessesRequest { job_ids };
         let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
-            async move {
-                match stub.list_processes(request).await {
-                    Err(status) if super::is_unknown_call(&status) => Ok(Vec::new()),
-                    answer => answer.map(|answer| answer.into_inner().unfit),
-                }
-            }
+            async move { stub.list_processes(request).await }
         };
-        self.ask(CallRouting::Leader, Some(3 * super::ANSWER_TIMEOUT), call).await
+        Ok(self.ask(CallRouting::Leader, Some(3 * super::ANSWER_TIMEOUT), call).await?.into_inner().unfit)
     }
 
-    /// Asks the leader for the running processes. Under a leader of an earlier release, asks the other members, which
-    /// know no task manager. `None`: all run an earlier release.
+    /// Asks the leader for the running processes.
     #[cfg(feature = "cli")]
     #[doc(hidden)]
-    pub async fn processes(&self, status: &ClusterStatus) -> Result<Option<pb::ListProcessesResponse>, Error> {
-        let call = |mut stub: CoordinatorStub| async move {
-            match stub.list_processes(pb::ListProcessesRequest::default()).await {
-                Err(status) if super::is_unknown_call(&status) => Ok(None),
-                answer => answer.map(|answer| Some(answer.into_inner())),
-            }
-        };
+    pub async fn processes(&self, status: &ClusterStatus) -> Result<pb::ListProcessesResponse, Error> {
+        let call =
+            |mut stub: CoordinatorStub| async move { stub.list_processes(pb::ListProcessesRequest::default()).await };
         // The leader itself waits for silent members.
         let limit = 3 * super::ANSWER_TIMEOUT;
-        let ask = async |target| self.try_one(CallRouting::Leader, target, Some(limit), &call).await;
         // A given address may lead to any coordinator, which then passes the call on.
         let is_direct = !self.is_forwarded();
         let leader = status.leader().filter(|_| is_direct).map(|leader| (leader.client_address.as_str(), false));
-        let mut has_earlier_release = false;
         for target in leader.into_iter().chain(self.coordinators.iter().map(|address| (address.as_str(), true))) {
-            match ask(target).await {
-                Ok(Some(processes)) => return Ok(Some(processes)),
-                Ok(None) => has_earlier_release = true,
-                Err(_) => {}
+            if let Ok(answer) = self.try_one(CallRouting::Leader, target, Some(limit), &call).await {
+                return Ok(answer.into_inner());
             }
         }
-        if !has_earlier_release {
-            let last = "the leader did not list the cluster's processes".to_owned();
-            return Err(Error::AllUnreachable { coordinators: self.coordinators.clone(), last });
-        }
-        for node in &status.nodes {
-            if let Ok(Some(processes)) = ask((node.client_address.as_str(), false)).await {
-                return Ok(Some(processes));
-            }
-        }
-        Ok(None)
+        let last = "the leader did not list the cluster's processes".to_owned();
+        Err(Error::AllUnreachable { coordinators: self.coordinators.clone(), last })
     }
 
     /// Adds the waiting coordinator at `raft_address` as a voter. Returns when it has the log and every blob.

@@ -4,7 +4,7 @@ use tidemill_model::id::BlobId;
 use tidemill_model::status::StoredPrograms;
 use tidemill_proto::pb;
 
-use super::connections::{CoordinatorStub, refuse_unknown_call};
+use super::connections::CoordinatorStub;
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, Error, JobClient};
 
@@ -15,9 +15,7 @@ impl JobClient {
     ///
     /// When no leader answers.
     pub async fn programs(&self) -> Result<StoredPrograms, Error> {
-        let call = |mut stub: CoordinatorStub| async move {
-            stub.list_programs(pb::Empty {}).await.map_err(name_earlier_release)
-        };
+        let call = |mut stub: CoordinatorStub| async move { stub.list_programs(pb::Empty {}).await };
         let answer = self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
         answer.try_into().map_err(|error| self.malformed(&error))
     }
@@ -28,14 +26,7 @@ impl JobClient {
     ///
     /// [`Error::Refused`] while an active job needs the program.
     pub async fn delete_program(&self, program: BlobId) -> Result<(), Error> {
-        let call = |mut stub: CoordinatorStub| async move {
-            stub.delete_program(pb::BlobId::from(program)).await.map_err(name_earlier_release)
-        };
+        let call = |mut stub: CoordinatorStub| async move { stub.delete_program(pb::BlobId::from(program)).await };
         self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
-}
-
-fn name_earlier_release(status: tonic::Status) -> tonic::Status {
-    let reason = "cannot manage programs: a coordinator runs an earlier release; upgrade all coordinators first";
-    refuse_unknown_call(status, reason)
 }

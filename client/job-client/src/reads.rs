@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use tidemill_model::id::{JobId, NodeId};
-use tidemill_model::labels::{Labels, has_label};
+use tidemill_model::labels::Labels;
 use tidemill_proto::{convert, pb};
 
 use super::connections::CoordinatorStub;
@@ -171,14 +171,7 @@ impl JobClient {
             let page = self.ask(consistency.audience(), Some(ANSWER_TIMEOUT), call).await?.into_inner();
             for mut job in page.jobs {
                 let labels = std::mem::take(&mut job.labels);
-                let job = JobSummary::try_from(job).map_err(|error| self.malformed(&error))?;
-                // A coordinator of an earlier release returns all jobs, even in the middle of a listing.
-                if selection.includes(&job)
-                    && wanted.iter().all(|label| has_label(&labels, label))
-                    && (request.after.is_empty() || job.id.0.as_bytes()[..] > request.after[..])
-                {
-                    value.push((job, labels));
-                }
+                value.push((JobSummary::try_from(job).map_err(|error| self.malformed(&error))?, labels));
             }
             let current = freshness(consistency, page.read);
             let freshness = oldest.filter(|oldest| oldest.applied_index <= current.applied_index).unwrap_or(current);
@@ -208,14 +201,6 @@ impl JobSelection<'_> {
             Self::All => all,
             Self::Active => pb::ListJobsRequest { only_active: true, ..all },
             Self::NameOrId(given) => pb::ListJobsRequest { name_or_id: Some(given.to_owned()), ..all },
-        }
-    }
-
-    fn includes(self, job: &JobSummary) -> bool {
-        match self {
-            Self::All => true,
-            Self::Active => !job.status.is_terminal(),
-            Self::NameOrId(given) => job.name == given || job.id.to_string().starts_with(&given.trim().to_lowercase()),
         }
     }
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use tidemill_proto::pb::change_job_record_request::{Change, Label};
 use tidemill_proto::{convert, pb};
 
-use super::connections::{CoordinatorStub, is_unknown_call, refuse_unknown_call};
+use super::connections::CoordinatorStub;
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, Consistency, Error, JobClient, JobId, JobRecord, JobSelection, JobSummary};
 
 impl JobClient {
-    /// Returns a job's labels, the savepoint of its stop, and its name's versions. An earlier release records none.
+    /// Returns a job's labels, the savepoint of its stop, and its name's versions.
     ///
     /// # Errors
     ///
@@ -24,14 +24,9 @@ impl JobClient {
         let request = pb::ReadJobRequest { consistency: consistency.wire(), ..super::read_request(job) };
         let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
-            async move {
-                match stub.get_job_record(request).await {
-                    Err(status) if is_unknown_call(&status) => Ok(pb::JobRecord::default()),
-                    answer => answer.map(tonic::Response::into_inner),
-                }
-            }
+            async move { stub.get_job_record(request).await }
         };
-        let record = self.ask(consistency.audience(), Some(ANSWER_TIMEOUT), call).await?;
+        let record = self.ask(consistency.audience(), Some(ANSWER_TIMEOUT), call).await?.into_inner();
         record.try_into().map_err(|error| self.malformed(&error))
     }
 
@@ -74,26 +69,14 @@ impl JobClient {
         let request = pb::ChangeJobRecordRequest { job_id: convert::uuid_bytes(job.0), change: Some(change) };
         let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
-            let earlier = "cannot change the job's record: a coordinator runs an earlier release; upgrade the cluster";
-            async move { stub.change_job_record(request).await.map_err(|status| refuse_unknown_call(status, earlier)) }
+            async move { stub.change_job_record(request).await }
         };
         self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
 
     /// Records the savepoint that a stopped job's state has become. Returns whether its own folder may be deleted.
     pub(super) async fn record_stop(&self, job: JobId, path: &str) -> Result<bool, Error> {
-        let change = Some(Change::StoppedAt(path.to_owned()));
-        let request = pb::ChangeJobRecordRequest { job_id: convert::uuid_bytes(job.0), change };
-        let call = |mut stub: CoordinatorStub| {
-            let request = request.clone();
-            async move {
-                match stub.change_job_record(request).await {
-                    Err(status) if is_unknown_call(&status) => Ok(()),
-                    answer => answer.map(drop),
-                }
-            }
-        };
-        match self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await {
+        match self.change_record(job, Change::StoppedAt(path.to_owned())).await {
             Ok(()) | Err(Error::NotFound(_)) => Ok(true),
             Err(Error::Refused(_)) => Ok(false),
             Err(error) => Err(error),

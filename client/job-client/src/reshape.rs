@@ -9,7 +9,7 @@ use tidemill_model::status::{JobDetails, Reshape, ReshapePhase};
 use tidemill_proto::{convert, pb};
 use uuid::Uuid;
 
-use super::connections::{CoordinatorStub, refuse_unknown_call};
+use super::connections::CoordinatorStub;
 use super::error::Error;
 use super::leader_search::CallRouting;
 use super::request::Source;
@@ -60,7 +60,7 @@ impl JobClient {
     pub async fn autoscale(&self, job: JobId, policy: Option<ScalingPolicy>) -> Result<(), Error> {
         let call = |mut stub: CoordinatorStub| async move {
             let request = pb::SetScalingRequest { job_id: convert::uuid_bytes(job.0), policy: policy.map(Into::into) };
-            stub.set_scaling(request).await.map_err(explain_earlier_release)
+            stub.set_scaling(request).await
         };
         self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
@@ -104,7 +104,7 @@ impl JobClient {
         let message = pb::UpgradeScriptRequest { reshape, script: text.clone() };
         let call = |mut stub: CoordinatorStub| {
             let message = message.clone();
-            async move { stub.upgrade_script(message).await.map_err(explain_earlier_release) }
+            async move { stub.upgrade_script(message).await }
         };
         let ask = || async {
             let answer = self.searcher().ask(CallRouting::Leader, None, call).await?.into_inner();
@@ -161,7 +161,7 @@ impl JobClient {
             pb::ReshapeJobRequest { job_id: convert::uuid_bytes(job.0), request: Some(request.clone().into()) };
         let call = |mut stub: CoordinatorStub| {
             let message = message.clone();
-            async move { stub.reshape_job(message).await.map_err(explain_earlier_release) }
+            async move { stub.reshape_job(message).await }
         };
         let began = clock::now();
         let mut awaited = 0;
@@ -221,7 +221,7 @@ impl JobClient {
     pub async fn cancel_reshape(&self, job: JobId, number: u32) -> Result<(), Error> {
         let call = |mut stub: CoordinatorStub| async move {
             let request = pb::CancelReshapeRequest { job_id: convert::uuid_bytes(job.0), number };
-            stub.cancel_reshape(request).await.map_err(explain_earlier_release)
+            stub.cancel_reshape(request).await
         };
         self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
@@ -244,10 +244,4 @@ pub fn reshape_failure(job: JobId, reshape: &Reshape) -> Option<String> {
         reshape.kind.name(),
         reshape.description
     ))
-}
-
-fn explain_earlier_release(status: tonic::Status) -> tonic::Status {
-    let message = "cannot change a running job: a coordinator runs an earlier release; upgrade the cluster, or stop \
-                   the job with a savepoint and start it from there";
-    refuse_unknown_call(status, message)
 }

@@ -53,7 +53,7 @@ impl RunningJob for SavepointCalls<'_> {
         Ok(())
     }
 
-    /// Never fails. Coordinators of earlier releases grant no lease, and the copy may succeed without one.
+    /// Never fails, because the copy may succeed without a lease.
     async fn lease(&self, checkpoint: CheckpointId, time: Duration) -> Result<(), SavepointError> {
         let request = pb::KeepSavepointRequest {
             job_id: convert::uuid_bytes(self.job.0),

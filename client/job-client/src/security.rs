@@ -161,11 +161,7 @@ impl JobClient {
     #[doc(hidden)]
     pub async fn accept_job(&self, job: JobId) -> Result<(), Error> {
         let request = pb::AcceptJobRequest { job_id: convert::uuid_bytes(job.0) };
-        let reason = "cannot accept job: a coordinator runs an earlier release; upgrade all coordinators first";
-        let accepted = self.ask_security(request, async |mut stub, request| {
-            stub.accept_job(request).await.map_err(|status| super::connections::refuse_unknown_call(status, reason))
-        });
-        accepted.await.map(drop)
+        self.ask_security(request, async |mut stub, request| stub.accept_job(request).await).await.map(drop)
     }
 
     #[doc(hidden)]

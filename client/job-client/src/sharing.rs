@@ -4,7 +4,7 @@ use tidemill_model::id::JobId;
 use tidemill_model::sharing::{Priority, Quota, QuotaChange, QuotaDetails, QuotaUsage};
 use tidemill_proto::{convert, pb};
 
-use super::connections::{CoordinatorStub, refuse_unknown_call};
+use super::connections::CoordinatorStub;
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, Error, JobClient};
 
@@ -17,7 +17,7 @@ impl JobClient {
     pub async fn set_priority(&self, job: JobId, priority: Priority) -> Result<(), Error> {
         let call = |mut stub: CoordinatorStub| async move {
             let request = pb::SetPriorityRequest { job_id: convert::uuid_bytes(job.0), priority: priority.to_string() };
-            stub.set_priority(request).await.map_err(name_earlier_release)
+            stub.set_priority(request).await
         };
         self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
@@ -36,20 +36,15 @@ impl JobClient {
     ///
     /// # Errors
     ///
-    /// Also [`Error::Refused`] if a right is named, and a coordinator runs an earlier release.
+    /// As for `set_quota`.
     pub async fn change_quota(&self, user: Option<&str>, change: QuotaChange) -> Result<(), Error> {
-        // The leader of an earlier release would ignore the right.
-        if change.keeps_slots.is_some() && self.quota_details().await?.iter().any(|known| known.keeps_slots.is_none()) {
-            let reason = "cannot change the right to keep slots: the leader runs an earlier release; upgrade all coordinators first";
-            return Err(Error::Refused(reason.to_owned()));
-        }
         self.send_quota(user, Some(change)).await
     }
 
     async fn send_quota(&self, user: Option<&str>, quota: Option<QuotaChange>) -> Result<(), Error> {
         let call = |mut stub: CoordinatorStub| {
             let request = pb::SetQuotaRequest { user: user.map(str::to_owned), quota: quota.map(Into::into) };
-            async move { stub.set_quota(request).await.map_err(name_earlier_release) }
+            async move { stub.set_quota(request).await }
         };
         self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
@@ -70,16 +65,8 @@ impl JobClient {
     ///
     /// When no leader answers.
     pub async fn quota_details(&self) -> Result<Vec<QuotaDetails>, Error> {
-        let call = |mut stub: CoordinatorStub| async move {
-            stub.list_quotas(pb::Empty {}).await.map_err(name_earlier_release)
-        };
+        let call = |mut stub: CoordinatorStub| async move { stub.list_quotas(pb::Empty {}).await };
         let answer = self.ask(CallRouting::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
         answer.quotas.into_iter().map(|usage| usage.try_into().map_err(|error| self.malformed(&error))).collect()
     }
-}
-
-fn name_earlier_release(status: tonic::Status) -> tonic::Status {
-    let reason =
-        "cannot use priorities or quotas: a coordinator runs an earlier release; upgrade all coordinators first";
-    refuse_unknown_call(status, reason)
 }

@@ -7,7 +7,7 @@ use tidemill_model::job_request::{JobRequest, JobSource, KEY_AND_ID, RequestRefu
 use tidemill_proto::pb;
 use uuid::Uuid;
 
-use super::connections::{CoordinatorStub, refuse_unknown_call};
+use super::connections::CoordinatorStub;
 use super::leader_search::CallRouting;
 use super::request::Source;
 use super::{Error, Job, JobClient, JobError, JobId, Request, pause};
@@ -113,16 +113,10 @@ impl JobClient {
         let message = pb::RequestJobRequest::from(request.clone());
         let call = |mut stub: CoordinatorStub| {
             let message = message.clone();
-            async move { stub.request_job(message).await.map_err(explain_earlier_release) }
+            async move { stub.request_job(message).await }
         };
         let answer = self.searcher().ask(CallRouting::Leader, None, call).await?.into_inner();
-        let lacks_labels = answer.ignores_labels() && !request.invocation.labels.is_empty();
-        let mut answer = answer.into_answer().map_err(|error| self.malformed(&error))?;
-        if let Ok(job) = &mut answer {
-            job.warnings
-                .extend(lacks_labels.then(|| "the job has no labels: the leader runs an earlier release".to_owned()));
-        }
-        Ok(answer)
+        answer.into_answer().map_err(|error| self.malformed(&error))
     }
 }
 
@@ -130,10 +124,4 @@ async fn unshipped_variables(program: &Path, shipped: Vec<String>) -> Option<Str
     let program = program.to_owned();
     let names = tokio::task::spawn_blocking(move || variables::unshipped(&program, &shipped)).await.ok()?;
     variables::unshipped_warning(&names, "if the program reads it, set it with Program::env")
-}
-
-fn explain_earlier_release(status: tonic::Status) -> tonic::Status {
-    let message =
-        "cannot submit job: a coordinator runs an earlier release; upgrade the cluster, or use `tidemill run`";
-    refuse_unknown_call(status, message)
 }

@@ -8,7 +8,7 @@ use tidemill_model::status::{Reshape, ReshapePhase};
 use tidemill_proto::{convert, pb};
 
 use super::TaskManagerStatus;
-use super::connections::{CoordinatorStub, refuse_unknown_call};
+use super::connections::CoordinatorStub;
 use super::error::Error;
 use super::leader_search::CallRouting;
 use super::{ANSWER_TIMEOUT, JobClient};
@@ -95,7 +95,7 @@ impl JobClient {
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] when the leader is set to pack slots, or a coordinator runs an earlier release.
+    /// [`Error::Refused`] when the leader is set to pack slots.
     pub async fn even_out(&self, mut on_move: impl FnMut(JobId, &Reshape)) -> Result<EvenedOut, Error> {
         let mut outcome = EvenedOut::default();
         // A change of the leader ends the moves under way, so each job gets a second try.
@@ -106,7 +106,7 @@ impl JobClient {
             let request = pb::EvenOutRequest { except: tried.map(|job| convert::uuid_bytes(job.0)).collect() };
             let call = |mut stub: CoordinatorStub| {
                 let request = request.clone();
-                async move { stub.even_out(request).await.map_err(name_earlier_release) }
+                async move { stub.even_out(request).await }
             };
             let round = self.ask(CallRouting::Leader, Some(ROUND_TIMEOUT), call).await?.into_inner();
             if round.moves.is_empty() && round.declined.is_empty() {
@@ -137,10 +137,4 @@ impl JobClient {
         let id = convert::task_manager_id(&set.id, "DrainingSet.id").map_err(|error| self.malformed(&error))?;
         Ok(DrainingSet { id, name: TaskManagerName(set.name) })
     }
-}
-
-fn name_earlier_release(status: tonic::Status) -> tonic::Status {
-    let reason =
-        "cannot even out the task managers: a coordinator runs an earlier release; upgrade all coordinators first";
-    refuse_unknown_call(status, reason)
 }

@@ -230,8 +230,7 @@ impl Client for FakeCoordinator {
     async fn reshape_job(&self, request: Request<pb::ReshapeJobRequest>) -> Answer<pb::Reshape> {
         self.lead("reshape_job")?;
         let request = request.into_inner();
-        // A job without a history stands for a cluster of an earlier release.
-        let last = self.job(&request.job_id)?.borrow().reshapes.last().cloned().ok_or(Status::unimplemented(""))?;
+        let last = self.job(&request.job_id)?.borrow().reshapes.last().cloned().expect("the test has set a reshape");
         if last.ended_ms.is_none() {
             return Err(convert::status(pb::ErrorKind::User, "another change is under way", None));
         }

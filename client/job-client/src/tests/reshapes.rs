@@ -56,11 +56,8 @@ async fn another_request_or_an_endless_drain_causes_a_refusal() {
 }
 
 #[tokio::test]
-async fn a_cluster_of_an_earlier_release_is_named_as_the_obstacle() {
+async fn waiting_for_an_unknown_reshape_fails() {
     let standins = FakeCluster::start(1, Leadership::Leader(0)).await;
     standins.set_job(details(job(), Status::Running(pb::Empty {})));
-    let client = client(&standins);
-    let error = client.rescale(job(), 2).await.unwrap_err();
-    assert!(matches!(&error, Error::Refused(reason) if reason.contains("earlier release")), "{error}");
-    assert!(matches!(client.wait_for_reshape(job(), 1, |_| {}).await, Err(Error::NotFound(_))));
+    assert!(matches!(client(&standins).wait_for_reshape(job(), 1, |_| {}).await, Err(Error::NotFound(_))));
 }
