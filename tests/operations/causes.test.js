@@ -73,9 +73,9 @@ test("the split with an unread backlog is named", () =>
     assert.match(await cluster.tidemill("status", "silent-split"), /nothing from \(1, 4\) for .* 21 records wait/),
   ));
 
-test("the HTTP port is named as the wrong one", async () => {
+test("a call to the HTTP port fails with a hint at the client port", async () => {
   const { leader } = await cluster.roles();
-  await assert.rejects(cluster.tidemill("list", "--coordinators", leader), /that is the HTTP port/);
+  await assert.rejects(cluster.tidemill("list", "--coordinators", leader), /name the client port/);
 });
 
 test("viewers see no keys", async () => {

@@ -272,7 +272,7 @@ fn cluster_status_text_is_stable() {
         coordinator-2  127.0.0.1:1002  127.0.0.1:2002  leader     99       0000000000000abc  -     -
         -              127.0.0.1:1003  -               no answer  -        -                 -     -
 
-        127.0.0.1:1003: cannot reach coordinators 127.0.0.1:1003: no answer (gone); check the addresses, and that the coordinators run
+        127.0.0.1:1003: cannot reach coordinators 127.0.0.1:1003: no answer (gone); check the addresses, and that the coordinators run; name the client port (6123 by default), not the HTTP port
 
         TASK MANAGER   DATA            SLOTS  FREE  DRAINING  MEMORY/SLOT  HEARTBEAT  PID
         taskmanager-1  127.0.0.1:3001  2      1     yes       256 MiB      120ms ago  42

@@ -5,7 +5,8 @@
 pub enum Error {
     /// No coordinator answered.
     #[error(
-        "cannot reach coordinators {}: no answer ({last}); check the addresses, and that the coordinators run",
+        "cannot reach coordinators {}: no answer ({last}); check the addresses, and that the coordinators run; \
+         name the client port (6123 by default), not the HTTP port",
         coordinators.join(",")
     )]
     AllUnreachable {

@@ -125,11 +125,6 @@ impl LeaderSearch {
         Ok(())
     }
 
-    /// Tells whether the first round has just ended, and no address has answered as a coordinator.
-    pub(crate) fn has_first_round_reached_none(&self) -> bool {
-        self.rounds == 1 && self.all_said(|refusal| matches!(refusal, RetryableFailure::Unreachable(_)))
-    }
-
     /// Records that the time limit has ended a try. An earlier refusal of that coordinator tells more.
     pub(crate) fn ran_out(&mut self, at: &str, limit: Duration) {
         let silence = RetryableFailure::Unreachable(format!("no answer within {limit:?}"));

@@ -43,7 +43,6 @@ mod declaration;
 mod error;
 mod fall_back;
 mod from_env;
-mod http_port;
 mod job;
 mod job_error;
 mod job_output;

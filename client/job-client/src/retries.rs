@@ -12,7 +12,7 @@ use tidemill_proto::names;
 
 use super::connections::{CallFailureKind, CallOptions, CoordinatorStub, judge};
 use super::leader_search::{CallRouting, LeaderSearch, RetryableFailure, SearchStep};
-use super::{Error, JobClient, http_port, pause};
+use super::{Error, JobClient, pause};
 use crate::clock;
 
 type AnyAnswer = Box<dyn Any + Send>;
@@ -113,9 +113,6 @@ impl JobClient {
                 SearchStep::Try(address) => address,
                 SearchStep::Pause(_) if clock::now() >= deadline => return Err(search.give_up()),
                 SearchStep::Pause(pause_max) => {
-                    if search.has_first_round_reached_none() {
-                        self.before(deadline, http_port::refuse(&self.coordinators)).await.transpose()?;
-                    }
                     self.before(deadline, pause(pause_max)).await;
                     continue;
                 }
