@@ -166,9 +166,7 @@ def check_pages(cluster: Cluster) -> None:
         "task manager": ["_digit_bucket{", "_pendingRecords{", "_currentInputWatermark{"],
     }.items():
         _, page = cluster.find_page(*lines)
-        # Deprecated metrics fail the lint by their names, but users' boards depend on them.
-        families = [text for text in re.split(r"(?m)^(?=# HELP )", page) if text and text.split()[3] != "Deprecated:"]
-        lint = subprocess.run(["promtool", "check", "metrics"], input="".join(families), capture_output=True, text=True)
+        lint = subprocess.run(["promtool", "check", "metrics"], input=page, capture_output=True, text=True)
         output = (lint.stdout + lint.stderr).splitlines()
         complaints = [line for line in output if not re.fullmatch(r"flink_\w+ .*'snake_case' not 'camelCase'", line)]
         # Code 3 stands for lint complaints.

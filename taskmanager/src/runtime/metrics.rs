@@ -150,10 +150,6 @@ fn register_records(page: &mut MetricsPage, status: &AgentStatus) {
     page.totals("job_records_in_total", "Records that a job's sources emitted here", records_in);
     let records_out = attempts.iter().map(|(labels, progress)| (labels.clone(), progress.records_out));
     page.totals("job_records_out_total", "Records that a job's sinks took here", records_out);
-    let records_in = jobs.iter().map(|(job, progress)| (by_job(*job), progress.records_in));
-    page.gauges("job_records_in", "Deprecated: use job_records_in_total", records_in);
-    let records_out = jobs.iter().map(|(job, progress)| (by_job(*job), progress.records_out));
-    page.gauges("job_records_out", "Deprecated: use job_records_out_total", records_out);
     let outages = jobs.iter().map(|(job, progress)| (by_job(*job), u64::from(progress.outage.is_some())));
     page.gauges("job_outage", "1 while a source or sink of the job waits for another system", outages);
 }
@@ -206,7 +202,6 @@ mod tests {
             "tidemill_taskmanager_attempts_failed_total{kind=\"panic\"} 0",
             "# TYPE tidemill_taskmanager_attempts_failed_total counter",
             "tidemill_taskmanager_job_records_in_total{job_id=\"00000000000000000000000000000000\",attempt=\"3\"} 7",
-            "tidemill_taskmanager_job_records_in{job_id=\"00000000000000000000000000000000\"} 14",
         ] {
             assert!(text.lines().any(|found| found == line), "{line} in\n{text}");
         }

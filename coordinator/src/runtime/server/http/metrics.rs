@@ -24,7 +24,6 @@ pub(crate) async fn render(node: &Node) -> String {
     let mut flink = MetricsPage::new("flink_jobmanager");
     let leader_changes = node.leader_changes();
     page.metric("leader_changes_total", "Leaders seen since the start", MonotonicCounter::from(leader_changes));
-    page.gauge("leader_changes", "Deprecated: use leader_changes_total", leader_changes);
     page.metric(
         "access_denied_total",
         "Requests refused for lack of rights",
@@ -80,17 +79,14 @@ fn register_log(page: &mut MetricsPage, replica: &Replica) {
             "Time since a quorum last answered this leader",
             since.as_secs_f64(),
         );
-        page.gauge("raft_quorum_ack_age_ms", "Deprecated: use raft_quorum_ack_age_seconds", millis(since));
     }
     page.metric("raft_sync_duration_seconds", "Duration of syncs of the Raft log", replica.log.sync_times());
     page.metric("proposals_total", "Commands proposed here since the start", MonotonicCounter::from(status.proposals));
-    page.gauge("proposals", "Deprecated: use proposals_total", status.proposals);
     page.metric(
         "proposals_stale_total",
         "Proposed commands that were rejected as stale",
         MonotonicCounter::from(status.stale),
     );
-    page.gauge("proposals_refused_stale", "Deprecated: use proposals_stale_total", status.stale);
 }
 
 fn register_timings(page: &mut MetricsPage, replica: &Replica) {

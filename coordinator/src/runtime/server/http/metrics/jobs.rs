@@ -103,7 +103,6 @@ pub(super) fn register(page: &mut MetricsPage, flink: &mut MetricsPage, replica:
     page.totals("job_restarts_total", "Restarts of the job or a part of it", restarts);
     register_checkpoints(page, &jobs);
     register_reshapes(page, &jobs);
-    register_deprecated(page, &jobs);
     register_flink(flink, &jobs);
 }
 
@@ -159,23 +158,3 @@ fn register_reshapes(page: &mut MetricsPage, jobs: &[JobMetrics]) {
     page.fractions("job_reshape_pause_seconds", "Time for which the newest reshape held the job", pauses);
 }
 
-/// Adds the deprecated metrics, which lack the job name, use milliseconds, and export totals as gauges.
-fn register_deprecated(page: &mut MetricsPage, jobs: &[JobMetrics]) {
-    type Value = fn(&CheckpointMetrics) -> Option<u64>;
-    let metrics: [(&str, &str, Value); 5] = [
-        ("completed", "job_checkpoints_completed_total", |checkpoints| Some(checkpoints.completed)),
-        ("failed", "job_checkpoints_failed_total", |checkpoints| Some(checkpoints.failed)),
-        ("last_duration_ms", "job_checkpoint_duration_seconds", |checkpoints| {
-            Some(millis(checkpoints.newest.as_ref()?.took))
-        }),
-        ("last_size_bytes", "job_checkpoint_size_bytes", |checkpoints| Some(checkpoints.newest.as_ref()?.size_bytes)),
-        ("newest_age_ms", "job_checkpoint_age_seconds", |checkpoints| Some(millis(checkpoints.newest.as_ref()?.age))),
-    ];
-    for (name, successor, value) in metrics {
-        let values = jobs.iter().filter_map(|job| {
-            let value = value(job.checkpoints.as_ref()?)?;
-            Some((vec![("job_id", job.id.to_string())], value))
-        });
-        page.gauges(&format!("checkpoints_{name}"), &format!("Deprecated: use {successor}"), values);
-    }
-}
