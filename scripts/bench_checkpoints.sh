@@ -5,7 +5,7 @@
 # - the bytes that W6 in RocksDB writes per checkpoint;
 # - recovery time after a task manager kill, and savepoints, on a cluster with 100 MB of state.
 #
-# usage: scripts/bench_checkpoints.sh    (`make bench-checkpoints` builds the release binaries first)
+# usage: scripts/bench_checkpoints.sh    (`make bench NAME=checkpoints` builds the release binaries first)
 #   REPETITIONS   number of runs of W2, and of W6 with a million keys on the heap, default 5
 #   BENCH_DIR     folder for checkpoints, default $CARGO_TARGET_DIR/bench
 set -euo pipefail

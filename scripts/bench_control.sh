@@ -2,7 +2,7 @@
 # Measures the control plane on release binaries: leader kills under a running job, submissions against puts to a
 # three-member etcd on the same disk, and the takeover of a thousand jobs on simulated task managers.
 #
-# usage: scripts/bench_control.sh [option of tidemill-bench-control...]    (`make bench-control` builds first)
+# usage: scripts/bench_control.sh [option of tidemill-bench-control...]    (`make bench NAME=control` builds first)
 #   BENCH_DIR   folder for cluster data on the disk to measure, default $CARGO_TARGET_DIR/bench-control
 # The etcd comparison is skipped with a notice unless etcd is installed (apt-get install etcd-server).
 set -euo pipefail

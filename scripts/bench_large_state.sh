@@ -2,7 +2,7 @@
 # Runs workloads whose state is ten times their memory of 64 MB a slot, and again with ample memory. Streaming jobs take a
 # checkpoint each second. Then runs two smaller ones beside Flink. Fails if any results differ.
 #
-# usage: scripts/bench_large_state.sh [NAME...]    (`make bench-large-state` builds the release binaries first)
+# usage: scripts/bench_large_state.sh [NAME...]    (`make bench NAME=large-state` builds the release binaries first)
 #   BENCH_DIR   folder for checkpoints and spilled state, default $CARGO_TARGET_DIR/bench
 set -euo pipefail
 cd "$(dirname "$0")/.."

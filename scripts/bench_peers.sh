@@ -3,7 +3,7 @@
 # `flink`, `flink-large-state`, `flink-sql`, `flink-sql-recorder` and `flink-java` into a folder.
 # The last runs any class, with a log.
 #
-# usage: scripts/bench_peers.sh FOLDER    (the benchmarks and `make record-flink` call it)
+# usage: scripts/bench_peers.sh FOLDER    (the benchmarks and `make verify-all PARTS=record-flink` call it)
 set -euo pipefail
 mkdir -p "$1"
 folder=$(realpath "$1")

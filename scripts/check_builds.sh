@@ -3,7 +3,7 @@
 # with the connectors, and the programs of `cargo install`. Like those builds, it ignores Cargo.lock and takes the
 # newest crates. The tutorial's test builds a job with default features.
 #
-# usage: scripts/check_builds.sh    (`make verify-builds`)
+# usage: scripts/check_builds.sh    (`make verify-all PARTS=verify-builds`)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD

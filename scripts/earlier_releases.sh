@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Finds the earlier releases in CHANGELOG.md, and provides their programs for the tests of upgrades.
+# Finds the earlier releases in CHANGELOG.md, and provides the previous one's programs for the tests of upgrades.
 #
-# usage: scripts/earlier_releases.sh commits RELEASE    prints the commits; RELEASE is a version, a commit, `newest` or `all`
-#        scripts/earlier_releases.sh programs RELEASE   prints a folder with COMMIT/bin.tar.xz for each of them
+# usage: scripts/earlier_releases.sh commits RELEASE    prints the commit; RELEASE is a version, a commit or `newest`
+#        scripts/earlier_releases.sh programs           prints a folder with COMMIT/bin.tar.xz of the newest release
 #
 # That folder is TIDEMILL_RELEASES_DIR if it is set. Otherwise the programs are built from git's history, and cached.
 set -euo pipefail
@@ -13,7 +13,7 @@ PROGRAMS=(tidemill tidemill-coordinator tidemill-taskmanager tidemill-test-job)
 
 commits() {
   sed -n -E 's/^\| ([0-9.]+) \| ([0-9a-f]{7,}) \|.*/\1 \2/p' CHANGELOG.md |
-    awk -v wanted="$1" 'wanted == "all" || (wanted == "newest" && NR == 1) || $1 == wanted || $2 == wanted { print $2 }' |
+    awk -v wanted="$1" '(wanted == "newest" && NR == 1) || $1 == wanted || $2 == wanted { print $2 }' |
     grep . || die "cannot find the release '$1': CHANGELOG.md lists the releases"
 }
 
@@ -38,15 +38,14 @@ build() ( # COMMIT FOLDER
 
 case $#:${1:-} in
   2:commits) commits "$2" ;;
-  2:programs)
+  1:programs)
     folder=${TIDEMILL_RELEASES_DIR:-$cache/releases}
-    chosen=$(commits "$2")
-    for commit in $chosen; do
-      if [ -e "$folder/$commit/bin.tar.xz" ]; then continue; fi
+    commit=$(commits newest)
+    if [ ! -e "$folder/$commit/bin.tar.xz" ]; then
       [ -z "${TIDEMILL_RELEASES_DIR:-}" ] || die "cannot find $folder/$commit/bin.tar.xz: unset TIDEMILL_RELEASES_DIR to build it"
       build "$commit" "$folder/$commit" >&2
-    done
+    fi
     echo "$folder"
     ;;
-  *) die "usage: scripts/earlier_releases.sh commits|programs RELEASE" ;;
+  *) die "usage: scripts/earlier_releases.sh commits RELEASE | programs" ;;
 esac

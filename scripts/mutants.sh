@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Activates each known bug in turn, and fails if no invariant or test detects it.
 #
-# usage: scripts/mutants.sh 'KIND...' CARGO_ARGUMENT...    (`make mutants` calls it)
+# usage: scripts/mutants.sh 'KIND...' CARGO_ARGUMENT...    (`make verify-all PARTS=mutants` calls it)
 #   KIND   simulation, servers or dataflow
 set -euo pipefail
 cd "$(dirname "$0")/.."

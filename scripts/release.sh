@@ -61,7 +61,7 @@ commit=$(git rev-parse --short=7 HEAD)
 scripts/requirements.sh all
 make package
 (cd dist && sha256sum tidemill_*.deb tidemill-*.tar.gz >SHA256SUMS)
-make record-snapshots COMMIT="$commit"
+COMMIT=$commit scripts/parts.sh record-snapshots
 begin_next_version
 echo "Release $version is commit $commit. Publish the files in dist/."
 echo "Then commit the changes in this checkout: the release's snapshots, and the version $next."

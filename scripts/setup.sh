@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prepares this machine to build Tidemill, and writes the build settings to an environment file.
 #
-# usage: scripts/setup.sh    (the Makefile calls it before every build; fast when nothing is missing)
+# usage: scripts/setup.sh    (each build calls it first; fast when nothing is missing)
 #
 # 1. Tools: Rust, a C++ compiler and libclang (scripts/requirements.sh).
 # 2. RocksDB's static library, built once (scripts/build_rocksdb.sh) and shared by all profiles and target folders.

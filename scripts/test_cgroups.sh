@@ -2,7 +2,7 @@
 # Runs the task manager's tests of control groups in an emulated machine without a network, on Debian's kernel.
 # The groups of this machine are not touched.
 #
-# usage: scripts/test_cgroups.sh CARGO_ARGUMENT...    (`make test-cgroups` builds first)
+# usage: scripts/test_cgroups.sh CARGO_ARGUMENT...    (`make verify-all PARTS=test-cgroups` builds first)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/packages.sh

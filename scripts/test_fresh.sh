@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the README's commands on a clone of HEAD in a minimal Debian system, as root and as an ordinary user. Needs root.
 #
-# usage: scripts/test_fresh.sh    (`make test-fresh`)
+# usage: scripts/test_fresh.sh    (`make verify-all PARTS=test-fresh`)
 #
 # The system gets git, make, a linker, and this machine's Rust and downloaded crates. tests/install/fresh.sh runs in it.
 set -euo pipefail

@@ -3,7 +3,8 @@
 #
 # usage: scripts/verify.sh CARGO_ARGUMENT...    (`make verify` prepares the machine first)
 #   STAGES                  runs only some of these: lints programs tests chaos
-#   TIDEMILL_RELEASES_DIR   a folder with COMMIT/bin.tar.xz for each release, and `try.sh COMMIT BIN_DIR`
+#   TIDEMILL_RELEASES_DIR   a folder with COMMIT/stored.tar.xz for each release, COMMIT/bin.tar.xz for the previous one,
+#                           and `try.sh COMMIT BIN_DIR`
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/steps.sh
@@ -11,14 +12,14 @@ source scripts/steps.sh
 programs=$CARGO_TARGET_DIR/debug
 releases=${TIDEMILL_RELEASES_DIR:-}
 
-# Tries the new programs on each release's stored data and running processes.
+# Tries the new programs on each release's stored data, and beside the previous release's processes.
 try_releases() {
   local archive commit
   if [ -z "$releases" ]; then
     step releases echo "SKIPPED: TIDEMILL_RELEASES_DIR is not set"
     return
   fi
-  for archive in "$releases"/*/bin.tar.xz; do
+  for archive in "$releases"/*/stored.tar.xz; do
     commit=$(basename "$(dirname "$archive")")
     step "release $commit" "$releases/try.sh" "$commit" "$programs" &
   done
@@ -68,8 +69,8 @@ done
 has_stage() { [[ " $stages " == *" $1 "* ]]; }
 
 # The compiler runs beside the downloads.
-if [ "$stages" != lints ]; then step build make build & fi
-step servers make servers
+if [ "$stages" != lints ]; then step build scripts/build.sh tests & fi
+step servers scripts/connector_servers.sh
 step "browser and Flink" scripts/operations.sh install
 if has_stage lints; then check_sources; fi
 wait

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests of the code that has `unsafe` under valgrind's memcheck, children included.
 #
-# usage: scripts/verify_unsafe.sh CARGO_ARGUMENT...    (`make verify-unsafe` calls it)
+# usage: scripts/verify_unsafe.sh CARGO_ARGUMENT...    (`make verify-all PARTS=verify-unsafe` calls it)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/packages.sh

@@ -18,7 +18,7 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        run: make list-parts >>"$GITHUB_OUTPUT"
+        run: echo "parts=$(scripts/verify_all.sh parts | jq -R . | jq -s -c .)" >>"$GITHUB_OUTPUT"
 
   # All parts together would exceed a job's time limit.
   verify-all:
@@ -35,4 +35,5 @@ jobs:
   advisories:
     uses: ./.github/workflows/make.yml
     with:
-      target: advisories
+      target: verify-all
+      parts: advisories

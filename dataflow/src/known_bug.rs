@@ -1,4 +1,4 @@
-//! Bug injection for `make mutants`.
+//! Bug injection for `make verify-all PARTS=mutants`.
 
 /// Activates the bug named in the environment, if the `mutants` feature is enabled.
 pub(crate) fn put_back() {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Types the commands of the README and docs/setup.md as a newcomer would. scripts/test_fresh.sh starts this as process 1 of a minimal system.
 set -euo pipefail
-[ $$ = 1 ] || { echo "cannot run outside a system of its own: use 'make test-fresh'" && exit 2; }
+[ $$ = 1 ] || { echo "cannot run outside a system of its own: use 'make verify-all PARTS=test-fresh'" && exit 2; }
 cd "$(dirname "$0")/../.."
 TMPDIR=/var/tmp source scripts/steps.sh
 

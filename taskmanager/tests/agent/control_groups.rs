@@ -1,4 +1,4 @@
-//! Executors in a delegated control group. `make test-cgroups` runs these tests in a virtual machine.
+//! Executors in a delegated control group. `make verify-all PARTS=test-cgroups` runs these tests in a virtual machine.
 
 use std::fs;
 use std::path::{Path, PathBuf};

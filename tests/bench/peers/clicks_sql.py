@@ -1,6 +1,6 @@
 """Runs queries over clicks beside DuckDB, and W2 and W3 in SQL beside the typed jobs, at parallelism 1.
 
-usage: clicks_sql.py RELEASE FOLDER [--scale N] [--repetitions N] [NAME...]    (`make bench-sql`)
+usage: clicks_sql.py RELEASE FOLDER [--scale N] [--repetitions N] [NAME...]    (`make bench NAME=sql`)
 """
 
 import argparse

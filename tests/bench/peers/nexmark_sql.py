@@ -1,6 +1,6 @@
 """Runs the Nexmark queries in Tidemill and in Flink over one JSON file. Times the first row in Tidemill.
 
-usage: nexmark_sql.py PROGRAM FOLDER EVENTS REPETITIONS [QUERY...]    (`make bench-sql`)
+usage: nexmark_sql.py PROGRAM FOLDER EVENTS REPETITIONS [QUERY...]    (`make bench NAME=sql`)
 """
 
 import math

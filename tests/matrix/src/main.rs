@@ -1,4 +1,4 @@
-//! Tests every operator in every setting: `make matrix`.
+//! Tests every operator in every setting: `make verify-all PARTS=matrix`.
 //!
 //! A [row](row::Row) has a small job for a public operator, and a reference implementation of its output. A
 //! [column](setting::Setting) selects where the job runs and how it is interrupted. This program is both the runner and

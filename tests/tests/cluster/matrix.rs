@@ -1,4 +1,5 @@
-//! Runs samples of the operator matrix and of the releases' snapshots. `make matrix` runs all combinations.
+//! Runs samples of the operator matrix and of the releases' snapshots.
+//! `make verify-all PARTS=matrix` runs all combinations.
 
 use std::path::Path;
 use std::process::Command;

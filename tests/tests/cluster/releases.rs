@@ -1,7 +1,7 @@
 //! This build takes over from a release: its running processes, folders, savepoints and backups.
 //!
 //! The release's own programs write the data during each test. `TIDEMILL_RELEASE` names the release's commit, and
-//! defaults to the newest. `make test-upgrade` provides the programs.
+//! defaults to the newest. `make verify-all PARTS=test-upgrade` provides the programs.
 
 use std::fs;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Checks each parser's properties on seeded mutations of valid input. `make fuzz` searches further.
+//! Checks each parser's properties on seeded mutations of valid input. `make verify-all PARTS=fuzz` searches further.
 
 mod targets;
 

@@ -22,16 +22,17 @@ fn crates(selection: &str) -> BTreeSet<String> {
     output(cargo.current_dir(root())).lines().map(|line| line.trim_end_matches(" (*)").trim_end().to_owned()).collect()
 }
 
-fn make_variable(name: &str) -> String {
-    output(Command::new("make").args(["-s", "--eval", &format!("show: ; @echo $({name})"), "show"]).current_dir(root()))
+fn cargo_selection(name: &str) -> String {
+    let script = format!("source scripts/cargo_settings.sh; echo \"${{{name}[*]}}\"");
+    output(Command::new("bash").args(["-c", &script]).current_dir(root()))
 }
 
 #[test]
 fn core_build_is_part_of_the_full_build() {
-    let whole = crates(&make_variable("WORKSPACE"));
+    let whole = crates(&cargo_selection("WORKSPACE"));
     let mut violations = Vec::new();
     for build in ["CORE", "EVERYTHING"] {
-        for own in crates(&make_variable(build)).difference(&whole) {
+        for own in crates(&cargo_selection(build)).difference(&whole) {
             let name = own.split(" with").next().unwrap_or_default();
             let others: Vec<_> = whole.iter().filter(|other| other.starts_with(name)).collect();
             violations.push(format!("{build} has {own}, and the workspace {others:?}; add the rest to tests/features"));

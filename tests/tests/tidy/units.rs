@@ -1,7 +1,7 @@
 //! `make verify-all` resumes and reports retries, and a mutant counts only if its test passes without it.
 
-use std::fs;
 use std::process::Command;
+use std::{env, fs};
 
 use tempfile::TempDir;
 
@@ -18,11 +18,16 @@ impl Checkout {
         let folder = checkout.0.path().display();
         assert!(bash(&format!("cp --parents {files} '{folder}' && cd '{folder}' && mkdir target && git init -q")).0);
         checkout.write(".gitignore", "target\n");
-        checkout.write("tests/units.txt", "# A comment.\nfirst/a a\nfirst/b b\nsecond c # reads the manual\n");
+        checkout.write(
+            "tests/units.txt",
+            "# A comment.\nfirst/a make a\nfirst/b make b\nsecond make c # reads the manual\n",
+        );
         checkout.write(
             "Makefile",
             "a b c:\n\t@printf $@ >>target/ran; cat target/$@-prints || true; [ ! -e target/$@-fails ]\n",
         );
+        checkout.write("scripts/parts.sh", "#!/bin/sh\nprintf \"($1)\" >>target/ran; [ $1 != third ]\n");
+        assert!(bash(&format!("chmod +x '{folder}/scripts/parts.sh'")).0);
         checkout
     }
 
@@ -31,18 +36,20 @@ impl Checkout {
     }
 
     /// Returns whether the script passed, the units that ran, and its output.
-    fn run(&self, arguments: &str, minutes: &str) -> (bool, String, String) {
+    fn run(&self, arguments: &str, variables: &str) -> (bool, String, String) {
         self.write("target/ran", "");
-        let mut command = Command::new("bash");
-        command.arg(self.0.path().join("scripts/verify_all.sh")).args(arguments.split(' '));
-        let output = command.env_remove("CARGO_TARGET_DIR").env("MINUTES", minutes).output().expect("bash");
+        // The call of make that runs this test exports its own variables.
+        let mut command = Command::new("env");
+        command.arg("-i").arg(format!("PATH={}", env::var("PATH").expect("PATH"))).args(variables.split_whitespace());
+        command.arg("bash").arg(self.0.path().join("scripts/verify_all.sh")).args(arguments.split(' '));
+        let output = command.output().expect("bash");
         let ran = fs::read_to_string(self.0.path().join("target/ran")).expect("the units that ran");
         (output.status.success(), ran, String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     #[track_caller]
-    fn assert_runs(&self, arguments: &str, minutes: &str, passes: bool, units: &str) -> String {
-        let (passed, ran, output) = self.run(arguments, minutes);
+    fn assert_runs(&self, arguments: &str, variables: &str, passes: bool, units: &str) -> String {
+        let (passed, ran, output) = self.run(arguments, variables);
         assert_eq!((passed, ran.as_str()), (passes, units), "{output}");
         output
     }
@@ -64,7 +71,30 @@ fn verify_all_resumes_and_reports_a_second_try() {
     checkout.write("new.rs", "");
     checkout.assert_runs("check", "", false, "");
     checkout.assert_runs("run first", "", true, "ab");
-    checkout.assert_runs("run third", "", false, "");
+    checkout.assert_runs("run third", "", false, "(third)");
+}
+
+#[test]
+fn named_part_runs_again_unless_a_time_limit_resumes_it() {
+    let checkout = Checkout::new();
+    checkout.assert_runs("run", "", true, "abc");
+    let output = checkout.assert_runs("run second", "", true, "c");
+    assert!(output.contains("second: passed\n"), "{output}");
+    checkout.assert_runs("run second", "MINUTES=10", true, "");
+
+    checkout.write("target/c-fails", "");
+    checkout.assert_runs("run second", "", false, "c");
+    checkout.assert_runs("check", "", false, "");
+    checkout.assert_runs("run", "", false, "c");
+}
+
+#[test]
+fn filtered_part_and_part_without_units_leave_no_record() {
+    let checkout = Checkout::new();
+    checkout.assert_runs("run", "FILTER=join", false, "");
+    checkout.assert_runs("run first", "FILTER=join", true, "(first)");
+    checkout.assert_runs("run fourth second", "", true, "(fourth)c");
+    checkout.assert_runs("run", "", true, "ab");
 }
 
 #[test]
@@ -82,10 +112,10 @@ fn time_limit_starts_with_the_units_that_passed_longest_ago() {
     let checkout = Checkout::new();
     fs::create_dir(checkout.0.path().join("target/verify-all")).unwrap();
     checkout.write("target/verify-all/results", "old first/a passed 20 5 5\nold first/b passed 10 900 5\n");
-    let output = checkout.assert_runs("run", "10", true, "ca");
+    let output = checkout.assert_runs("run", "MINUTES=10", true, "ca");
     assert!(output.contains("first/b: not run\n") && output.contains("2 of 3 units"), "{output}");
-    checkout.assert_runs("run", "10", true, "b");
-    checkout.assert_runs("run", "half", false, "");
+    checkout.assert_runs("run", "MINUTES=10", true, "b");
+    checkout.assert_runs("run", "MINUTES=half", false, "");
 }
 
 #[test]
@@ -96,12 +126,15 @@ fn unit_with_an_unlisted_skip_fails() {
 }
 
 #[test]
-fn each_unit_is_a_target_of_make() {
-    let makefile = fs::read_to_string(root().join("Makefile")).unwrap();
-    let units = fs::read_to_string(root().join("tests/units.txt")).unwrap();
-    for unit in units.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let target = unit.split_whitespace().nth(1).unwrap();
-        assert!(makefile.contains(&format!("\n{target}:")), "{unit}");
+fn each_unit_is_a_target_of_make_or_a_part() {
+    let read = |name: &str| fs::read_to_string(root().join(name)).unwrap();
+    for unit in read("tests/units.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let command: Vec<_> = unit.split_whitespace().skip(1).filter(|word| !word.contains('=')).collect();
+        let is_defined = match command[0] {
+            "make" => read("Makefile").contains(&format!("\n{}:", command[1])),
+            script => read(script).contains(&format!("\n  {}) ## ", command[1])),
+        };
+        assert!(is_defined, "{unit}");
     }
 }
 

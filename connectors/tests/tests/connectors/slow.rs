@@ -1,4 +1,4 @@
-//! Kafka with several brokers, access rules and quotas. `make connectors-slow` runs these tests.
+//! Kafka with several brokers, access rules and quotas. `make verify-all PARTS=connectors-slow` runs these tests.
 
 use std::process::Command;
 

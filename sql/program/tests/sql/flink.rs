@@ -1,4 +1,4 @@
-//! Compares types, values and refusals with Flink's, which `make record-flink` has recorded.
+//! Compares types, values and refusals with Flink's, which `make verify-all PARTS=record-flink` has recorded.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -39,7 +39,8 @@ fn differences(name: &str, cases: &str, answers: &BTreeMap<&str, String>) -> Str
     let recorded = read(&format!("{name}.recorded.tsv"));
     let recorded: BTreeMap<_, _> = recorded.lines().filter_map(|line| line.split_once('\t')).collect();
     let difference = |case: &str| {
-        let (flink, own) = (recorded.get(case).expect("a new case needs `make record-flink`"), &answers[case]);
+        let flink = recorded.get(case).expect("a new case needs `make verify-all PARTS=record-flink`");
+        let own = &answers[case];
         (flink != own && !is_stricter(own, flink))
             .then(|| format!("{case}\n  Flink:    {flink}\n  Tidemill: {own}\n").replace('\t', " = "))
     };

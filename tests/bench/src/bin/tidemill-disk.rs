@@ -1,4 +1,4 @@
-//! Measures the disk space and time that a coordinator's log, state and snapshots need: `make bench-disk`.
+//! Measures the disk space and time that a coordinator's log, state and snapshots need: `make bench NAME=disk`.
 //!
 //! First times a snapshot of many jobs. Then submits and cancels unschedulable jobs on one coordinator, and reports its
 //! disk usage.

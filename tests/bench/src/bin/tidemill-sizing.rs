@@ -1,4 +1,4 @@
-//! `make bench-sizing`: the memory, processor time and disk that nearly idle jobs and tasks cost on a secured cluster.
+//! `make bench NAME=sizing`: the memory, CPU time and disk that nearly idle jobs and tasks cost on a secured cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

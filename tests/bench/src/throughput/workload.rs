@@ -71,7 +71,7 @@ impl RunMode {
         if self == Self::WideCluster { Some(4) } else { is_on_two.then_some(2) }
     }
 
-    /// Returns whether the program is one of `tests/bench/peers`, which `scripts/bench.sh` installs.
+    /// Returns whether the program is one of `tests/bench/peers`, which `scripts/bench_peers.sh` installs.
     pub(super) fn is_foreign(self) -> bool {
         matches!(self, Self::DuckDb | Self::Flink)
     }

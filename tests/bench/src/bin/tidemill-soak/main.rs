@@ -1,4 +1,5 @@
-//! `make soak`: hours of kills, rolling restarts and short jobs on a secured cluster, beside a job with growing state.
+//! `make bench NAME=soak`: hours of kills, rolling restarts and short jobs on a secured cluster,
+//! beside a job with growing state.
 
 mod bounds;
 mod faults;
