@@ -22,6 +22,20 @@ counts_words() {
     grep -r -E '^license [0-9]+$' /tmp/word-counts && rm -r /tmp/word-counts
 }
 
+# Prints the first block of commands below a heading of the README.
+readme_commands() { # HEADING
+  awk -v heading="## $1" '$0 == heading { below = 1 } on && /^```/ { exit } on; below && /^```sh$/ { on = 1 }' README.md
+}
+
+tests_failover() {
+  "${AS_USER[@]}" bash -ec "$(readme_commands 'Test failover')" | tee /run/chaos.log &&
+    grep -q '^PASSED' /run/chaos.log && rm -r /tmp/my-job /tmp/tidemill-jepsen-*
+}
+
+queries() {
+  "${AS_USER[@]}" bash -ec "PATH=\$PWD/target/debug:\$PATH; $(readme_commands 'Submit jobs')" | grep -F '| /bin/bash'
+}
+
 tests_while_apt_is_locked() {
   apt-get -qq update -o APT::Update::Pre-Invoke::='touch /run/apt-locked; sleep 10' &
   until [ -e /run/apt-locked ]; do sleep 0.1; done
@@ -59,6 +73,7 @@ rm -rf target
 chown -R root: "$HOME"
 step "root: first make test" tests_while_apt_is_locked
 step "root: make demo" make demo
+step "root: SQL's libraries" scripts/requirements.sh connectors
 step "root: cargo build" cargo build
 step "root: cargo test" cargo test --no-fail-fast
 
@@ -66,6 +81,9 @@ chown -R user: "$HOME"
 step "user: cargo test" "${AS_USER[@]}" cargo test --no-fail-fast
 step "user: make test" "${AS_USER[@]}" make test
 step "user: make demo" "${AS_USER[@]}" make demo
+step "user: chaos test of a new job" tests_failover
+step "user: SQL query" queries
+step "nothing was optimised" test ! -e target/release
 step "nothing is left" is_clean
 step "Ctrl-C during make test" is_clean_after_ctrl_c make test
 step "Ctrl-C during make demo" is_clean_after_ctrl_c make demo
