@@ -13,7 +13,7 @@ use super::error::Error;
 use super::output::{print, warn};
 use super::shared_arguments::ClusterArguments;
 use super::{declaration_file, job_record, json, text};
-use tidemill_job_client::{Applied, ApplyAction, Declaration, JobClient, JobError, JobId, VersionPhase, assess};
+use tidemill_job_client::{Applied, ApplyAction, Declaration, JobClient, JobError, JobId, VersionPhase, assess, cli};
 
 /// Interval between looks at why a version is still starting.
 const LOOK: Duration = Duration::from_secs(1);
@@ -71,7 +71,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: ApplyCommand) -> Re
         declaration = declaration.timeout(timeout);
     }
     let client = patient_client(command.cluster.resolve_ref(given)?)?;
-    let mut applied = client.begin_apply(&declaration, command.dry_run).await?;
+    let mut applied = cli::begin_apply(&client, &declaration, command.dry_run).await?;
     warn(&applied.warnings);
     if !command.json {
         print(&plan_text(declaration.name(), &applied, command.dry_run))?;
@@ -97,7 +97,7 @@ async fn follow(
 ) -> Result<(), JobError> {
     let job = applied.job;
     tokio::select! {
-        started = client.await_start(declaration, applied) => started?,
+        started = cli::await_start(client, declaration, applied) => started?,
         () = tell_obstacles(client, job) => {}
     }
     let on_trial =
@@ -105,7 +105,7 @@ async fn follow(
     if let Some(end) = on_trial.and_then(|version| version.trial_end) {
         eprintln!("waiting for the trial, which ends with the first checkpoint after {} UTC", text::moment(end));
         tokio::select! {
-            passed = client.await_trial(applied, command.timeout) => passed?,
+            passed = cli::await_trial(client, applied, command.timeout) => passed?,
             () = tell_obstacles(client, job) => {}
         }
         applied.version.iter_mut().for_each(|version| version.phase = VersionPhase::Passed);

@@ -16,8 +16,9 @@ use super::job_name::JobNameOrId;
 use super::output::print;
 use super::shared_arguments::{ClusterArguments, ConsistencyArguments};
 use super::text::{duration, freshness, moment, size, table};
+use tidemill_job_client::cli::WHY_NO_CHECKPOINTS;
 use tidemill_job_client::clock;
-use tidemill_job_client::{CheckpointActivity, CheckpointOverview, JobDetails, WHY_NO_CHECKPOINTS};
+use tidemill_job_client::{CheckpointActivity, CheckpointOverview, JobDetails};
 
 /// Age of the newest checkpoint, in intervals, above which checkpointing is overdue.
 const INTERVALS_OVERDUE: u32 = 3;

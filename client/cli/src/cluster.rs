@@ -13,7 +13,7 @@ use super::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs
 use super::output::print;
 use super::security;
 use super::{json, members, text};
-use tidemill_job_client::{self as job_client, JobClient};
+use tidemill_job_client::{self as job_client, JobClient, cli};
 
 /// Maximum number of leader hints to follow. A removed coordinator may name a former leader.
 const FOLLOWED_MAX: usize = 3;
@@ -86,14 +86,14 @@ pub(super) async fn ask(client: &JobClient) -> Answers {
         let leader = unasked.next().map(|leader| leader.client_address.clone());
         match leader.filter(|_| leading(&answers).is_none()) {
             Some(leader) => {
-                let answer = client.status_of(&leader).await;
+                let answer = cli::status_of(client, &leader).await;
                 answers.push((leader, answer));
             }
             None => break,
         }
     }
     if let Some(index) = unreached_leader(&answers)
-        && let Some(status) = client.leader_through_follower().await
+        && let Some(status) = cli::leader_through_follower(client).await
     {
         answers[index].1 = Ok(status);
     }

@@ -1,5 +1,6 @@
 //! Suggested commands for installing servers of the same release next to this program.
 
+use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use super::source::CrateSource;
@@ -76,10 +77,8 @@ fn usual_root() -> Option<PathBuf> {
     named.map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".cargo")))
 }
 
-/// Quotes `text` for a shell if necessary.
-fn shell_word(text: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/.:@%+,_-".contains(character);
-    if text.chars().all(is_plain) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+fn shell_word(text: &str) -> Cow<'_, str> {
+    shlex::try_quote(text).expect("paths and URLs have no zero byte")
 }
 
 #[cfg(test)]
@@ -122,11 +121,11 @@ mod tests {
     fn install_hint_puts_server_binaries_beside_the_cli() {
         let checkout = crate::source::library_folder().parent().and_then(Path::to_str).unwrap();
         let source = CrateSource::Folder(Path::new(checkout).join("client"));
-        let path = shell_word(&format!("{checkout}/coordinator"));
+        let path = shell_word(&format!("{checkout}/coordinator")).into_owned();
         let [_, installed] = both(&source, "/opt/my programs/bin");
         let expected = format!("cargo install --path {path} --features raft --root '/opt/my programs'");
         assert_eq!(installed, Some(expected));
-        let manifest = shell_word(&format!("{checkout}/coordinator/Cargo.toml"));
+        let manifest = shell_word(&format!("{checkout}/coordinator/Cargo.toml")).into_owned();
         let [_, built] = both(&source, "/t/release");
         assert_eq!(built, Some(format!("cargo build --release --manifest-path {manifest} --features raft")));
         assert_eq!(both(&CrateSource::Folder("/alone/tidemill".into()), "/t/debug"), [None, None]);

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use tidemill_model::id::JobId;
 
 use super::error::Error;
-use tidemill_job_client::{Consistency, JobClient, JobSelection, JobSummary};
+use tidemill_job_client::{Consistency, JobClient, JobSummary, cli};
 
 /// The newest jobs of a name among which its declared job is sought. A service may have run thousands under one name.
 const RECORDS_READ_MAX: usize = 20;
@@ -55,7 +55,7 @@ impl JobNameOrId {
         }
         named.sort_by_key(|job| Reverse((job.submitted, job.id)));
         for job in named.into_iter().take(RECORDS_READ_MAX) {
-            let versions = client.read_record(job.id, consistency).await.ok()?.versions;
+            let versions = cli::read_record(client, job.id, consistency).await.ok()?.versions;
             if versions.last().is_some_and(|version| version.job == job.id) {
                 return Some(job.id);
             }
@@ -64,7 +64,7 @@ impl JobNameOrId {
     }
 
     async fn candidates(&self, client: &JobClient, consistency: Consistency) -> Result<Vec<JobSummary>, Error> {
-        Ok(client.select_jobs(JobSelection::NameOrId(&self.0), consistency).await?.value)
+        Ok(cli::jobs_named(client, &self.0, consistency).await?)
     }
 }
 

@@ -13,7 +13,7 @@ use super::output::print;
 use super::shared_arguments::{ClusterArguments, ConsistencyArguments};
 use super::{json, text};
 use tidemill_job_client::clock;
-use tidemill_job_client::{Consistency, JobSelection};
+use tidemill_job_client::{Consistency, cli};
 
 /// Arguments of `list`.
 #[derive(Debug, Args)]
@@ -86,8 +86,8 @@ pub(super) struct CancelCommand {
 /// Lists jobs, the newest last.
 pub(super) async fn list(given: Option<Vec<String>>, command: ListCommand) -> Result<ExitCode, Error> {
     let ListCommand { cluster, read, active, labels, json } = command;
-    let selection = if active { JobSelection::Active } else { JobSelection::All };
-    let mut jobs = client(cluster.resolve(given)?)?.select_labelled(selection, &labels, read.consistency()).await?;
+    let client = client(cluster.resolve(given)?)?;
+    let mut jobs = cli::labelled_jobs(&client, active, labels, read.consistency()).await?;
     jobs.value.sort_by_key(|(job, _)| (job.submitted, job.id));
     print(&if json { json::jobs(&jobs) } else { text::jobs(&jobs.value) + &text::freshness(&jobs.freshness) })
 }
@@ -97,7 +97,7 @@ pub(super) async fn status(given: Option<Vec<String>>, command: StatusCommand) -
     let client = client(cluster.resolve(given)?)?;
     let consistency = read.consistency();
     let job = client.read_job(job.find_to_show(&client, consistency).await?, consistency).await?;
-    let record = client.read_record(job.value.id, consistency).await?;
+    let record = cli::read_record(&client, job.value.id, consistency).await?;
     let text = || text::job(&job.value, &record, clock::wall()) + &text::freshness(&job.freshness);
     print(&if json { json::job(&job, &record) } else { text() })
 }

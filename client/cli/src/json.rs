@@ -11,10 +11,10 @@ use tidemill_model::labels::Labels;
 use super::answers::{Answers, alarms, leading, several_clusters};
 use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
+use tidemill_job_client::cli::JoinTokens;
 use tidemill_job_client::{
     Alarm, AttemptDetails, AutoscalerStatus, ClusterStatus, DrainingSet, Freshness, JobDetails, JobRecord, JobSummary,
-    JoinTokens, KeptLog, LogText, MemberStatus, MembershipChanged, NodeStatus, Read, Reshape, TakenSavepoint,
-    TaskManagerStatus,
+    KeptLog, LogText, MemberStatus, MembershipChanged, NodeStatus, Read, Reshape, TakenSavepoint, TaskManagerStatus,
 };
 
 pub(super) fn jobs(jobs: &Read<Vec<(JobSummary, Labels)>>) -> String {

@@ -53,7 +53,6 @@ mod tests;
 mod text;
 mod top;
 mod users;
-mod yaml;
 mod zones;
 
 use std::process::ExitCode;

@@ -14,7 +14,7 @@ use super::job_name::JobNameOrId;
 use super::output::{print, write};
 use super::shared_arguments::ClusterArguments;
 use super::{json, text};
-use tidemill_job_client::{Consistency, JobClient, JobLogs, JobSelection, KeptLog, LogText};
+use tidemill_job_client::{Consistency, JobClient, JobLogs, KeptLog, LogText, cli};
 
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(300);
 const ROUNDS_AWAY: u32 = 5;
@@ -124,8 +124,8 @@ impl LogFollowState {
             let name = (kept.task_manager.clone(), kept.log.attempt, kept.log.stream);
             let offset = self.offsets.get(&name).copied().unwrap_or(0);
             let read = match command.tail.filter(|_| !self.has_begun && offset == 0) {
-                Some(lines) => client.read_log_end(job, &kept, lines).await,
-                None => client.read_log_from(job, &kept, offset).await,
+                Some(lines) => cli::read_log_end(client, job, &kept, lines).await,
+                None => cli::read_log_from(client, job, &kept, offset).await,
             };
             match read {
                 Ok((read, next)) => {
@@ -173,8 +173,8 @@ async fn follow(client: &JobClient, job: JobId, command: &LogsCommand) -> Result
         // Executors write their last lines just after the job's end, so one more round follows it.
         let is_last = has_ended;
         let round = async {
-            let found = client.select_jobs(JobSelection::NameOrId(&job.to_string()), Consistency::Linearizable).await?;
-            has_ended = found.value.iter().all(|other| other.id != job || other.status.is_terminal());
+            let found = cli::jobs_named(client, &job.to_string(), Consistency::Linearizable).await?;
+            has_ended = found.iter().all(|other| other.id != job || other.status.is_terminal());
             followed.round(client, job, command).await
         };
         match round.await {

@@ -18,10 +18,10 @@ use super::roster::ClusterProcesses;
 use super::shared_arguments::ClusterOrDirArguments;
 use super::text::visible_lines;
 use super::zones;
-use tidemill_job_client::clock;
 use tidemill_job_client::{
     self as job_client, JobClient, JobDetails, MemberStatus, NodeStatus, TaskManagerStatus, ZoneStatus,
 };
+use tidemill_job_client::{cli, clock};
 
 const POLL: Duration = Duration::from_millis(500);
 
@@ -93,7 +93,7 @@ struct StopVerdict {
 }
 
 async fn judge(client: &JobClient, name: &str) -> Result<StopVerdict, job_client::Error> {
-    let active = client.active_jobs().await?;
+    let active = cli::active_jobs(client).await?;
     let jobs: Vec<JobDetails> =
         stream::iter(active).map(|job| client.get_job(job.id)).buffered(16).try_collect().await?;
     let committed = await_followers(client).await?;
@@ -130,7 +130,7 @@ async fn judge(client: &JobClient, name: &str) -> Result<StopVerdict, job_client
     reasons.extend(workers.iter().flat_map(|worker| lost_work(&roster, worker, &jobs)));
     let used: u32 = workers.iter().map(|worker| worker.slots.saturating_sub(worker.free_slots)).sum();
     let moved: Vec<JobId> = workers.iter().flat_map(|worker| worker.jobs.clone()).collect();
-    let unfit = if moved.is_empty() { Vec::new() } else { client.unfit_task_managers(&moved).await? };
+    let unfit = if moved.is_empty() { Vec::new() } else { cli::unfit_task_managers(client, &moved).await? };
     let fit: Vec<_> = other_workers.iter().copied().filter(|worker| !unfit.contains(&worker.name.0)).collect();
     let free = usable_slots(&roster, &fit, &moved);
     if used > free {

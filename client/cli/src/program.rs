@@ -19,9 +19,10 @@ use super::error::Error;
 use super::output::warn;
 use super::shared_arguments::{COORDINATORS_VARIABLE, named_variables};
 use super::{logins, proxy};
+use tidemill_job_client::DEFAULT_TIMEOUT;
 use tidemill_job_client::PROXIED_VARIABLE;
+use tidemill_job_client::cli::TOKEN_VARIABLE;
 use tidemill_job_client::notice::find_leader;
-use tidemill_job_client::{DEFAULT_TIMEOUT, TOKEN_VARIABLE};
 
 /// Execs a job program as a client of the cluster. Returns only on error. Checks for a leader first, because the
 /// program's exit code cannot distinguish a missing leader from a failed job.

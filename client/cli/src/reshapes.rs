@@ -14,7 +14,7 @@ use super::shared_arguments::named_variables;
 use super::{json, sql, text};
 use tidemill_job_client::{
     self as job_client, AutoscalerStatus, JobClient, JobId, ProgramChange, Reshape, ReshapePhase, ReshapeRequest,
-    ReshapeTarget, ScalingPolicy, UnclaimedStatePolicy, reshape_failure, reshape_request,
+    ReshapeTarget, ScalingPolicy, UnclaimedStatePolicy, cli, reshape_request,
 };
 use tidemill_job_client::{ScriptJob, variables};
 
@@ -139,7 +139,7 @@ impl JobChange {
         let on_wait = |other: &Reshape| eprintln!("waiting for the {}", text::reshape(other));
         let doubt = || eprintln!("the request is unconfirmed; `tidemill status {job}` shows whether the change began");
         let accepted = tokio::select! {
-            accepted = self.client.reshape_after_moves(job, &request, on_wait) => accepted,
+            accepted = cli::reshape_after_moves(&self.client, job, &request, on_wait) => accepted,
             () = interrupted() => {
                 doubt();
                 return Ok(EXIT_INTERRUPTED.into());
@@ -149,7 +149,7 @@ impl JobChange {
             doubt();
         }
         let Some(last) = self.follow(accepted?).await? else { return Ok(EXIT_INTERRUPTED.into()) };
-        let Some(failure) = reshape_failure(job, &last) else { return self.show(&last) };
+        let Some(failure) = cli::reshape_failure(job, &last) else { return self.show(&last) };
         if self.flags.json {
             self.show(&last)?;
         }

@@ -3,7 +3,7 @@
 use tidemill_model::id::JobId;
 use tidemill_proto::{convert, pb};
 
-use tidemill_job_client::{Error, JobClient, MemberStatus, TaskManagerStatus, ZoneStatus};
+use tidemill_job_client::{Error, JobClient, MemberStatus, TaskManagerStatus, ZoneStatus, cli};
 
 pub(super) struct ClusterProcesses {
     pub(super) members: Vec<MemberStatus>,
@@ -15,7 +15,7 @@ pub(super) struct ClusterProcesses {
 impl ClusterProcesses {
     pub(super) async fn read(client: &JobClient) -> Result<Self, Error> {
         let status = client.leader_status().await?;
-        let (members, processes) = tokio::join!(client.members_of(&status), client.processes(&status));
+        let (members, processes) = tokio::join!(cli::members_of(client, &status), cli::processes(client, &status));
         Ok(Self { members, task_managers: status.task_managers, zones: status.zones, processes: processes? })
     }
 

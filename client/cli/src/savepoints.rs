@@ -16,7 +16,7 @@ use super::jobs::ended;
 use super::output::print;
 use super::shared_arguments::ClusterArguments;
 use super::{contents, json};
-use tidemill_job_client::{JobClient, TakenSavepoint};
+use tidemill_job_client::{JobClient, TakenSavepoint, cli};
 
 /// Arguments of `savepoint`.
 #[derive(Debug, Args)]
@@ -97,7 +97,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: SavepointCommand) -
     };
     let client = client(command.cluster.resolve(given)?)?;
     let job = job.find(&client).await?;
-    let taken = telling(&client, job, client.take_new_savepoint(job, &directory)).await?;
+    let taken = telling(&client, job, cli::take_new_savepoint(&client, job, &directory)).await?;
     print(&told(job, &taken, command.json))
 }
 

@@ -15,8 +15,9 @@ use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
 use super::shared_arguments::{ClusterArguments, ClusterOrDirArguments};
+use tidemill_job_client::JobClient;
+use tidemill_job_client::cli::{JoinTokens, SecurityStatus};
 use tidemill_job_client::clock;
-use tidemill_job_client::{JobClient, JoinTokens, SecurityStatus};
 
 const POLL: Duration = Duration::from_millis(200);
 

@@ -11,7 +11,8 @@ use tidemill_model::variables::check_variable;
 use super::error::Error;
 use super::logins;
 pub(super) use tidemill_job_client::COORDINATORS_VARIABLE;
-use tidemill_job_client::{Consistency, is_address};
+use tidemill_job_client::Consistency;
+use tidemill_job_client::cli::is_address;
 
 /// Selects a cluster by address.
 #[derive(Debug, Args)]

@@ -15,8 +15,8 @@ use super::job_name::JobNameOrId;
 use super::output::print;
 use super::shared_arguments::ClusterArguments;
 use super::text::{duration, moment, pending_reshape, table, visible, visible_lines};
-use tidemill_job_client::clock;
 use tidemill_job_client::{self as job_client, JobClient};
+use tidemill_job_client::{cli, clock};
 
 /// Moves the cursor home, and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
@@ -74,7 +74,7 @@ async fn frame(client: &JobClient, job: Option<JobId>) -> Result<String, job_cli
         ));
     }
     let mut jobs = Vec::new();
-    let mut details = stream::iter(client.active_jobs().await?).map(|job| client.get_job(job.id)).buffered(16);
+    let mut details = stream::iter(cli::active_jobs(client).await?).map(|job| client.get_job(job.id)).buffered(16);
     while let Some(job) = details.try_next().await? {
         jobs.push((causes(&job), row(&job)));
     }

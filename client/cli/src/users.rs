@@ -19,7 +19,8 @@ use super::job_name::JobNameOrId;
 use super::output::{print, warn};
 use super::shared_arguments::{ClusterArguments, ClusterOrDirArguments};
 use super::{logins, text};
-use tidemill_job_client::{Consistency, JobClient, Priority, UserChange};
+use tidemill_job_client::cli::UserChange;
+use tidemill_job_client::{Consistency, JobClient, Priority};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {

@@ -70,8 +70,7 @@ impl JobClient {
     }
 
     /// `delay` replaces the hour.
-    #[doc(hidden)]
-    pub async fn await_trial(&self, applied: &Applied, delay: Option<Duration>) -> Result<(), JobError> {
+    pub(crate) async fn await_trial(&self, applied: &Applied, delay: Option<Duration>) -> Result<(), JobError> {
         let is_open = |version: &&JobVersion| matches!(version.phase, VersionPhase::Starting | VersionPhase::OnTrial);
         let Some(version) = applied.version.as_ref().filter(is_open) else { return Ok(()) };
         let started = self.follow_version(version, &[VersionPhase::Starting], POLL).await?;
@@ -86,8 +85,7 @@ impl JobClient {
     }
 
     /// Returns once the cluster has committed the last step.
-    #[doc(hidden)]
-    pub async fn begin_apply(&self, declaration: &Declaration, is_dry_run: bool) -> Result<Applied, JobError> {
+    pub(crate) async fn begin_apply(&self, declaration: &Declaration, is_dry_run: bool) -> Result<Applied, JobError> {
         let Declaration { source, invocation, settings, has_id } = declaration;
         let refuse = |reason: &str| Error::Refused(format!("cannot apply {:?}: {reason}", declaration.name()));
         if *has_id {
@@ -119,8 +117,7 @@ impl JobClient {
     }
 
     /// Waits for the end of the phase `Starting`, and updates the version.
-    #[doc(hidden)]
-    pub async fn await_start(&self, declaration: &Declaration, applied: &mut Applied) -> Result<(), JobError> {
+    pub(crate) async fn await_start(&self, declaration: &Declaration, applied: &mut Applied) -> Result<(), JobError> {
         let Some(version) = &mut applied.version else { return Ok(()) };
         if version.phase != VersionPhase::Starting {
             // An earlier version may be true again, whatever has happened to it in between.

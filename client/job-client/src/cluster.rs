@@ -132,14 +132,12 @@ impl JobClient {
     }
 
     /// Queries one coordinator's status, without retries.
-    #[doc(hidden)]
-    pub async fn status_of(&self, address: &str) -> Result<ClusterStatus, Error> {
+    pub(crate) async fn status_of(&self, address: &str) -> Result<ClusterStatus, Error> {
         self.status_at(address, false).await
     }
 
     /// Asks each coordinator to fetch the leader's status. Returns `None` if none can.
-    #[doc(hidden)]
-    pub async fn leader_through_follower(&self) -> Option<ClusterStatus> {
+    pub(crate) async fn leader_through_follower(&self) -> Option<ClusterStatus> {
         let mut answers: FuturesUnordered<_> =
             self.coordinators.iter().map(|address| self.status_at(address, true)).collect();
         while let Some(answer) = answers.next().await {

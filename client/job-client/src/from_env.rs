@@ -14,10 +14,10 @@ pub const COORDINATORS_VARIABLE: &str = "TIDEMILL_COORDINATORS";
 pub const PROXIED_VARIABLE: &str = "TIDEMILL_PROXIED_COORDINATORS";
 
 /// Holds a token that overrides all stored logins.
-#[doc(hidden)]
 pub const TOKEN_VARIABLE: &str = "TIDEMILL_TOKEN";
 
-#[doc(hidden)]
+/// Tells whether the text is `host:port`.
+#[must_use]
 pub fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }

@@ -10,7 +10,7 @@ use tidemill_model::sharing::Priority;
 use super::reshape::reshape_failure;
 use super::watch::changes;
 use super::{
-    Consistency, Error, JobClient, JobDetails, JobError, JobId, JobOutput, JobSelection, JobStatus, JobWatch, Reshape,
+    Consistency, Error, JobClient, JobDetails, JobError, JobId, JobOutput, JobStatus, JobWatch, Reshape,
     ReshapeRequest, ReshapeTarget, Script, StopMode, TIMEOUT_MAX, TakenSavepoint, Uuid, reshape_request,
 };
 use crate::recovery_hints;
@@ -52,7 +52,7 @@ impl JobClient {
     ///
     /// [`JobError::Conflict`] if several active jobs have the name.
     pub async fn find_job(&self, name: &str) -> Result<Option<Job>, JobError> {
-        let mut named = self.select_jobs(JobSelection::NameOrId(name), Consistency::Linearizable).await?.value;
+        let mut named = self.jobs_named(name, Consistency::Linearizable).await?;
         named.retain(|job| job.name == name);
         let active = named.iter().filter(|job| !job.status.is_terminal()).count();
         if active > 1 {

@@ -30,11 +30,15 @@
 //! Architecture invariant: this crate is the only part of the client that uses the network.
 
 #![deny(missing_docs, clippy::missing_errors_doc)]
+#![cfg_attr(not(feature = "cli"), expect(unreachable_pub, reason = "only the module `cli` exports some items"))]
 
 mod apply;
 mod backup;
 mod blobs;
 pub mod blocking;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod cli;
 #[doc(hidden)]
 pub mod clock;
 mod cluster;
@@ -49,8 +53,7 @@ mod job_output;
 mod known_hashes;
 mod leader_search;
 #[cfg(feature = "tls")]
-#[doc(hidden)]
-pub mod logins;
+mod logins;
 mod logs;
 mod membership;
 #[doc(hidden)]
@@ -69,8 +72,6 @@ mod retries;
 mod savepoint;
 mod savepoint_calls;
 mod script_job;
-#[cfg(feature = "cli")]
-mod security;
 mod sharing;
 mod submit;
 mod task_managers;
@@ -133,9 +134,7 @@ pub use self::declaration::Declaration;
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
 #[doc(hidden)]
-pub use self::from_env::COORDINATORS_VARIABLE;
-#[doc(hidden)]
-pub use self::from_env::{PROXIED_VARIABLE, TOKEN_VARIABLE, is_address};
+pub use self::from_env::{COORDINATORS_VARIABLE, PROXIED_VARIABLE};
 pub use self::job::Job;
 pub use self::job_error::JobError;
 pub use self::job_output::JobOutput;
@@ -145,21 +144,12 @@ pub use self::membership::{MemberStatus, MembershipChanged};
 pub use self::once::{Answered, CallError, ChaosAnswer, ChaosOperation, OnceClient};
 #[cfg(feature = "dataflow")]
 pub use self::pending_sinks::{NewestCommit, PendingSink, PendingSinks, PendingSinksError};
-#[doc(hidden)]
-pub use self::reads::JobSelection;
 pub use self::reads::{Consistency, Freshness, Read};
 pub use self::request::{OfProgram, OfScript, Program, Request, Script};
-#[doc(hidden)]
-pub use self::reshape::reshape_failure;
 pub use self::reshape::reshape_request;
-#[doc(hidden)]
-pub use self::savepoint::WHY_NO_CHECKPOINTS;
 pub use self::savepoint::{JobSavepoint, SavepointError, savepoint_folder};
 #[doc(hidden)]
 pub use self::script_job::ScriptJob;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub use self::security::{JoinTokens, SecurityStatus, UserChange};
 pub use self::task_managers::{DrainingSet, EvenedOut};
 pub use self::watch::JobWatch;
 

@@ -14,6 +14,11 @@ pub fn path() -> Option<PathBuf> {
     Some(config.join("tidemill/logins"))
 }
 
+/// Reads the stored logins.
+///
+/// # Errors
+///
+/// When the file is unreadable or damaged.
 pub fn load() -> Result<Vec<Token>, tidemill_security::Error> {
     let Some(path) = path().filter(|path| path.exists()) else { return Ok(Vec::new()) };
     let text = files::ascii(&files::read(&path)?);
@@ -28,6 +33,10 @@ pub fn serves(token: &Token, coordinators: &[String]) -> bool {
 }
 
 /// Returns the token for these addresses, or the newest token if there are no addresses. `None`: connect without TLS.
+///
+/// # Errors
+///
+/// When the variable or the stored logins are malformed.
 pub fn token_for(coordinators: &[String]) -> Result<Option<Token>, Error> {
     if let Some(text) = std::env::var(TOKEN_VARIABLE).ok().filter(|text| !text.is_empty()) {
         return Token::parse(&text)

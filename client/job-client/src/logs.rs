@@ -93,8 +93,7 @@ impl JobClient {
     }
 
     /// Returns a log's last `count` lines, and the offset after them.
-    #[doc(hidden)]
-    pub async fn read_log_end(&self, job: JobId, kept: &KeptLog, count: usize) -> Result<(LogText, u64), Error> {
+    pub(crate) async fn read_log_end(&self, job: JobId, kept: &KeptLog, count: usize) -> Result<(LogText, u64), Error> {
         let JobLog { start, end, .. } = kept.log;
         let mut length = LAST_BYTES;
         loop {
@@ -112,8 +111,7 @@ impl JobClient {
 
     /// Reads from offset `from` until the listed end is reached, so the read terminates even if the log grows.
     /// Also returns the offset after the text.
-    #[doc(hidden)]
-    pub async fn read_log_from(&self, job: JobId, kept: &KeptLog, from: u64) -> Result<(LogText, u64), Error> {
+    pub(crate) async fn read_log_from(&self, job: JobId, kept: &KeptLog, from: u64) -> Result<(LogText, u64), Error> {
         let JobLog { attempt, stream, end, .. } = kept.log;
         let mut offset = from;
         let mut missing_bytes = from;

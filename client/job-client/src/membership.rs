@@ -43,8 +43,7 @@ impl JobClient {
         Ok(self.members_of(&self.leader_status().await?).await)
     }
 
-    #[doc(hidden)]
-    pub async fn members_of(&self, leaders: &ClusterStatus) -> Vec<MemberStatus> {
+    pub(crate) async fn members_of(&self, leaders: &ClusterStatus) -> Vec<MemberStatus> {
         let end = leaders.last_log_index;
         let members = leaders.nodes.iter().cloned().map(|node| async move {
             let own =
@@ -60,39 +59,6 @@ impl JobClient {
             MemberStatus { node, own, lag }
         });
         join_all(members).await
-    }
-
-    /// Names the task managers that fail a check of storage that the jobs need.
-    #[cfg(feature = "cli")]
-    #[doc(hidden)]
-    pub async fn unfit_task_managers(&self, jobs: &[super::JobId]) -> Result<Vec<String>, Error> {
-        let job_ids = jobs.iter().map(|job| tidemill_proto::convert::uuid_bytes(job.0)).collect();
-        let request = pb::ListProcessesRequest { job_ids };
-        let call = |mut stub: CoordinatorStub| {
-            let request = request.clone();
-            async move { stub.list_processes(request).await }
-        };
-        Ok(self.ask(CallRouting::Leader, Some(3 * super::ANSWER_TIMEOUT), call).await?.into_inner().unfit)
-    }
-
-    /// Asks the leader for the running processes.
-    #[cfg(feature = "cli")]
-    #[doc(hidden)]
-    pub async fn processes(&self, status: &ClusterStatus) -> Result<pb::ListProcessesResponse, Error> {
-        let call =
-            |mut stub: CoordinatorStub| async move { stub.list_processes(pb::ListProcessesRequest::default()).await };
-        // The leader itself waits for silent members.
-        let limit = 3 * super::ANSWER_TIMEOUT;
-        // A given address may lead to any coordinator, which then passes the call on.
-        let is_direct = !self.is_forwarded();
-        let leader = status.leader().filter(|_| is_direct).map(|leader| (leader.client_address.as_str(), false));
-        for target in leader.into_iter().chain(self.coordinators.iter().map(|address| (address.as_str(), true))) {
-            if let Ok(answer) = self.try_one(CallRouting::Leader, target, Some(limit), &call).await {
-                return Ok(answer.into_inner());
-            }
-        }
-        let last = "the leader did not list the cluster's processes".to_owned();
-        Err(Error::AllUnreachable { coordinators: self.coordinators.clone(), last })
     }
 
     /// Adds the waiting coordinator at `raft_address` as a voter. Returns when it has the log and every blob.

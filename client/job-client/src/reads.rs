@@ -131,36 +131,31 @@ impl JobClient {
     ///
     /// When no coordinator can answer.
     pub async fn read_jobs(&self, consistency: Consistency) -> Result<Read<Vec<JobSummary>>, Error> {
-        self.select_jobs(JobSelection::All, consistency).await
+        self.select_jobs(pb::ListJobsRequest::default(), consistency).await
     }
 
-    /// Lists the jobs that have not ended.
-    #[cfg(feature = "cli")]
-    #[doc(hidden)]
-    pub async fn active_jobs(&self) -> Result<Vec<JobSummary>, Error> {
-        Ok(self.select_jobs(JobSelection::Active, Consistency::Linearizable).await?.value)
+    /// Lists the jobs that have this name, or whose id begins with it.
+    pub(crate) async fn jobs_named(&self, given: &str, consistency: Consistency) -> Result<Vec<JobSummary>, Error> {
+        let filter = pb::ListJobsRequest { name_or_id: Some(given.to_owned()), ..Default::default() };
+        Ok(self.select_jobs(filter, consistency).await?.value)
     }
 
-    /// Lists the selected jobs, page by page.
-    #[doc(hidden)]
-    pub async fn select_jobs(
+    pub(crate) async fn select_jobs(
         &self,
-        selection: JobSelection<'_>,
+        filter: pb::ListJobsRequest,
         consistency: Consistency,
     ) -> Result<Read<Vec<JobSummary>>, Error> {
-        let Read { value, freshness } = self.select_labelled(selection, &[], consistency).await?;
+        let Read { value, freshness } = self.select_labelled(filter, consistency).await?;
         Ok(Read { value: value.into_iter().map(|(job, _)| job).collect(), freshness })
     }
 
-    /// Lists the selected jobs that have all the `wanted` labels, each with its own.
-    #[doc(hidden)]
-    pub async fn select_labelled(
+    /// Lists the jobs that pass the filter, page by page, each with its labels.
+    pub(crate) async fn select_labelled(
         &self,
-        selection: JobSelection<'_>,
-        wanted: &[String],
+        filter: pb::ListJobsRequest,
         consistency: Consistency,
     ) -> Result<Read<Vec<(JobSummary, Labels)>>, Error> {
-        let mut request = pb::ListJobsRequest { labels: wanted.to_vec(), ..selection.first_request(consistency) };
+        let mut request = pb::ListJobsRequest { consistency: consistency.wire(), limit: PAGE_JOBS, ..filter };
         let mut value = Vec::new();
         let mut oldest: Option<Freshness> = None;
         loop {
@@ -180,27 +175,6 @@ impl JobClient {
             }
             oldest = Some(freshness);
             request.after = page.next;
-        }
-    }
-}
-
-/// The jobs that a listing asks for.
-#[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
-pub enum JobSelection<'a> {
-    All,
-    Active,
-    /// The jobs that have this name, or whose id begins with it.
-    NameOrId(&'a str),
-}
-
-impl JobSelection<'_> {
-    fn first_request(self, consistency: Consistency) -> pb::ListJobsRequest {
-        let all = pb::ListJobsRequest { consistency: consistency.wire(), limit: PAGE_JOBS, ..Default::default() };
-        match self {
-            Self::All => all,
-            Self::Active => pb::ListJobsRequest { only_active: true, ..all },
-            Self::NameOrId(given) => pb::ListJobsRequest { name_or_id: Some(given.to_owned()), ..all },
         }
     }
 }

@@ -7,7 +7,7 @@ use tidemill_proto::{convert, pb};
 
 use super::connections::CoordinatorStub;
 use super::leader_search::CallRouting;
-use super::{ANSWER_TIMEOUT, Consistency, Error, JobClient, JobId, JobRecord, JobSelection, JobSummary};
+use super::{ANSWER_TIMEOUT, Consistency, Error, JobClient, JobId, JobRecord, JobSummary};
 
 impl JobClient {
     /// Returns a job's labels, the savepoint of its stop, and its name's versions.
@@ -19,8 +19,7 @@ impl JobClient {
         self.read_record(job, Consistency::Linearizable).await
     }
 
-    #[doc(hidden)]
-    pub async fn read_record(&self, job: JobId, consistency: Consistency) -> Result<JobRecord, Error> {
+    pub(crate) async fn read_record(&self, job: JobId, consistency: Consistency) -> Result<JobRecord, Error> {
         let request = pb::ReadJobRequest { consistency: consistency.wire(), ..super::read_request(job) };
         let call = |mut stub: CoordinatorStub| {
             let request = request.clone();
@@ -36,9 +35,9 @@ impl JobClient {
     ///
     /// When no coordinator can answer.
     pub async fn list_labelled(&self, labels: &[&str]) -> Result<Vec<JobSummary>, Error> {
-        let labels: Vec<String> = labels.iter().map(ToString::to_string).collect();
-        let jobs = self.select_labelled(JobSelection::All, &labels, Consistency::Linearizable).await?;
-        Ok(jobs.value.into_iter().map(|(job, _)| job).collect())
+        let labels = labels.iter().map(ToString::to_string).collect();
+        let filter = pb::ListJobsRequest { labels, ..Default::default() };
+        Ok(self.select_jobs(filter, Consistency::Linearizable).await?.value)
     }
 
     /// Sets some of a job's labels, and removes those with the `removed` keys.

@@ -150,8 +150,7 @@ impl JobClient {
     }
 
     /// Works as [`reshape`](Self::reshape), and calls `on_wait` with each change that delays the request.
-    #[doc(hidden)]
-    pub async fn reshape_after_moves(
+    pub(crate) async fn reshape_after_moves(
         &self,
         job: JobId,
         request: &ReshapeRequest,
@@ -234,7 +233,7 @@ impl JobClient {
 }
 
 /// Explains an abandoned or rolled back reshape. Returns `None` for any other.
-#[doc(hidden)]
+#[must_use]
 pub fn reshape_failure(job: JobId, reshape: &Reshape) -> Option<String> {
     let outcomes = [(ReshapePhase::Abandoned, "abandoned"), (ReshapePhase::RolledBack, "rolled back")];
     let (_, outcome) = outcomes.into_iter().find(|(phase, _)| *phase == reshape.phase)?;

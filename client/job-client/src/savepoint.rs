@@ -23,7 +23,6 @@ use crate::clock;
 const REPETITION: Duration = Duration::from_secs(600);
 
 /// Explanation for a job without checkpoints. Lists both possible causes, because the actual cause is not recorded.
-#[doc(hidden)]
 pub const WHY_NO_CHECKPOINTS: &str =
     "the job has no execution.checkpointing.interval, or runs in batch mode without execution.runtime-mode=streaming";
 
@@ -162,8 +161,7 @@ impl JobClient {
     }
 
     /// Works as [`take_savepoint`](Self::take_savepoint), but refuses every folder that has a savepoint.
-    #[doc(hidden)]
-    pub async fn take_new_savepoint(&self, job: JobId, folder: &str) -> Result<TakenSavepoint, SavepointError> {
+    pub(crate) async fn take_new_savepoint(&self, job: JobId, folder: &str) -> Result<TakenSavepoint, SavepointError> {
         let mut calls = SavepointCalls::new(self, job);
         self.refuse_unsavable(job).await?;
         let before = self.get_savepoint(job).await?;

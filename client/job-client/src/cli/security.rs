@@ -1,4 +1,4 @@
-//! Requests about keys, users and secrets, for the command line.
+//! Requests about keys, users and secrets.
 
 use std::time::Duration;
 
@@ -8,13 +8,12 @@ use tidemill_proto::pb::security_client::SecurityClient;
 use tidemill_proto::{convert, pb};
 use tidemill_security::{Token, clock, digest};
 
-use super::connections::{CoordinatorStub, Transport};
-use super::leader_search::CallRouting;
-use super::{Error, JobClient};
+use crate::connections::{CoordinatorStub, Transport};
+use crate::leader_search::CallRouting;
+use crate::{Error, JobClient};
 
 /// The leader's view of the cluster's security. `security.proto` describes the fields.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct SecurityStatus {
     /// `None` until the cluster is secured.
     pub trust: Option<Trust>,
@@ -32,7 +31,6 @@ pub struct SecurityStatus {
 }
 
 impl SecurityStatus {
-    #[doc(hidden)]
     pub fn secured(&self) -> Result<&Trust, Error> {
         let unsecured = "cannot use the cluster's CA: the cluster is not secured; run `tidemill cluster secure`";
         self.trust.as_ref().ok_or_else(|| Error::Refused(unsecured.to_owned()))
@@ -40,14 +38,12 @@ impl SecurityStatus {
 }
 
 #[derive(serde::Serialize)]
-#[doc(hidden)]
 pub struct JoinTokens {
     pub coordinator: String,
     pub taskmanager: String,
 }
 
 #[derive(Debug, serde::Serialize)]
-#[doc(hidden)]
 pub struct UserSummary {
     pub name: String,
     pub role: String,
@@ -55,13 +51,13 @@ pub struct UserSummary {
 }
 
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub enum UserChange {
     Add(Role),
     /// `None` keeps the role.
     Reset(Option<Role>),
 }
 
+#[doc(hidden)]
 impl JobClient {
     async fn ask_security<R: Clone + Sync, T: Send + 'static, A>(
         &self,
@@ -75,7 +71,6 @@ impl JobClient {
         Ok(self.ask(CallRouting::Leader, None, call).await?.into_inner())
     }
 
-    #[doc(hidden)]
     pub async fn security_status(&self) -> Result<SecurityStatus, Error> {
         let status =
             self.ask_security(pb::Nothing {}, async |mut stub, request| stub.get_security(request).await).await?;
@@ -95,20 +90,17 @@ impl JobClient {
         })
     }
 
-    #[doc(hidden)]
     pub async fn secure(&self, close: bool, force: bool) -> Result<(), Error> {
         self.ask_security(pb::SecureRequest { close, force }, async |mut stub, request| stub.secure(request).await)
             .await
             .map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn rotate_authority(&self, generation: u32) -> Result<(), Error> {
         let request = pb::RotateAuthorityRequest { generation };
         self.ask_security(request, async |mut stub, request| stub.rotate_authority(request).await).await.map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn join_tokens(&self, rotate: bool, lifetime: Option<Duration>) -> Result<JoinTokens, Error> {
         let coordinator_lifetime_ms = lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
         let request = pb::GetJoinTokensRequest { rotate, coordinator_lifetime_ms };
@@ -116,13 +108,11 @@ impl JobClient {
         Ok(JoinTokens { coordinator: tokens.coordinator, taskmanager: tokens.task_manager })
     }
 
-    #[doc(hidden)]
     pub async fn revoke(&self, name: String) -> Result<(), Error> {
         self.ask_security(pb::Named { name }, async |mut stub, request| stub.revoke(request).await).await.map(drop)
     }
 
     /// Creates a user's token. The cluster receives only its digest.
-    #[doc(hidden)]
     pub async fn put_user(&self, name: String, change: UserChange, valid: Option<Duration>) -> Result<Token, Error> {
         let status = self.security_status().await?;
         let secret = Token::new_secret(valid.map(|valid| clock::now() + valid));
@@ -137,13 +127,11 @@ impl JobClient {
         Ok(token)
     }
 
-    #[doc(hidden)]
     pub async fn remove_user(&self, name: String, force: bool) -> Result<Vec<String>, Error> {
         let request = pb::RemoveUserRequest { name, force };
         Ok(self.ask_security(request, async |mut stub, request| stub.remove_user(request).await).await?.warnings)
     }
 
-    #[doc(hidden)]
     pub async fn users(&self) -> Result<Vec<UserSummary>, Error> {
         let users =
             self.ask_security(pb::Nothing {}, async |mut stub, request| stub.list_users(request).await).await?.users;
@@ -151,26 +139,22 @@ impl JobClient {
     }
 
     /// Returns whether the user must still accept the job, and the warnings.
-    #[doc(hidden)]
     pub async fn give_job(&self, job: JobId, user: String) -> Result<(bool, Vec<String>), Error> {
         let request = pb::GiveJobRequest { job_id: convert::uuid_bytes(job.0), user, knows_offers: true };
         let answer = self.ask_security(request, async |mut stub, request| stub.give_job(request).await).await?;
         Ok((answer.is_offer, answer.warnings))
     }
 
-    #[doc(hidden)]
     pub async fn accept_job(&self, job: JobId) -> Result<(), Error> {
         let request = pb::AcceptJobRequest { job_id: convert::uuid_bytes(job.0) };
         self.ask_security(request, async |mut stub, request| stub.accept_job(request).await).await.map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn put_secret(&self, name: String, value: String) -> Result<(), Error> {
         let request = pb::PutSecretRequest { name, value: value.into() };
         self.ask_security(request, async |mut stub, request| stub.put_secret(request).await).await.map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn remove_secret(&self, name: String) -> Result<Vec<String>, Error> {
         Ok(self
             .ask_security(pb::Named { name }, async |mut stub, request| stub.remove_secret(request).await)
@@ -178,13 +162,11 @@ impl JobClient {
             .warnings)
     }
 
-    #[doc(hidden)]
     pub async fn secrets(&self) -> Result<Vec<String>, Error> {
         Ok(self.ask_security(pb::Nothing {}, async |mut stub, request| stub.list_secrets(request).await).await?.names)
     }
 
     /// Returns JSON lines, and the reasons why some may be missing.
-    #[doc(hidden)]
     pub async fn audit(&self, since: Duration) -> Result<(Vec<String>, Vec<String>), Error> {
         let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         let request = pb::ReadAuditRequest { since_ms, own_only: false };
