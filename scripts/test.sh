@@ -61,7 +61,7 @@ lane() {
 }
 
 # A running cluster uses processor time even while its test waits. Beside other programs, the cluster tests would wait
-# longer, and so need more of it in all.
+# longer, and so need more of it in all. If `nproc` overstates the cores, the surplus threads wait in `await_cluster_turn`.
 RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))} lane cluster
 others='!(connectors|replicas|agent)'
 lane "$others" &

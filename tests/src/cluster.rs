@@ -11,7 +11,7 @@ use tidemill::job_client::{ClusterStatus, JobClient, JobDetails};
 use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 pub use tidemill_demo::observe::{is_alive, sorted_lines};
 use tidemill_model::id::JobId;
-use tidemill_test_servers::{KillOnDrop, Process, http, poll};
+use tidemill_test_servers::{KillOnDrop, Process, await_cluster_turn, http, poll};
 use tokio::sync::OnceCell;
 
 use crate::skip::{is_root_or_skip, skip};
@@ -50,6 +50,7 @@ impl TestCluster {
     /// must not depend on the cluster's other jobs. Only its [paths](Self::path) are its own.
     pub async fn shared() -> Result<Self> {
         static SHARED: OnceCell<(PathBuf, Process)> = OnceCell::const_new();
+        await_cluster_turn();
         let (folder, _) = SHARED.get_or_try_init(start_shared).await?;
         let mut dir = tempfile::tempdir_in(folder)?;
         // The leader may still visit a job's folder after the job has ended.
@@ -118,6 +119,7 @@ impl TestCluster {
         (coordinators, task_managers, slots): (u32, u32, u32),
         settings: &[&str],
     ) -> Result<Self> {
+        await_cluster_turn();
         let mut programs = Programs::find()?;
         if !lines.is_empty() {
             programs.coordinator = after(lines, &programs.coordinator, dir.path())?;

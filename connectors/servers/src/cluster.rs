@@ -6,7 +6,7 @@ use std::process::Command;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::{Folder, Process, output, until};
+use crate::{Folder, Process, await_cluster_turn, output, until};
 
 pub struct LocalCluster {
     /// The newest job's id.
@@ -34,6 +34,7 @@ impl LocalCluster {
 
     /// Starts the servers with further variables, which a server loses when it is killed.
     pub fn start_with(coordinators: u32, variables: &[(&str, String)]) -> Self {
+        await_cluster_turn();
         let folder = Folder::default();
         let dir = folder.path("cluster");
         let stop = Process::finally(&[&command_line(), "cluster", "stop", "--dir", &dir]);

@@ -2,6 +2,7 @@
 
 use std::process::{Command, Output};
 
+use tidemill_test_servers::{Turn, until};
 use tidemill_tests::cluster::is_alive;
 
 use super::root;
@@ -93,4 +94,15 @@ fn missing_tools_are_named_in_one_message() {
 #[test]
 fn rocksdb_build_knows_each_feature_of_the_crate() {
     assert!(bash("source scripts/build_rocksdb.sh; rocksdb_flags").0);
+}
+
+#[test]
+fn turns_are_limited_until_one_is_returned() {
+    let name = format!("tidemill-test-turns-{}", std::process::id());
+    let first = Turn::try_take(&name, 2).unwrap();
+    let _second = Turn::try_take(&name, 2).unwrap();
+    assert!(Turn::try_take(&name, 2).is_none());
+    drop(first);
+    // A child that another test starts holds the socket until it runs its program.
+    until("the turn is free", || Turn::try_take(&name, 2).is_some());
 }

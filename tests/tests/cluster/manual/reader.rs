@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use tidemill_test_servers::{pace, poll};
+use tidemill_test_servers::{await_cluster_turn, pace, poll};
 
 use super::output::shows;
 use super::page::Step;
@@ -27,6 +27,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn start() -> Result<Self> {
+        await_cluster_turn();
         Ok(Self { shell: Shell::start()?, servers: Servers::default(), values: BTreeMap::new(), logged: String::new() })
     }
 

@@ -14,7 +14,7 @@ use tidemill::job_client::{JobClient, JobDetails, Token};
 use tidemill_cli::local_cluster::Programs;
 use tidemill_model::execution::FailureKind;
 use tidemill_model::id::JobId;
-use tidemill_test_servers::{KillOnDrop, poll};
+use tidemill_test_servers::{KillOnDrop, await_cluster_turn, poll};
 use tidemill_tests::cluster::sorted_lines;
 use tidemill_tests::orders;
 use tidemill_tests::orders_cluster::PACE;
@@ -57,6 +57,7 @@ pub(crate) struct TestDeployment {
 
 impl TestDeployment {
     pub(crate) fn new() -> Result<Self> {
+        await_cluster_turn();
         let dir = tempfile::tempdir()?;
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777))?;
         let programs = Programs::find()?;
