@@ -28,7 +28,6 @@ in_servers() {
   is_found_by copy-leads drills_and_copies
   is_found_by foreign-folder-used restore_takes_over_a_job
   is_found_by stored-program-ignored restore_takes_over_a_job
-  is_found_by format-asks-all-members commands_work_beside_a_dead_voter
   is_found_by dead-voter-stays commands_work_beside_a_dead_voter
   is_found_by needed-program-deleted programs_stay_within_their_budget
   is_found_by backups-pile-up scheduled_backups_are_retained

@@ -179,8 +179,6 @@ mutants! {
     RehearsalRunsJobs = "rehearsal-runs-jobs",
     /// A restore ignores the program that a changed job has stored beside its checkpoints.
     StoredProgramIgnored = "stored-program-ignored",
-    /// A command asks every member for its format version, although the cluster has recorded it.
-    FormatAsksAllMembers = "format-asks-all-members",
     /// A newcomer is added beside a dead voter that it should replace.
     DeadVoterStays = "dead-voter-stays",
     /// A program is deleted although an active job needs it.
@@ -231,7 +229,6 @@ impl Mutant {
                 | Self::CopyLeads
                 | Self::RehearsalRunsJobs
                 | Self::StoredProgramIgnored
-                | Self::FormatAsksAllMembers
                 | Self::DeadVoterStays
                 | Self::NeededProgramDeleted
                 | Self::QuotaUnchecked

@@ -8,44 +8,22 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
 use crate::engine::replicated::{
-    ClusterState, CommandBody, FACTS_FORMAT, NAMES_FORMAT, Names, NamesAdditions, Reshaping, SHARING_FORMAT,
-    SecurityCommand, SharingState, StoredFacts, UpkeepState,
+    BASE_FORMAT, ClusterState, FACTS_FORMAT, NAMES_FORMAT, Names, NamesAdditions, Reshaping, SHARING_FORMAT,
+    SharingState, StoredFacts, UpkeepState,
 };
 
-/// Written wherever it suffices, so that earlier releases can share and take over an unsecured cluster.
+// The versions at which the state has gained a part. docs/formats.md lists all versions.
 const FIRST: u8 = 1;
+const SECURED: u8 = 2;
+const OPERATIONS: u8 = 4;
+const JOB_KEYS: u8 = 5;
+const RESHAPES: u8 = 6;
+const UPKEEP: u8 = 7;
+const SHARING: u8 = SHARING_FORMAT;
+const FACTS: u8 = FACTS_FORMAT;
+const NAMES: u8 = NAMES_FORMAT;
 
-/// Adds the commands `Security` and `Called`, and the security state.
-pub const SECURED: u8 = 2;
-
-/// Adds the command `EndUnpublished`. Only its log entries have this version.
-pub const UNPUBLISHED: u8 = 3;
-
-/// Adds the command `Operation`, and the operations' state.
-pub const OPERATIONS: u8 = 4;
-
-/// Adds the command `SubmitKeyedJob`, and the jobs' keys.
-pub const JOB_KEYS: u8 = 5;
-
-/// Adds the command `Reshape`, and the jobs' reshapes.
-pub const RESHAPES: u8 = 6;
-
-/// Adds the command `Upkeep`, and the cluster's format version.
-pub const UPKEEP: u8 = 7;
-
-/// Adds the command `Sharing`, and the quotas and priorities.
-pub const SHARING: u8 = SHARING_FORMAT;
-
-/// Adds the command `WithdrawStop`. Only its log entries have this version.
-pub const WITHDRAWALS: u8 = 9;
-
-/// Adds the numbered fields of failures, jobs and quotas, and the commands `WithFacts`, `PackedCheckpoint`, `OfferJob` and
-/// `AcceptJob`.
-pub const FACTS: u8 = FACTS_FORMAT;
-
-/// Adds the commands `Declared`, `Record` and `Upgrade`, the declared names, each user's keys, and restarts after a panic.
-pub const NAMES: u8 = NAMES_FORMAT;
-
+/// The newest version that this release reads.
 pub const NEWEST: u8 = NAMES;
 
 /// A decoding error. `what` names the value being decoded.
@@ -59,76 +37,17 @@ pub enum Error {
     Malformed { what: &'static str, source: postcard::Error },
 }
 
+/// Encodes a value in the version that the previous release reads too.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    encode_as(FIRST, value)
+    postcard::to_extend(value, vec![BASE_FORMAT]).expect("our types have no unsized or non-serializable parts")
 }
 
-/// Encodes a log entry in the oldest version that has its command.
-pub fn encode_entry<T: Serialize>(entry: &T, command: Option<&CommandBody>) -> Vec<u8> {
-    encode_as(command.map_or(FIRST, version_of), entry)
-}
-
-/// Returns the oldest version that has the command.
-pub fn version_of(command: &CommandBody) -> u8 {
-    let is_new_command = matches!(
-        command.unwrapped(),
-        CommandBody::PackedCheckpoint(_)
-            | CommandBody::Security(SecurityCommand::OfferJob { .. } | SecurityCommand::AcceptJob { .. })
-    );
-    if command.needs_names_format() {
-        NAMES
-    } else if is_new_command || command.facts().is_some() || command.has_failure_facts() {
-        FACTS
-    } else if matches!(command, CommandBody::WithdrawStop { .. }) {
-        WITHDRAWALS
-    } else if matches!(command.unwrapped(), CommandBody::Sharing(_)) {
-        SHARING
-    } else if matches!(command.unwrapped(), CommandBody::Upkeep(_)) {
-        UPKEEP
-    } else if matches!(command.unwrapped(), CommandBody::Reshape { .. }) {
-        RESHAPES
-    } else if matches!(command.unwrapped(), CommandBody::SubmitKeyedJob { .. }) {
-        JOB_KEYS
-    } else if matches!(command.unwrapped(), CommandBody::Operation(_)) {
-        OPERATIONS
-    } else if matches!(command, CommandBody::EndUnpublished { .. }) {
-        UNPUBLISHED
-    } else if matches!(command, CommandBody::Security(_) | CommandBody::Called { .. }) {
-        SECURED
-    } else {
-        FIRST
-    }
-}
-
+/// Encodes the state, followed by the parts that its own serialization skips, in the order in which versions added them.
 pub fn encode_state(state: &ClusterState) -> Vec<u8> {
-    if state.upkeep.format > 0 || state.has_reshapes() {
-        let reshapes: Vec<&Reshaping> = state.jobs.values().map(|job| &job.reshaping).collect();
-        let parts = (state, &state.security, &state.operations, &state.job_keys, reshapes);
-        return if state.upkeep.format >= NAMES {
-            let jobs = state.jobs.values();
-            let additions: Vec<NamesAdditions> = jobs.map(NamesAdditions::of).collect();
-            encode_as(NAMES, &((((parts, &state.upkeep), &state.sharing), &state.facts), &state.names, additions))
-        } else if state.upkeep.format >= FACTS {
-            encode_as(FACTS, &(((parts, &state.upkeep), &state.sharing), &state.facts))
-        } else if state.upkeep.format >= SHARING {
-            encode_as(SHARING, &((parts, &state.upkeep), &state.sharing))
-        } else if state.upkeep.format > 0 {
-            encode_as(UPKEEP, &(parts, &state.upkeep))
-        } else {
-            encode_as(RESHAPES, &parts)
-        };
-    }
-    if !state.job_keys.is_empty() {
-        return encode_as(JOB_KEYS, &(state, &state.security, &state.operations, &state.job_keys));
-    }
-    if !state.operations.is_empty() {
-        return encode_as(OPERATIONS, &(state, &state.security, &state.operations));
-    }
-    state.security.as_ref().map_or_else(|| encode(state), |security| encode_as(SECURED, &(state, security)))
-}
-
-fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![version]).expect("our types have no unsized or non-serializable parts")
+    let reshapes: Vec<&Reshaping> = state.jobs.values().map(|job| &job.reshaping).collect();
+    let additions: Vec<NamesAdditions> = state.jobs.values().map(NamesAdditions::of).collect();
+    let ClusterState { security, operations, job_keys, upkeep, sharing, facts, names, .. } = state;
+    encode(&(state, security, operations, job_keys, reshapes, upkeep, sharing, facts, names, additions))
 }
 
 /// Decodes a value; `what` names it in errors.
@@ -142,7 +61,7 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
     }
 }
 
-/// Reverses [`encode_state`].
+/// Reverses [`encode_state`], and reads the states of all earlier versions.
 pub fn decode_state(what: &'static str, bytes: &[u8]) -> Result<ClusterState, Error> {
     if let Some(&version @ (RESHAPES..=SHARING | FACTS | NAMES)) = bytes.first() {
         let mut names = Names::default();

@@ -230,16 +230,6 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     fn name(&self) -> String {
         format!("coordinator {}", self.node())
     }
-
-    /// Returns the names of the answering members that cannot read entries of this format version.
-    fn members_before(&self, _version: u8) -> BoxFuture<'_, Vec<String>> {
-        Box::pin(std::future::ready(Vec::new()))
-    }
-
-    /// Checks that every member confirms that it reads this format version. Any other member would stall at such an entry.
-    fn check_members(&self, _version: u8) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ const DEPLOYMENT_VARIABLE: &str = "TIDEMILL_DEPLOYMENT";
 /// The digest of the request, in a job that the cluster has planned.
 const REQUEST_VARIABLE: &str = "TIDEMILL_REQUEST";
 
-/// The warnings of that planning, one per line, in a cluster before format 10.
+/// The warnings of that planning, one per line, in a job that was stored before format 10.
 const WARNINGS_VARIABLE: &str = "TIDEMILL_WARNINGS";
 
 /// Records `job.priority` with a job, unless it is normal.
@@ -98,13 +98,6 @@ impl ArtifactProgram {
         self.environment.insert(DEPLOYMENT_VARIABLE.to_owned(), digest);
     }
 
-    /// Records the warnings of a planning where no field can be stored yet.
-    pub fn set_warnings(&mut self, warnings: &[String]) {
-        // A variable cannot hold a zero byte.
-        let warnings: Vec<String> = warnings.iter().map(|warning| warning.replace('\0', "")).collect();
-        self.set_lines(WARNINGS_VARIABLE, &warnings);
-    }
-
     /// Returns the cluster's defaults for jobs at the time of the submission, as `key=value`.
     pub fn cluster_defaults(&self) -> impl Iterator<Item = &str> {
         self.lines(DEFAULTS_VARIABLE)
@@ -168,12 +161,11 @@ mod tests {
             earlier_results: Vec::new(),
         };
         Priority::Normal.record(&mut program.environment);
-        program.set_warnings(&[]);
         program.set_cluster_defaults(&[]);
         assert!(program.environment.is_empty());
 
         Priority::High.record(&mut program.environment);
-        program.set_warnings(&["one\0".to_owned(), "two".to_owned()]);
+        program.set_lines(WARNINGS_VARIABLE, &["one".to_owned(), "two".to_owned()]);
         program.set_cluster_defaults(&["a=1".to_owned(), "b=2".to_owned()]);
         program.set_request("0a".to_owned());
         program.set_deployment("0b".to_owned());

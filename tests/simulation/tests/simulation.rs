@@ -29,7 +29,7 @@ const DECISIONS: [&str; 20] = [
 ];
 
 /// Paths of reshapes that random seeds must take. Scenarios cover the rare ones.
-const RESHAPE_PATHS: [&str; 19] = [
+const RESHAPE_PATHS: [&str; 18] = [
     "abandoned: cancelled",
     "abandoned: job ends",
     "abandoned: outdated task manager",
@@ -45,7 +45,6 @@ const RESHAPE_PATHS: [&str; 19] = [
     "hand-over of an outdated program",
     "hand-over to another sink",
     "left a suspect",
-    "move withheld",
     "rolled back",
     "task held without a leader",
     "task resumed",

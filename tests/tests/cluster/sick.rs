@@ -64,7 +64,7 @@ fn on_machine(site: &TestDeployment, name: &str, words: &str) -> Result<()> {
 #[tokio::test]
 async fn job_outlasts_the_lost_mounts_of_its_leader_and_a_worker() -> Result<()> {
     let Some(site) = start().await? else { return Ok(()) };
-    let job = site.start_orders("admin", "JOB", "").await?;
+    let (job, host) = site.start_small_orders("admin", "").await?;
     let leader = site.leader().await?;
     on_machine(&site, &leader, "mount -t tmpfs none")?;
     site.until_alarm(&format!("coordinator {leader} cannot use checkpoint folder")).await?;
@@ -74,16 +74,16 @@ async fn job_outlasts_the_lost_mounts_of_its_leader_and_a_worker() -> Result<()>
     poll("it is not ready", async || http::get(&address, "/ready").await.ok().filter(|it| it.contains("cannot use")))
         .await?;
 
-    on_machine(&site, "w1", "mount -t tmpfs none")?;
-    site.until_alarm("task manager w1 cannot use checkpoint folder").await?;
+    on_machine(&site, &host, "mount -t tmpfs none")?;
+    site.until_alarm(&format!("task manager {host} cannot use checkpoint folder")).await?;
     let moved = site.until_checkpoint(job).await?;
-    assert!(moved.attempts.iter().all(|attempt| attempt.task_manager.as_ref().is_some_and(|name| name.0 == "w2")));
+    assert!(moved.attempts.iter().all(|attempt| attempt.task_manager.as_ref().is_some_and(|name| name.0 != host)));
 
     on_machine(&site, &leader, "umount --lazy")?;
-    on_machine(&site, "w1", "umount --lazy")?;
+    on_machine(&site, &host, "umount --lazy")?;
     site.until_no_alarm().await?;
-    let address = site.address("w1", "http");
-    poll("w1 is ready again", async || http::body(http::get(&address, "/ready").await.ok()?).ok()).await?;
+    let address = site.address(&host, "http");
+    poll("the worker is ready again", async || http::body(http::get(&address, "/ready").await.ok()?).ok()).await?;
     site.finish_orders(job).await.map(drop)
 }
 
@@ -93,7 +93,7 @@ async fn first_job_starts_under_a_leader_without_the_mount() -> Result<()> {
         let Some(site) = start().await? else { return Ok(()) };
         let leader = site.leader().await?;
         on_machine(&site, &leader, &format!("mount -t tmpfs -o {mode} none"))?;
-        let job = site.start_orders("admin", "JOB", options).await?;
+        let (job, _) = site.start_small_orders("admin", options).await?;
         site.until_alarm(&format!("coordinator {leader} cannot use checkpoint folder")).await?;
         assert_eq!(site.finish_orders(job).await?.restarts, 0);
     }
@@ -437,10 +437,12 @@ async fn staged_output_in_two_folders_completes_no_checkpoint() -> Result<()> {
 }
 
 #[tokio::test]
-async fn short_job_leaves_a_bad_worker_before_the_format_is_raised() -> Result<()> {
-    let Some(site) = start_with(|_| vec!["-Dcoordinator.upgrade-format=false".to_owned()]).await? else {
+async fn short_job_leaves_a_bad_worker_before_its_first_checkpoint() -> Result<()> {
+    let Some(mut site) = start_with(|_| Vec::new()).await? else {
         return Ok(());
     };
+    // It has the most free slots.
+    restart_after(&mut site, "w1", "", "-Dtaskmanager.numberOfTaskSlots=8").await?;
     on_machine(&site, "w1", "mount -t tmpfs none")?;
     let output = site.path("checkpoints/out");
     let options = format!(

@@ -214,8 +214,6 @@ impl JobMaster {
             }
             JobMasterEvent::ShiftWanted(shift) => self.shift_wanted(now, shift),
             JobMasterEvent::MirrorHosts { free } => self.place_mirrors(&free, &mut actions),
-            JobMasterEvent::MoveWithheld => self.move_withheld(now),
-            JobMasterEvent::WithdrawalWithheld(cause) => self.withdrawal_withheld(cause, &mut actions),
             JobMasterEvent::CommitUnwanted => self.commit_unwanted(),
             JobMasterEvent::StorageAnswered(answer) => self.storage_answered(now, answer, &mut actions),
             JobMasterEvent::Applied { body, stamp, response } => {

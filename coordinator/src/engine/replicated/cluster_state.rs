@@ -87,25 +87,25 @@ pub struct ClusterState {
     pub chaos: ChaosState,
     /// Draining task manager incarnations, with each drain's start time.
     pub draining: BTreeMap<TaskManagerId, Timestamp>,
-    /// `None` until the cluster is secured. The codec stores it after the other fields, as format version 2.
+    /// `None` until the cluster is secured. The codec stores it after the other fields, since format version 2.
     #[serde(skip)]
     pub security: Option<SecurityState>,
-    /// The codec stores them next, as format version 4, if there are any.
+    /// The codec stores them next, since format version 4.
     #[serde(skip)]
     pub operations: Operations,
-    /// The codec stores them next, as format version 5, if there are any.
+    /// The codec stores them next, since format version 5.
     #[serde(skip)]
     pub job_keys: IdempotencyKeys,
-    /// The codec stores it next, as format version 7, once a version is recorded.
+    /// The codec stores it next, since format version 7.
     #[serde(skip)]
     pub upkeep: UpkeepState,
-    /// The codec stores it next, once format version 8 is recorded. Until then it is empty.
+    /// The codec stores it next, since format version 8.
     #[serde(skip)]
     pub sharing: SharingState,
-    /// The codec stores them next, once format version 10 is recorded. Until then they are empty.
+    /// The codec stores them next, since format version 10.
     #[serde(skip)]
     pub facts: StoredFacts,
-    /// The codec stores them last, once format version 11 is recorded. Until then they are empty.
+    /// The codec stores them last, since format version 11.
     #[serde(skip)]
     pub names: Names,
 }
@@ -449,10 +449,6 @@ impl ClusterState {
         Some(made(job).since(self.now)).filter(|ahead| *ahead > AHEAD_MAX)
     }
 
-    pub fn has_reshapes(&self) -> bool {
-        self.jobs.values().any(|job| !job.reshaping.is_empty())
-    }
-
     /// Tells whether all jobs have ended.
     pub fn is_idle(&self) -> bool {
         self.jobs.len() == self.ended.len()
@@ -495,7 +491,7 @@ impl ClusterState {
                 self.purge_horizon_ms, self.now
             ));
         }
-        self.check_names().and_then(|()| self.check_facts())
+        self.check_names()
     }
 }
 

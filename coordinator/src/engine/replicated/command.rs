@@ -303,14 +303,6 @@ impl CommandBody {
         self.name_entry().and_then(|entry| entry.owner.as_deref()).or(self.caller())
     }
 
-    /// Tells whether only format version 11 has the command, or its meaning.
-    pub fn needs_names_format(&self) -> bool {
-        let body = self.unwrapped();
-        self.name_entry().is_some()
-            || matches!(body, Self::Record { .. } | Self::Reshape { command: ReshapeCommand::Upgrade { .. }, .. })
-            || matches!(body, Self::FailOver { cause, .. } if cause.facts.flag(Fact::MayRestart).is_some())
-    }
-
     /// Gives a panic and an upgrade the meaning that they have from format version 11 on.
     pub(super) fn use_names_format(&mut self) {
         if let Self::Called { body, .. } = self {
@@ -327,7 +319,7 @@ impl CommandBody {
         }
     }
 
-    /// Adds facts, unless they are empty. The cluster must have format 10 otherwise.
+    /// Adds facts, unless they are empty.
     pub fn with_facts(self, facts: Facts) -> Self {
         if facts.is_empty() { self } else { Self::WithFacts { facts, body: Box::new(self) } }
     }
@@ -336,36 +328,6 @@ impl CommandBody {
     pub fn facts(&self) -> Option<&Facts> {
         let inner = if let Self::Called { body, .. } = self { body } else { self };
         if let Self::WithFacts { facts, .. } = inner { Some(facts) } else { None }
-    }
-
-    /// Tells whether one of the command's failures has facts.
-    pub fn has_failure_facts(&self) -> bool {
-        let body = self.unwrapped();
-        if let Self::RecordTerminal { ended, .. } = body {
-            return ended
-                .iter()
-                .any(|(_, state)| matches!(state, TerminalState::Failed(cause) if !cause.facts.is_empty()));
-        }
-        matches!(body, Self::FailOver { cause, .. } | Self::FailJob { cause, .. } | Self::EndUnpublished { cause, .. } | Self::WithdrawStop { cause, .. } if !cause.facts.is_empty())
-    }
-
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the other commands before format 10 have no failure")]
-    pub(super) fn remove_failure_facts(&mut self) {
-        match self {
-            Self::Called { body, .. } => body.remove_failure_facts(),
-            Self::RecordTerminal { ended, .. } => {
-                for (_, state) in ended {
-                    if let TerminalState::Failed(cause) = state {
-                        cause.facts = Facts::default();
-                    }
-                }
-            }
-            Self::FailOver { cause, .. }
-            | Self::FailJob { cause, .. }
-            | Self::EndUnpublished { cause, .. }
-            | Self::WithdrawStop { cause, .. } => cause.facts = Facts::default(),
-            _ => {}
-        }
     }
 
     /// Returns the name used in logs and metrics.

@@ -1,4 +1,4 @@
-//! The numbered fields of jobs and quotas, and the form in which a cluster's format lets it log a command.
+//! The numbered fields of jobs and quotas, and the form in which the leader logs a command.
 
 use std::borrow::Cow;
 
@@ -15,30 +15,16 @@ use super::sharing::SharingCommand;
 pub const FACTS_FORMAT: u8 = 10;
 
 impl ClusterState {
-    /// Tells whether all coordinators read numbered fields.
-    pub fn stores_facts(&self) -> bool {
-        self.upkeep.format >= FACTS_FORMAT
-    }
-
-    /// Explains why the cluster cannot store a fact yet; `None` if it can.
-    pub fn facts_refusal(&self) -> Option<&'static str> {
-        let reason =
-            "this needs a newer data format; upgrade all coordinators, and leave coordinator.upgrade-format on";
-        (!self.stores_facts()).then_some(reason)
-    }
-
-    /// Returns the form in which the leader proposes a command. Before format 10, failures lose their facts. From then
-    /// on, a completed checkpoint is packed. Format 11 gives some commands another meaning.
+    /// Returns the form in which the leader proposes a command. A panic and an upgrade get their present meaning, which
+    /// older entries lack, and a completed checkpoint is packed.
     pub fn entry_for(&self, mut body: CommandBody) -> CommandBody {
-        if self.stores_names() {
+        let job = body.job().and_then(|job| self.jobs.get(&job));
+        // A job in the user's own process fails at its first panic.
+        if job.is_some_and(|job| job.spec.artifact().is_some()) {
             body.use_names_format();
         }
-        if self.stores_facts() {
-            let packed = body.job().and_then(|job| PackedCheckpoint::of(&body, self.jobs.get(&job)?));
-            return packed.map_or(body, |packed| CommandBody::PackedCheckpoint(Box::new(packed)));
-        }
-        body.remove_failure_facts();
-        body
+        let packed = job.and_then(|job| PackedCheckpoint::of(&body, job));
+        packed.map_or(body, |packed| CommandBody::PackedCheckpoint(Box::new(packed)))
     }
 
     /// Returns the command that the next entry of the log stands for.
@@ -73,14 +59,5 @@ impl ClusterState {
 
     pub(super) fn facts_of(&mut self, job: JobId) -> &mut Facts {
         self.facts.jobs.entry(job).or_default()
-    }
-
-    /// Checks that a coordinator of an earlier release could read the jobs' histories, unless none can be a member.
-    pub(super) fn check_facts(&self) -> Result<(), String> {
-        let mut causes = self.jobs.values().flat_map(|job| &job.history).filter_map(|entry| entry.cause.as_ref());
-        if !self.stores_facts() && causes.any(|cause| !cause.facts.is_empty()) {
-            return Err(format!("a failure has facts before format {FACTS_FORMAT}"));
-        }
-        Ok(())
     }
 }

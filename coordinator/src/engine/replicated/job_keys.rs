@@ -92,7 +92,7 @@ impl ClusterState {
 
     /// Returns the user among whose keys a caller's new key is stored; `None` for those that all share.
     pub fn key_owner<'a>(&self, caller: Option<&'a str>) -> Option<&'a str> {
-        caller.filter(|_| self.stores_names() && self.security.is_some())
+        caller.filter(|_| self.upkeep.format >= super::NAMES_FORMAT && self.security.is_some())
     }
 
     pub(super) fn keys_of(&mut self, caller: Option<&str>) -> &mut IdempotencyKeys {

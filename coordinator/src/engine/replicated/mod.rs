@@ -43,7 +43,7 @@ pub use sharing::{
     requested_priority,
 };
 pub use stored_facts::StoredFacts;
-pub use upkeep::{UpkeepCommand, UpkeepState};
+pub use upkeep::{BASE_FORMAT, UpkeepCommand, UpkeepState};
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -69,18 +69,6 @@ impl JobState {
 }
 
 impl ClusterState {
-    /// Tells whether all coordinators read format 11.
-    pub fn stores_names(&self) -> bool {
-        self.upkeep.format >= NAMES_FORMAT
-    }
-
-    /// Explains why the cluster cannot store names and labels yet; `None` if it can.
-    pub fn names_refusal(&self) -> Option<&'static str> {
-        let reason =
-            "this needs a newer data format; upgrade all coordinators, and leave coordinator.upgrade-format on";
-        (!self.stores_names()).then_some(reason)
-    }
-
     /// Lists the jobs of all owners that stand for a name: the live ones, and those with a record or a checkpoint. A job
     /// that has passed its name on no longer does, even if its successor has another owner.
     fn namesakes<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a JobState> {

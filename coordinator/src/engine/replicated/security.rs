@@ -266,7 +266,6 @@ mod tests {
     use super::*;
     use crate::engine::fixture::job_id;
     use crate::engine::replicated::ClusterState;
-    use crate::runtime::codec;
 
     fn set_keys(version: u64, cluster: &str, closed: bool) -> SecurityCommand {
         let trust = Trust { cluster: cluster.to_owned(), authorities: vec![vec![1]] };
@@ -328,12 +327,8 @@ mod tests {
     }
 
     #[test]
-    fn state_uses_format_version_2_only_with_security_enabled() {
-        assert_eq!(codec::encode_state(&ClusterState::default())[0], 1);
+    fn security_state_is_read_from_format_version_2() {
         let state = ClusterState { security: Some(used()), ..ClusterState::default() };
-        let bytes = codec::encode_state(&state);
-        assert_eq!(bytes[0], 2);
-        assert_eq!(codec::decode_state("state", &bytes).unwrap(), state);
-        expect!["b20ec784366e19a4"].assert_eq(&format!("{:016x}", codec::checksum(&state)));
+        expect!["b20ec784366e19a4"].assert_eq(&crate::engine::replicated::tests::checksum_in(2, &state));
     }
 }

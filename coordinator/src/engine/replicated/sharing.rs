@@ -196,7 +196,7 @@ impl ClusterState {
         let stated = |user: Option<&str>| self.facts.quotas.get(&user.map(str::to_owned))?.flag(Fact::KeepsSlots);
         let default = stated(None).filter(|_| user.is_none_or(|user| self.is_limited(user)));
         let highest = user.map_or_else(|| self.default_quota(), |user| self.quota_of(user)).priority;
-        stated(user).or(default).unwrap_or(!self.stores_facts() || highest != Some(Priority::Low))
+        stated(user).or(default).unwrap_or(self.upkeep.format < super::FACTS_FORMAT || highest != Some(Priority::Low))
     }
 
     /// Tells whether a job with a higher priority must leave this job its slots.
@@ -354,8 +354,9 @@ impl ClusterState {
 
     /// Explains why a user's job cannot have a priority; `None` if it can. `user` is `None` in an unsecured cluster.
     pub fn priority_refusal(&self, priority: Priority, user: Option<&str>) -> Option<String> {
+        // Only the replay of an old log meets this.
         if priority != Priority::Normal && self.upkeep.format < SHARING_FORMAT {
-            return Some(self.format_refusal().unwrap_or_default());
+            return Some(format!("priorities need format {SHARING_FORMAT}"));
         }
         let user = user?;
         let highest = self.quota_of(user).priority.filter(|highest| priority > *highest)?;
@@ -363,13 +364,6 @@ impl ClusterState {
             "the highest priority of user {user} is {highest}; an administrator can raise it with `tidemill quota set \
              {user} --priority {priority}`"
         ))
-    }
-
-    /// Explains why the cluster cannot record quotas or priorities yet; `None` if it can.
-    pub fn format_refusal(&self) -> Option<String> {
-        let reason = "priorities and quotas need a newer data format; upgrade all coordinators, and leave \
-                      coordinator.upgrade-format on";
-        (self.upkeep.format < SHARING_FORMAT).then(|| reason.to_owned())
     }
 
     /// Returns the priority in force. An owner's quota lowers what the owner has asked for.

@@ -18,6 +18,36 @@ use super::{ClusterState, Command, CommandBody, JobState, Response, TerminalJobS
 use crate::engine::fixture::{attempt, failure, finished, job_id, schedule, spec};
 use crate::runtime::codec;
 
+/// Returns the bytes in which a format before the base format has stored a state, and checks that they are read whole.
+pub(super) fn stored_in(version: u8, state: &ClusterState) -> Vec<u8> {
+    fn bytes(part: &impl serde::Serialize) -> Vec<u8> {
+        postcard::to_stdvec(part).expect("encodes")
+    }
+    let reshapes: Vec<_> = state.jobs.values().map(|job| &job.reshaping).collect();
+    // Version 2 always has the security state, so that is no option there.
+    let security = bytes(&state.security)[usize::from(version == 2)..].to_vec();
+    let parts = [
+        (1, bytes(state)),
+        (2, security),
+        (4, bytes(&state.operations)),
+        (5, bytes(&state.job_keys)),
+        (6, bytes(&reshapes)),
+        (7, bytes(&state.upkeep)),
+        (8, bytes(&state.sharing)),
+        (10, bytes(&state.facts)),
+    ];
+    let parts = parts.into_iter().filter(|(since, _)| *since <= version).flat_map(|(_, part)| part);
+    let stored: Vec<u8> = [version].into_iter().chain(parts).collect();
+    assert_eq!(codec::decode_state("state", &stored).expect("decodes"), *state);
+    assert_eq!(codec::decode_state("state", &codec::encode_state(state)).expect("decodes"), *state);
+    stored
+}
+
+/// Returns the checksum of the bytes of [`stored_in`].
+pub(super) fn checksum_in(version: u8, state: &ClusterState) -> String {
+    format!("{:016x}", codec::checksum_of_encoded(&stored_in(version, state)))
+}
+
 pub(super) struct Log {
     pub(super) state: ClusterState,
     index: u64,
@@ -369,30 +399,30 @@ fn durable_bytes_of_commands_and_state_never_change() {
     };
     let bytes = codec::encode(&command);
     let hex: String = hex::encode(&bytes);
-    expect!["0103040610000000000005700080000000000000000100000500000662726f6b656e"].assert_eq(&hex);
+    expect!["0b03040610000000000005700080000000000000000100000500000662726f6b656e"].assert_eq(&hex);
     assert_eq!(codec::decode::<Command>("command", &bytes).expect("decodes"), command);
-    expect!["52a3ff31a16d197c"].assert_eq(&format!("{:016x}", codec::checksum(&log.state)));
-    let state: ClusterState = codec::decode_state("state", &codec::encode_state(&log.state)).expect("decodes");
-    assert_eq!(state, log.state);
+    let first_version = [&[1], &bytes[1..]].concat();
+    assert_eq!(codec::decode::<Command>("command", &first_version).expect("decodes"), command);
+    expect!["52a3ff31a16d197c"].assert_eq(&checksum_in(1, &log.state));
+    stored_in(6, &log.state);
 }
 
 #[test]
-fn savepoint_operations_are_encoded_in_format_version_4() {
+fn savepoint_operations_are_read_from_format_version_4() {
     use super::{OperationCommand, OperationKind};
     let kind = OperationKind::Savepoint(spec(5).id, "s".to_owned());
     let body = CommandBody::Operation(OperationCommand::Begin { id: uuid::Uuid::from_u128(7), kind });
     let mut log = Log::led();
     let command = Command { epoch: log.state.epoch, stamp: Timestamp(4), body };
-    expect!["040104170010000000000000000000000000000000070110000000000005700080000000000000000173"]
-        .assert_eq(&hex::encode(codec::encode_entry(&command, Some(&command.body))));
+    expect!["0b0104170010000000000000000000000000000000070110000000000005700080000000000000000173"]
+        .assert_eq(&hex::encode(codec::encode(&command)));
     log.apply(command.body);
-    let bytes = codec::encode_state(&log.state);
+    let bytes = stored_in(4, &log.state);
     expect!["04010101e9070000000000000000000110000000000000000000000000000000070110000000000005700080000000000000000173e9070000"].assert_eq(&hex::encode(&bytes));
-    assert_eq!(codec::decode_state("state", &bytes).expect("decodes"), log.state);
 }
 
 #[test]
-fn idempotency_key_admits_one_job_and_uses_format_version_5() {
+fn idempotency_key_admits_one_job_and_is_read_from_version_5() {
     let submit = |id: u64, digest: u8| {
         let key =
             super::IdempotencyKey { name: "k".to_owned(), digest: tidemill_model::security::Digest([digest; 32]) };
@@ -403,14 +433,12 @@ fn idempotency_key_admits_one_job_and_uses_format_version_5() {
     assert_eq!(log.apply(submit(6, 1)), Response::Done);
     assert!(matches!(log.apply(submit(7, 2)), Response::Rejected(_)));
     assert_eq!(log.state.jobs.len(), 1);
-    assert_eq!(codec::encode_entry(&submit(5, 1), Some(&submit(5, 1)))[..2], [5, 24]);
-    let bytes = codec::encode_state(&log.state);
-    expect!["5 1046f3d434829cbf"].assert_eq(&format!("{} {:016x}", bytes[0], codec::checksum(&log.state)));
-    assert_eq!(codec::decode_state("state", &bytes).expect("decodes"), log.state);
+    assert_eq!(codec::encode(&submit(5, 1))[1], 24);
+    expect!["1046f3d434829cbf"].assert_eq(&checksum_in(5, &log.state));
 }
 
 #[test]
-fn recorded_format_uses_version_7_and_marks_later_jobs() {
+fn recorded_format_is_read_from_version_7_and_marks_later_jobs() {
     let raise = CommandBody::Upkeep(super::UpkeepCommand::RaiseFormat(7));
     let mut log = Log::led();
     for job in [5, 6] {
@@ -418,14 +446,12 @@ fn recorded_format_uses_version_7_and_marks_later_jobs() {
         assert_eq!(log.apply(raise.clone()), Response::Done);
     }
     assert_eq!([5, 6].map(|job| log.state.is_marked(spec(job).id)), [false, true]);
-    assert_eq!(codec::encode_entry(&raise, Some(&raise)), [7, 26, 0, 7]);
+    assert_eq!(codec::encode(&raise)[1..], [26, 0, 7]);
     let mut mounts = tidemill_model::health::NetworkMounts::default();
     mounts.add([("/mnt/orders".to_owned(), "10.0.0.7".to_owned())]);
     log.apply(CommandBody::Upkeep(super::UpkeepCommand::RecordMounts(mounts.clone())));
     assert_eq!(log.state.upkeep.network_mounts, mounts);
-    let bytes = codec::encode_state(&log.state);
-    expect!["7 d904b90880ff580e"].assert_eq(&format!("{} {:016x}", bytes[0], codec::checksum(&log.state)));
-    assert_eq!(codec::decode_state("state", &bytes).expect("decodes"), log.state);
+    expect!["d904b90880ff580e"].assert_eq(&checksum_in(7, &log.state));
 }
 
 #[test]

@@ -11,6 +11,9 @@ use super::cluster_state::ClusterState;
 use super::command::Response;
 use super::job_state::JobState;
 
+/// The format version that the previous release writes. A leader records it before any other command.
+pub const BASE_FORMAT: u8 = 11;
+
 /// Jobs by whose folders servers recognize one checkpoint folder.
 const WATCHED_JOBS: usize = 3;
 
@@ -20,7 +23,6 @@ pub enum UpkeepCommand {
     RaiseFormat(u8),
     /// Unregisters a program, unless an active job needs it.
     DeleteProgram(BlobId),
-    /// Proposed only once a format is recorded.
     RecordMounts(NetworkMounts),
 }
 

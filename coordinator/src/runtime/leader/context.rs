@@ -15,7 +15,6 @@ use super::quota_gate::QuotaGate;
 use crate::engine::leader::{FailureDetectorSettings, JobMasterSettings, LeaderClock, SlotPlacement};
 use crate::engine::replicated::{ClusterState, Command, CommandBody, JobState, Response};
 use crate::runtime::clock::Clock;
-use crate::runtime::codec;
 use crate::runtime::replicated_log::{self, Leadership, ReplicatedLog};
 
 /// Messages in a job master's mailbox. An overflow causes a restart from the replicated state. A task manager sends tens of
@@ -124,8 +123,6 @@ pub(super) struct LeaderContext {
     pub(super) stamps: Mutex<LeaderClock>,
     quota_gate: QuotaGate,
     pub(super) began: Instant,
-    /// The cluster's time at that moment.
-    pub(super) began_at: Timestamp,
     /// The jobs whose checkpoints wait for a missing owner file, each with an explanation.
     pub(super) ownerless: watch::Sender<BTreeMap<JobId, String>>,
     /// One permit for each message that a session may yet queue.
@@ -134,14 +131,6 @@ pub(super) struct LeaderContext {
 }
 
 impl LeaderContext {
-    /// Checks that all coordinators read the entries of reshapes, unless the state has some already.
-    pub(super) async fn check_reshapes(&self) -> Result<(), String> {
-        if self.log.state().read(ClusterState::has_reshapes) {
-            return Ok(());
-        }
-        self.log.check_members(codec::RESHAPES).await.map_err(|reason| format!("coordinator {reason}"))
-    }
-
     /// `proposed` is the time since boot at which `LeaderStarted` was stamped.
     pub(super) fn new(
         log: Arc<dyn ReplicatedLog>,
@@ -164,7 +153,6 @@ impl LeaderContext {
             stamps,
             quota_gate: QuotaGate::default(),
             began: clock.now(),
-            began_at,
             ownerless: watch::Sender::default(),
             session_room: Arc::new(Semaphore::new(SESSION_MESSAGES_MAX)),
             over: Notify::new(),

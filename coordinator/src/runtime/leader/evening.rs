@@ -50,7 +50,6 @@ impl LeaderHandle {
                 "cluster.evenly-spread-out-slots is false; remove that option, and restart the coordinators",
             ));
         }
-        self.context.check_reshapes().await.map_err(|reason| refused(&reason))?;
         let task_managers = self.task_managers().await;
         let state = self.context.log.state();
         let moves = state.read(moves_under_way);

@@ -125,9 +125,6 @@ impl LeaderHandle {
         let Some(keeps_slots) = change.and_then(|change| change.keeps_slots) else {
             return self.change_sharing("change quota", command).await;
         };
-        if let Some(reason) = self.context.log.state().read(ClusterState::facts_refusal) {
-            return Err(Error::Refused { message: format!("cannot change the right to keep slots: {reason}") });
-        }
         let mut facts = Facts::default();
         facts.set_flag(Fact::KeepsSlots, keeps_slots);
         self.change("change quota", CommandBody::Sharing(command).with_facts(facts)).await
@@ -135,9 +132,6 @@ impl LeaderHandle {
 
     /// Changes a quota or a job's priority.
     pub async fn change_sharing(&self, action: &str, command: SharingCommand) -> Result<(), Error> {
-        if let Some(reason) = self.context.log.state().read(ClusterState::format_refusal) {
-            return Err(Error::Refused { message: format!("cannot {action}: {reason}") });
-        }
         if let SharingCommand::SetPriority { job, .. } = command
             && self.context.job(job).1.is_none()
         {
@@ -283,7 +277,6 @@ impl LeaderHandle {
     pub async fn reshape(&self, job: JobId, request: ReshapeRequest) -> Result<Reshape, Error> {
         let verb = if matches!(request.target, ReshapeTarget::Parallelism(_)) { "rescale" } else { "upgrade" };
         let refused = |reason| Error::Refused { message: format!("cannot {verb} job {job}: {reason}") };
-        self.context.check_reshapes().await.map_err(refused)?;
         let caller = self.origin.as_ref().map(|origin| origin.caller.as_str());
         let refusal = |state: &ClusterState| state.priority_change_refusal(job, requested_priority(&request)?, caller);
         if let Some(reason) = self.context.log.state().read(refusal) {
@@ -299,8 +292,6 @@ impl LeaderHandle {
 
     /// Turns a job's autoscaler on, or with `None` off.
     pub async fn set_scaling(&self, job: JobId, policy: Option<ScalingPolicy>) -> Result<(), Error> {
-        let refused = |reason| Error::Refused { message: format!("cannot autoscale job {job}: {reason}") };
-        self.context.check_reshapes().await.map_err(refused)?;
         self.order(job, "autoscale", CommandBody::Reshape { job, command: ReshapeCommand::SetScaling(policy) })
             .await
             .map(drop)

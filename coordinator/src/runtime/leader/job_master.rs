@@ -25,12 +25,8 @@ use super::storage::{self, StorageRequest};
 use crate::engine::leader::{
     CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, ResourceManagerEvent, StorageResponse,
 };
-use crate::engine::replicated::{CommandBody, Garbage, ReshapeCommand};
-use crate::runtime::codec;
+use crate::engine::replicated::{CommandBody, Garbage};
 use crate::runtime::spawn::{AbortOnDropTask, spawn};
-
-/// Interval between two looks at the members' releases, while a command waits for their upgrade.
-const UPGRADE_POLL: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Arguments for starting and restarting a job master.
 #[derive(Clone)]
@@ -246,7 +242,7 @@ impl JobMasterActor {
                     FailPoint::CheckpointPreCommit.hit();
                 }
                 let proposed = self.arguments.undecided.begin();
-                spawn("propose", propose(self.arguments.context.clone(), body, me.downgrade(), proposed));
+                spawn("propose", propose(self.arguments.context.clone(), body, proposed));
             }
             JobMasterAction::Ask(event) => {
                 deliver(resource_manager.tell(resource_manager::ForwardedEvent(event)).try_send())
@@ -348,41 +344,7 @@ fn note_deleted(events: &EventLog, job: JobId, garbage: &Garbage) {
 }
 
 #[tracing::instrument(skip_all, fields(leader_epoch = %context.epoch, command = body.name()))]
-async fn propose(
-    context: Arc<LeaderContext>,
-    body: CommandBody,
-    master: WeakActorRef<JobMasterActor>,
-    _proposed: InFlightProposalGuard,
-) {
-    if matches!(body, CommandBody::Reshape { command: ReshapeCommand::Move { .. }, .. })
-        && let Err(reason) = context.check_reshapes().await
-    {
-        tracing::warn!(job_id = ?body.job(), "cannot hand the job over: {reason}");
-        if let Some(master) = master.upgrade() {
-            deliver(master.tell(EngineEvent(JobMasterEvent::MoveWithheld)).try_send());
-        }
-        return;
-    }
-    if let CommandBody::WithdrawStop { cause, .. } = &body
-        && context.log.state().read(|state| state.upkeep.format < codec::WITHDRAWALS)
-    {
-        if let Some(master) = master.upgrade() {
-            deliver(master.tell(EngineEvent(JobMasterEvent::WithdrawalWithheld(cause.clone()))).try_send());
-        }
-        return;
-    }
-    // An older member would stop at the entry, and could take the majority with it.
-    while matches!(body, CommandBody::EndUnpublished { .. })
-        && let old = context.log.members_before(codec::UNPUBLISHED).await
-        && !old.is_empty()
-    {
-        tracing::warn!(job_id = ?body.job(), ?old, "the job cannot end until these coordinators are upgraded");
-        tokio::select! {
-            biased;
-            () = context.term_ended() => return,
-            () = tokio::time::sleep(UPGRADE_POLL) => {}
-        }
-    }
+async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: InFlightProposalGuard) {
     // The dispatcher receives the command once it is applied. On failure the leadership ends, and the next one reads
     // the outcome from the state.
     if let Err(error) = context.propose(body).await {

@@ -1,9 +1,9 @@
-//! The leader's proposals that need format 11: steps toward a declaration, and changes to a job's record.
+//! The leader's proposals of steps toward a declaration, and of changes to a job's record.
 
 use tidemill_model::id::JobId;
 
 use super::handle::{Error, LeaderHandle};
-use crate::engine::replicated::{ClusterState, CommandBody, RecordCommand, Response};
+use crate::engine::replicated::{CommandBody, RecordCommand, Response};
 
 impl LeaderHandle {
     /// Proposes a step toward a declaration. The inner error says why it had no effect; a new decision may still succeed.
@@ -20,18 +20,12 @@ impl LeaderHandle {
 
     /// `action` completes "cannot ...".
     pub async fn change_record(&self, action: &str, job: JobId, command: RecordCommand) -> Result<(), Error> {
-        if let Some(reason) = self.context.log.state().read(ClusterState::names_refusal) {
-            return Err(Error::Refused { message: format!("cannot {action}: {reason}") });
-        }
         self.context.job(job).1.ok_or(Error::UnknownJob(job))?;
         self.change(action, CommandBody::Record { job, command }).await
     }
 
     /// Records the savepoint that a stopped job's state has become. Returns whether its own folder may be deleted.
     pub async fn record_stop(&self, job: JobId, path: String) -> Result<bool, Error> {
-        if !self.context.log.state().read(ClusterState::stores_names) {
-            return Ok(true);
-        }
         let body = CommandBody::Record { job, command: RecordCommand::StoppedAt(path) };
         Ok(!matches!(self.propose(body).await?.response, Response::Rejected(_)))
     }

@@ -73,10 +73,8 @@ impl FolderClaim {
 /// Tells whether executors must look for the owner file before they run. Until its first checkpoint, nothing else keeps
 /// a short job from ending on a machine without the mount, with its output on that machine's own disk.
 pub(super) fn requires_owner_file(context: &LeaderContext, job: &JobState) -> bool {
-    // This release marks the folder of each job that it accepts, whatever the cluster's format.
-    let is_marked = job.submitted > context.began_at || context.log.state().read(|state| state.is_marked(job.spec.id));
     context.log.folder_owner().is_some()
         && job.checkpoints.latest().is_none()
-        && is_marked
+        && context.log.state().read(|state| state.is_marked(job.spec.id))
         && !mutant::active(Mutant::StartsWithoutOwnerFile)
 }

@@ -16,7 +16,7 @@ use super::dispatcher::Dispatcher;
 use super::handle::LeaderHandle;
 use super::resource_manager::{ForwardedEvent, ResourceManagerActor};
 use crate::engine::leader::ResourceManagerEvent;
-use crate::engine::replicated::{Command, CommandBody, Response};
+use crate::engine::replicated::{BASE_FORMAT, Command, CommandBody, Response, UpkeepCommand};
 use crate::runtime::clock::Clock;
 use crate::runtime::replicated_log::{ApplyResult, Leadership, ReplicatedLog};
 use crate::runtime::spawn::{spawn, spawn_vital};
@@ -66,7 +66,8 @@ pub fn run_leaderships(
     handle
 }
 
-/// Starts the actors once `LeaderStarted` is applied. Returns `None` if the proposal fails.
+/// Starts the actors once `LeaderStarted` is applied, and older data has the base format. Returns `None` if a proposal
+/// fails.
 async fn begin(
     log: &Arc<dyn ReplicatedLog>,
     term: u64,
@@ -88,6 +89,9 @@ async fn begin(
     events.write(|| Event::LeaderStart { term: epoch, raft_term: term, node: log.node() });
     FailPoint::LeaderStartPreRecover.hit();
     let context = Arc::new(LeaderContext::new(log.clone(), epoch, term, proposed, clock, settings, events));
+    if log.state().read(|state| state.upkeep.format < BASE_FORMAT) {
+        context.propose(CommandBody::Upkeep(UpkeepCommand::RaiseFormat(BASE_FORMAT))).await.ok()?;
+    }
     let resource_manager = ResourceManagerActor::spawn_with_mailbox(context.clone(), mailbox::bounded(SHARED_CAPACITY));
     let arguments = (context.clone(), resource_manager.clone());
     let dispatcher = Dispatcher::spawn_with_mailbox(arguments, mailbox::bounded(SHARED_CAPACITY));

@@ -157,8 +157,7 @@ impl From<&Entry> for DurableEntry {
 
 impl DurableEntry {
     pub(crate) fn seal(&self) -> Vec<u8> {
-        let command = if let DurablePayload::Command(command) = &self.payload { Some(&command.body) } else { None };
-        seal_bytes(&codec::encode_entry(self, command))
+        seal_bytes(&codec::encode(self))
     }
 
     pub(crate) fn restore(self) -> Result<Entry, Error> {

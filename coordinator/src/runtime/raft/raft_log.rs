@@ -19,7 +19,6 @@ use tokio::sync::watch;
 use super::applied::SharedTermHistory;
 use super::dead_leader::replace_dead_leaders;
 use super::health::Health;
-use super::identify::identify_all;
 use super::leader_contact::LeaderContact;
 use super::leadership::{LeadershipChannels, RaftMetricsReceivers, since_quorum_ack, watch_leadership};
 use super::log_store::LogStore;
@@ -280,16 +279,6 @@ impl RaftLog {
         })
     }
 
-    /// Returns the members that may not read a format version: none once the cluster has recorded it.
-    fn unconfirmed_members(&self, version: u8) -> Vec<Member> {
-        let is_recorded = self.shared.read(|state| state.upkeep.format >= version);
-        if is_recorded && !mutant::active(Mutant::FormatAsksAllMembers) {
-            Vec::new()
-        } else {
-            self.members().into_values().collect()
-        }
-    }
-
     /// Waits until openraft's metrics show the stored membership, if the log is initialized.
     async fn until_members_are_known(&self) {
         if matches!(self.is_initialized().await, Ok(true)) {
@@ -395,34 +384,6 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> replicated_log::Error {
 impl ReplicatedLog for RaftLog {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<ApplyResult, replicated_log::Error>> {
         self.propose_leading(command).boxed()
-    }
-
-    fn check_members(&self, version: u8) -> BoxFuture<'_, Result<(), String>> {
-        async move {
-            for (name, answer) in identify_all(self.unconfirmed_members(version), &self.channels).await {
-                match answer {
-                    Some(answer) if answer.format_version >= version.into() => {}
-                    Some(_) => return Err(format!("{name} must be upgraded first")),
-                    None => {
-                        return Err(format!(
-                            "{name} does not answer, and may run an earlier release; start or remove it"
-                        ));
-                    }
-                }
-            }
-            Ok(())
-        }
-        .boxed()
-    }
-
-    fn members_before(&self, version: u8) -> BoxFuture<'_, Vec<String>> {
-        async move {
-            let answers = identify_all(self.unconfirmed_members(version), &self.channels).await.into_iter();
-            let old =
-                answers.filter(|(_, answer)| answer.as_ref().is_some_and(|it| it.format_version < version.into()));
-            old.map(|(name, _)| name).collect()
-        }
-        .boxed()
     }
 
     fn linearize(&self) -> BoxFuture<'_, Result<(), replicated_log::Error>> {

@@ -391,7 +391,7 @@ impl pb::client_server::Client for ClientService {
 
     async fn delete_program(&self, request: Request<pb::BlobId>) -> Result<Response<pb::Empty>, Status> {
         let (replica, handle) = self.node.leading_for(&request)?;
-        budget::delete(&self.node, &replica, &handle, request.into_inner().try_into()?).await?;
+        budget::delete(&self.node, &handle, request.into_inner().try_into()?).await?;
         Ok(Response::new(pb::Empty {}))
     }
 

@@ -196,6 +196,6 @@ mod tests {
         let directory = DirectoryId(Uuid::from_u128(5));
         let identity = Identity { directory, planned: None, member: Some((CLUSTER, NodeId(2))) };
         let hex: String = hex::encode(codec::encode(&identity));
-        expect!["0110000000000000000000000000000000050001100000000000000000000000000000000702"].assert_eq(&hex);
+        expect!["0b10000000000000000000000000000000050001100000000000000000000000000000000702"].assert_eq(&hex);
     }
 }

@@ -17,7 +17,6 @@ use super::submit::folder_claim::{Claimant, FolderClaim, Sighting};
 use super::views::status::MetricsDetailLevel;
 use crate::engine::leader::SavepointLease;
 use crate::engine::replicated::{JobState, Operation, OperationCommand, OperationKind, OperationOutcome};
-use crate::runtime::codec;
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::AbortOnDropTask;
@@ -151,8 +150,7 @@ impl OperationRunner {
     /// Leaves the operation to a follower if the others share a folder at this path that the leader does not see. The
     /// savepoint would otherwise lie on the leader's own disk.
     async fn stay_if_shared(&self, folder: &str, operation: &Operation) -> Result<(), Error> {
-        let can_ask = self.replica.log.state().read(|state| state.upkeep.format >= codec::UPKEEP);
-        if !can_ask || CheckpointStorage::is_bucket(folder) || self.replica.log.voters().len() == 1 {
+        if CheckpointStorage::is_bucket(folder) || self.replica.log.voters().len() == 1 {
             return Ok(());
         }
         let probe =

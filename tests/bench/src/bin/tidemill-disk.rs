@@ -66,9 +66,9 @@ fn snapshots(jobs: usize) {
     let applied = clock.now();
     let copy = state.clone();
     let cloned = clock.now();
-    let bytes = codec::encode(&copy);
+    let bytes = codec::encode_state(&copy);
     let encoded = clock.now();
-    let decoded: ClusterState = codec::decode("state", &bytes).expect("just encoded");
+    let decoded: ClusterState = codec::decode_state("state", &bytes).expect("just encoded");
     let read = clock.now();
     assert_eq!(decoded.jobs.len(), jobs);
     let checksum = codec::checksum(&copy);

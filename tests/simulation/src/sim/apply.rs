@@ -5,9 +5,7 @@
 
 use std::time::Duration;
 
-use tidemill_coordinator::engine::replicated::{
-    CommandBody, NAMES_FORMAT, NameDecision, NameStep, Response, UpkeepCommand, Version,
-};
+use tidemill_coordinator::engine::replicated::{CommandBody, NameDecision, NameStep, Response, Version};
 use tidemill_model::id::LeaderEpoch;
 use tidemill_model::job::JobSpec;
 
@@ -72,20 +70,17 @@ impl World {
         coordinator.leads().filter(|_| coordinator.life.up && !coordinator.life.paused)
     }
 
-    /// Finds a leader, perhaps a deposed one. Returns `None` if there is none, or if it lacks the format or the program.
+    /// Finds a leader, perhaps a deposed one. Returns `None` if there is none, or if it lacks the program.
     fn begin_serving(&mut self, call: &ApplyCall) -> Option<ServedCall> {
         let nodes = 0..self.coordinators.len();
         let leaders: Vec<_> = nodes.filter_map(|node| Some((node, self.serving_epoch(node)?))).collect();
         let (node, epoch) = self.declarers.random.pick(&leaders)?;
         let state = &self.coordinators[node].state;
         let blob = call.file.artifact(&self.plan.jobs[call.name].spec);
-        let missing = if state.names_refusal().is_some() {
-            CommandBody::Upkeep(UpkeepCommand::RaiseFormat(NAMES_FORMAT))
-        } else if !state.blobs.contains_key(&blob) {
-            CommandBody::RegisterBlob { blob, size_bytes: 1000, holders: [node_id(node)].into() }
-        } else {
+        if state.blobs.contains_key(&blob) {
             return Some(ServedCall { node, epoch, decisions: 0, planned: None, stage: Stage::Deciding });
-        };
+        }
+        let missing = CommandBody::RegisterBlob { blob, size_bytes: 1000, holders: [node_id(node)].into() };
         self.propose(node, epoch, missing, Proposer::Operator { epoch });
         None
     }

@@ -174,10 +174,6 @@ impl World {
                 let blob = request.change.as_ref().and_then(requested_artifact).expect("an upgrade lacked its program");
                 CommandBody::RegisterBlob { blob, size_bytes: 1000, holders: [node_id(to)].into() }
             }
-            NextRequestKind::Reshape if self.withholds_reshapes() => {
-                return self
-                    .reply_to(&request, Reply::Applied(Response::Rejected("a coordinator is outdated".to_owned())));
-            }
             NextRequestKind::Reshape => {
                 let change = Box::new(request.change.clone().expect("a change is due"));
                 CommandBody::Reshape { job: request.job, command: ReshapeCommand::Request(change) }
@@ -189,11 +185,6 @@ impl World {
             NextRequestKind::Nothing => return,
         };
         self.propose(to, epoch, body, Proposer::Client { epoch, request: Box::new(request) });
-    }
-
-    /// Models `LeaderContext::check_reshapes`.
-    pub(super) fn withholds_reshapes(&self) -> bool {
-        self.now < self.plan.outdated_coordinator_until
     }
 
     fn commits(&self, node: Node, job: JobId) -> bool {

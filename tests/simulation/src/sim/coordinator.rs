@@ -103,7 +103,7 @@ impl Coordinator {
         Self {
             life,
             replica: Replica::new(node, count, random.fork()),
-            state: ClusterState::default(),
+            state: initial_state(),
             applied: 0,
             shell: LeadershipLoop::Idle { retry_at: 0 },
             succession: Succession::new(Duration::from_micros(CHECK_INTERVAL)),
@@ -126,7 +126,7 @@ impl Coordinator {
     /// Discards volatile state. The state machine is rebuilt by replaying committed entries.
     pub(crate) fn restart(&mut self, now: Time) {
         self.replica.restart(now);
-        self.state = ClusterState::default();
+        self.state = initial_state();
         self.applied = 0;
         self.shell = LeadershipLoop::Idle { retry_at: 0 };
         self.succession = Succession::new(Duration::from_micros(CHECK_INTERVAL));
@@ -457,4 +457,11 @@ impl World {
             }
         }
     }
+}
+
+/// Returns the state of a new cluster, whose first leader records the base format before any other command.
+fn initial_state() -> ClusterState {
+    let mut state = ClusterState::default();
+    state.raise_format(tidemill_coordinator::engine::replicated::BASE_FORMAT);
+    state
 }

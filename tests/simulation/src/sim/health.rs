@@ -46,12 +46,8 @@ impl World {
         let time = leadership.clock.clone().stamp(now, wall);
         let task_managers = leadership.resource_manager.observe(now);
 
-        // Simulated jobs have owner files, whatever the recorded format.
-        let mut state = self.watch.truth().clone();
-        state.raise_format(1);
-        state.upkeep.unmarked.clear();
         let [interval, timeout] = [CHECK_INTERVAL, CHECK_TIMEOUT].map(Duration::from_micros);
-        let planner = CheckPlanner::new(&state, time, interval, timeout);
+        let planner = CheckPlanner::new(self.watch.truth(), time, interval, timeout);
         let checks = if let Process::TaskManager(place) = process {
             planner.of_task_managers(&task_managers).remove(&self.places[place].id)?
         } else {

@@ -384,17 +384,6 @@ impl World {
         }
         for action in actions {
             match action {
-                JobMasterAction::Propose(CommandBody::Reshape { command: ReshapeCommand::Move { .. }, .. })
-                    if self.withholds_reshapes() =>
-                {
-                    self.watch.totals.reach("move withheld");
-                    self.post_later(
-                        node,
-                        epoch,
-                        Actor::Master(job),
-                        ActorMessage::Master(JobMasterEvent::MoveWithheld),
-                    );
-                }
                 JobMasterAction::Propose(body) => {
                     self.propose(node, epoch, body, Proposer::Master { epoch, job });
                 }

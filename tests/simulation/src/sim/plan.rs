@@ -68,15 +68,13 @@ pub(crate) struct SimulationPlan {
     /// Whether the first task manager runs an older release, which reports only once per session and has no
     /// hand-overs.
     pub(crate) outdated: bool,
-    /// Until this time, a coordinator cannot read the entries of reshapes.
-    pub(crate) outdated_coordinator_until: Time,
     /// `None`: jobs never double up.
     pub(crate) slot_wait: Option<Duration>,
     /// The number of named zones; `None`: each machine is a zone.
     pub(crate) zones: Option<usize>,
     /// Whether the programs set `state.mirror`.
     pub(crate) has_mirrors: bool,
-    /// Whether the cluster records the format that priorities need.
+    /// Whether an operator changes priorities.
     pub(crate) has_priorities: bool,
     /// Whether a firewall refuses the coordinators' connections to the data ports.
     pub(crate) has_firewall: bool,
@@ -134,7 +132,6 @@ impl SimulationPlan {
             known_hosts_min: 1,
             scenario: None,
             spare: capacity.saturating_sub(endless + PARALLELISM),
-            outdated_coordinator_until: if random.chance(150) { random.between(8, 20) * SECOND } else { 0 },
             slot_wait: random.chance(600).then(|| Duration::from_millis(random.below(1500))),
         };
         plan.add_changes(capacity, &mut random);
@@ -156,7 +153,6 @@ impl SimulationPlan {
         plan.slots = 3;
         plan.spare = plan.task_managers as u64 * u64::from(plan.slots) - names * PARALLELISM;
         plan.outdated = false;
-        plan.outdated_coordinator_until = 0;
         plan.has_priorities = false;
         plan
     }

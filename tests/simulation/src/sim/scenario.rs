@@ -175,7 +175,6 @@ impl SimulationPlan {
         let mut plan = Self::of(0);
         plan.scenario = Some(scenario);
         plan.outdated = false;
-        plan.outdated_coordinator_until = 0;
         plan.slot_wait = None;
         plan.zones = None;
         plan.has_mirrors = false;

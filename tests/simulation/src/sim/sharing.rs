@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidemill_coordinator::engine::replicated::{CommandBody, JobState, NAMES_FORMAT, SharingCommand, UpkeepCommand};
+use tidemill_coordinator::engine::replicated::{CommandBody, JobState, SharingCommand};
 use tidemill_model::job::JobStatus;
 use tidemill_model::sharing::Priority;
 
@@ -18,19 +18,12 @@ use crate::invariants::entitled;
 const DEALT_WITHIN: Time = 6 * SECOND;
 
 impl World {
-    /// Records the newest format, which priorities, packed checkpoints and restarts after a panic need. Under random
-    /// faults, then changes a priority now and then.
+    /// Changes a priority now and then, under random faults.
     pub(super) fn set_priorities(&mut self) {
         if !self.nemesis.active {
             return;
         }
         self.after(SECOND / 2, Event::Priorities);
-        if self.withholds_reshapes() {
-            return;
-        }
-        if self.watch.truth().upkeep.format < NAMES_FORMAT {
-            return self.propose_as_operator(CommandBody::Upkeep(UpkeepCommand::RaiseFormat(NAMES_FORMAT)));
-        }
         if self.plan.scenario.is_none() && self.random.chance(300) {
             let job = self.plan.jobs[self.random.index(self.plan.jobs.len())].spec.id;
             let priority = self.random.pick(&[Priority::Low, Priority::Normal, Priority::High]).expect("not empty");

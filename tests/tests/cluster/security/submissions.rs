@@ -81,19 +81,6 @@ async fn cluster_that_has_lost_a_key_does_not_repeat_its_job() -> Result<()> {
 }
 
 #[tokio::test]
-async fn without_a_recorded_format_the_first_key_needs_all_members() -> Result<()> {
-    let option = "-Dcoordinator.upgrade-format=false";
-    let mut site = TestDeployment::secured(3, 1, &[option]).await?;
-    site.stop("c3").await?;
-    site.refused("admin", "run --key a JOB -- collect 1", "c3 does not answer")?;
-    site.start("c3", &[REMOTE, option]).await?;
-    site.run("admin", "cluster may-stop --wait c2")?;
-    site.run("admin", "run --key a JOB -- collect 1")?;
-    site.stop("c3").await?;
-    site.run("admin", "run --key b JOB -- collect 1").map(drop)
-}
-
-#[tokio::test]
 async fn a_program_for_another_platform_is_refused() -> Result<()> {
     let site = TestDeployment::secured(1, 1, &[]).await?;
     let program = std::fs::read("/bin/true")?;

@@ -3,7 +3,6 @@
 //! A stopping job accepts no change, and cancelling it may delete its checkpoints. The stop is therefore withdrawn. The
 //! job runs on, and retains its checkpoints however it ends.
 
-use tidemill_model::checkpoint::ExternalizedRetention;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::StopMode;
 
@@ -36,16 +35,6 @@ impl JobMaster {
         tracing::warn!(job_id = %self.job.spec.id, "the stop is withdrawn, because its savepoints keep failing");
         if let Some(checkpoints) = &mut self.checkpoints {
             checkpoints.forget_savepoint();
-        }
-    }
-
-    /// Fails the job instead, provided that a failure retains its checkpoints. Otherwise the stop goes on.
-    pub(super) fn withdrawal_withheld(&mut self, cause: Failure, actions: &mut Vec<JobMasterAction>) {
-        self.deciding = false;
-        let mut settings = self.job.spec.settings.checkpointing.iter();
-        if settings.all(|it| it.externalized != ExternalizedRetention::DeleteOnEnd) {
-            let message = format!("{}; the job's last checkpoint is retained", cause.message);
-            self.decide(CommandBody::FailJob { job: self.job.spec.id, cause: Failure { message, ..cause } }, actions);
         }
     }
 }

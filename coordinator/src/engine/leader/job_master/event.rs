@@ -105,10 +105,6 @@ pub enum JobMasterEvent {
     MirrorHosts {
         free: BTreeMap<TaskManagerId, u32>,
     },
-    /// A move was not proposed, because a coordinator may not read its log entry.
-    MoveWithheld,
-    /// The withdrawal of a stop was not proposed, for the same reason.
-    WithdrawalWithheld(Failure),
     ExecutorStarted {
         task_manager: TaskManagerId,
         executor: ExecutorProcess,

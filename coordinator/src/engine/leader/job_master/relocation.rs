@@ -248,12 +248,6 @@ impl JobMaster {
         self.hosts.is_usable(slot.task_manager)
     }
 
-    pub(super) fn move_withheld(&mut self, now: Instant) {
-        self.moving.pause(now);
-        // A cancellation has ended the wait for the move, and another decision may be pending by now.
-        self.deciding &= self.job.status != JobStatus::Running;
-    }
-
     /// Returns the live subtasks on draining task managers. Finished subtasks need not move.
     pub(super) fn leaving(&self) -> BTreeSet<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return BTreeSet::new() };

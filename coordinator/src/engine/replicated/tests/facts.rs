@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use expect_test::expect;
 use tidemill_model::checkpoint::{CheckpointKind, CheckpointSettings, StateHandle, SubtaskState};
-use tidemill_model::execution::{Failure, FailureKind, TerminalState};
+use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::facts::{Facts, FailureCause};
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionVertexId};
 use tidemill_model::job::JobSpec;
 use tidemill_model::slot::SlotId;
 
 use super::sharing::sized;
-use super::{Log, one};
-use crate::engine::fixture::{attempt, job_id, place_all, spec, task_manager};
+use super::{Log, checksum_in};
+use crate::engine::fixture::{job_id, place_all, spec, task_manager};
 use crate::engine::replicated::{CommandBody, FACTS_FORMAT, Response, TerminalJobStatus, UpkeepCommand};
 use crate::runtime::codec;
 
@@ -27,8 +27,7 @@ impl Log {
     }
 
     fn encode(&self, body: CommandBody) -> Vec<u8> {
-        let entry = self.state.entry_for(body);
-        codec::encode_entry(&entry, Some(&entry))
+        codec::encode(&self.state.entry_for(body))
     }
 
     fn apply_bytes(&mut self, entry: &[u8]) -> Response {
@@ -90,39 +89,17 @@ fn out_of_memory() -> Failure {
 }
 
 #[test]
-fn failures_have_the_bytes_of_earlier_releases_until_format_10() {
-    let job = job_id(5);
-    let commands = |cause: Failure| {
-        [
-            CommandBody::RecordTerminal {
-                job,
-                ended: vec![(attempt(&spec(5), 0, 0, 0), TerminalState::Failed(cause.clone()))],
-            },
-            CommandBody::FailOver { job, failed: one(), cause: cause.clone() },
-            CommandBody::FailJob { job, cause: cause.clone() },
-            CommandBody::EndUnpublished { job, cause: cause.clone(), history_size: 1 },
-            CommandBody::WithdrawStop { job, cause },
-        ]
-    };
-    for (stated, bare) in commands(out_of_memory()).into_iter().zip(commands(out_of_memory().without_facts())) {
-        assert_eq!(Log::with_format(FACTS_FORMAT).encode(stated.clone())[0], 10);
-        let earlier = Log::with_format(9).encode(stated);
-        assert!(earlier[0] < 10 && earlier == codec::encode_entry(&bare, Some(&bare)), "{bare:?}");
-    }
-}
-
-#[test]
-fn facts_of_jobs_and_failures_are_stored_as_format_10() {
+fn facts_of_jobs_and_failures_are_read_from_format_10() {
     let mut log = Log::with_format(FACTS_FORMAT);
     let submission = CommandBody::SubmitJob { spec: Box::new(spec(5)) };
     let entry = log.replicate(submission.with_facts(Facts::of_planning(&["ab".to_owned()])));
-    expect!["0a1d01030261620210"].assert_eq(&hex::encode(&entry[..9]));
+    expect!["0b1d01030261620210"].assert_eq(&hex::encode(&entry[..9]));
     let entry = log.replicate(CommandBody::FailJob { job: job_id(5), cause: out_of_memory() });
-    expect!["0a0710000000000005700080000000000000000b0401010d6f75745f6f665f6d656d6f72790000026f68"]
+    expect!["0b0710000000000005700080000000000000000b0401010d6f75745f6f665f6d656d6f72790000026f68"]
         .assert_eq(&hex::encode(entry));
 
+    expect!["0d248168b4815fab"].assert_eq(&checksum_in(10, &log.state));
     let bytes = codec::encode_state(&log.state);
-    expect!["10 0d248168b4815fab"].assert_eq(&format!("{} {:016x}", bytes[0], codec::checksum(&log.state)));
     let restored = codec::decode_state("state", &bytes).expect("decodes");
     assert_eq!(restored, log.state);
     let job = &restored.jobs[&job_id(5)];
@@ -180,11 +157,4 @@ fn packed_checkpoint_is_superseded_once_its_base_is_gone() {
         log.complete(2, &states(&spec, 2));
         assert_eq!(log.apply_bytes(&overtaken), response);
     }
-}
-
-#[test]
-fn checkpoint_is_not_packed_before_format_10() {
-    let (mut log, spec) = Log::checkpointing(2, 1);
-    log.state.upkeep.format = 9;
-    assert_eq!(log.complete(1, &states(&spec, 1))[0], 1);
 }

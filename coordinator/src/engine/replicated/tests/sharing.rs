@@ -14,7 +14,6 @@ use crate::engine::replicated::{
     ClusterKeyChange, ClusterState, CommandBody, FACTS_FORMAT, RequestOrigin, Response, SHARING_FORMAT,
     SecurityCommand, SharingCommand, TerminalJobStatus, UpkeepCommand, User,
 };
-use crate::runtime::codec;
 
 const PROGRAM: BlobId = BlobId([7; 32]);
 
@@ -203,15 +202,12 @@ fn restarting_job_gives_way_from_format_8_on() {
 }
 
 #[test]
-fn quotas_and_priorities_are_stored_as_format_8() {
+fn quotas_and_priorities_are_read_from_format_8() {
     let mut log = Log::shared();
     log.limit(Some("ann"), slots(3));
     assert!(log.accepts("ann", sized(5, 2)));
     log.prioritize("root", 5, Priority::High);
-    let bytes = codec::encode_state(&log.state);
-    assert_eq!(bytes[0], 8);
-    assert_eq!(codec::decode_state("state", &bytes).expect("decodes"), log.state);
-    expect!["927135372956b171"].assert_eq(&format!("{:016x}", codec::checksum(&log.state)));
+    expect!["927135372956b171"].assert_eq(&super::checksum_in(8, &log.state));
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::engine::leader::{
     JobMaster, JobMasterAction, JobMasterEvent, PingOutcome, ResourceManager, ResourceManagerAction,
     ResourceManagerEvent, SessionId, StorageResponse,
 };
-use crate::engine::replicated::{ClusterState, Command, CommandBody, FACTS_FORMAT, JobStanding};
+use crate::engine::replicated::{BASE_FORMAT, ClusterState, Command, CommandBody, JobStanding};
 use crate::runtime::leader::LeaderSettings;
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
@@ -96,7 +96,7 @@ impl Cluster {
             deployed: 0,
             events: 0,
         };
-        cluster.state.upkeep.format = FACTS_FORMAT;
+        cluster.state.upkeep.format = BASE_FORMAT;
         cluster.change_leader();
         // The first heartbeats end the roll call.
         cluster.run(Duration::from_secs(1));

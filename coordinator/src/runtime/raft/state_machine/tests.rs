@@ -146,7 +146,7 @@ async fn slow_snapshot_build_keeps_a_newer_installed_one() {
     let (mut log, mut machine) = open(&dir);
     let id = |index| LogId::new(Committed::new(1), index);
     let meta = |index| SnapshotMeta { last_log_id: Some(id(index)), ..SnapshotMeta::default() };
-    let state = || Bytes::from(format::seal_bytes(&codec::encode(&ClusterState::default())));
+    let state = || Bytes::from(format::seal_bytes(&codec::encode_state(&ClusterState::default())));
     log.blocking_append((0..3).map(|index| Entry::new(id(index), EntryPayload::Blank))).await.expect("written");
     machine.install_snapshot(&meta(2), state()).await.expect("installed");
     let mut builder = machine.get_snapshot_builder().await;
@@ -171,7 +171,7 @@ async fn applied_entries_are_never_overwritten() {
     let id = |index| LogId::new(Committed::new(1), index);
     log.blocking_append((0..6).map(|index| Entry::new(id(index), EntryPayload::Blank))).await.expect("written");
     let meta = SnapshotMeta { last_log_id: Some(id(3)), ..SnapshotMeta::default() };
-    let state = Bytes::from(format::seal_bytes(&codec::encode(&ClusterState::default())));
+    let state = Bytes::from(format::seal_bytes(&codec::encode_state(&ClusterState::default())));
     machine.install_snapshot(&meta, state).await.expect("installed");
     log.truncate_after(Some(id(3))).await.expect("what is not applied may go");
     let error = log.truncate_after(Some(id(2))).await.expect_err("entry 3 is applied").to_string();

@@ -10,7 +10,6 @@ use futures::future::join_all;
 use tidemill_model::id::NodeId;
 
 use super::bootstrap::{PeerIdentity, adopt, identify};
-use crate::runtime::codec;
 use crate::runtime::raft::{Member, MemberView, MembershipError, RaftLog};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::node::{Node, Replica};
@@ -175,8 +174,7 @@ async fn admit(
     replaces: Option<NodeId>,
 ) -> Result<(NodeId, PeerIdentity), Error> {
     let found = identify(replica.log.channels(), address).await?;
-    let format =
-        replica.log.state().read(|state| state.upkeep.format).max(node.secured(|_| codec::SECURED).unwrap_or(0));
+    let format = replica.log.state().read(|state| state.upkeep.format);
     if found.format_version < format.into() {
         return Err(Error::OldRelease { name: found.member.name });
     }

@@ -1,31 +1,32 @@
-//! Records the format version that all members read, so that no later decision must ask each of them.
+//! Records a format version that is newer than the previous release's, once all members read it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::engine::replicated::UpkeepCommand;
+use crate::engine::replicated::{BASE_FORMAT, UpkeepCommand};
 use crate::runtime::codec;
+use crate::runtime::raft::identify_all;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::node::{Node, Replica};
 
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Time for which `cluster init` waits for the record. Members of an earlier release prevent it.
+/// Time for which `cluster init` waits for the first leader.
 const INIT_TIMEOUT: Duration = Duration::from_secs(3);
-
-fn is_due(node: &Node, replica: &Replica) -> bool {
-    node.settings().upgrades_format && replica.log.state().read(|state| state.upkeep.format < codec::NEWEST)
-}
 
 /// Runs until the cluster has this release's version.
 pub(crate) async fn raise_when_possible(node: Arc<Node>, replica: Replica) {
+    let is_due =
+        || node.settings().upgrades_format && replica.log.state().read(|state| state.upkeep.format < codec::NEWEST);
     let mut leader = replica.leader.clone();
-    while leader.wait_for(Option::is_some).await.is_ok() && is_due(&node, &replica) {
+    while leader.wait_for(Option::is_some).await.is_ok() && is_due() {
         let members = replica.log.members();
-        // The lock keeps a coordinator of an earlier release from joining before the record.
-        if replica.log.check_members(codec::NEWEST).await.is_ok()
+        let answers = identify_all(members.values().cloned(), node.channels()).await;
+        let mut versions = answers.into_iter().map(|(_, answer)| answer.map_or(0, |it| it.format_version));
+        // The lock keeps a coordinator of the previous release from joining before the record.
+        if versions.all(|version| version >= codec::NEWEST.into())
             && let Ok(_only) = node.membership_lock().try_lock()
             && replica.log.members() == members
             && let Ok((_, handle)) = node.leading()
@@ -37,9 +38,11 @@ pub(crate) async fn raise_when_possible(node: Arc<Node>, replica: Replica) {
     }
 }
 
+/// Waits until a new cluster's first leader has recorded the base format, and so takes commands.
 pub(crate) async fn await_recorded(node: &Node) {
     let Some(replica) = node.replica() else { return };
+    let is_due = || replica.log.state().read(|state| state.upkeep.format < BASE_FORMAT);
     let mut applied = replica.log.state().applied_index();
-    let recorded = async { while is_due(node, &replica) && applied.changed().await.is_ok() {} };
+    let recorded = async { while is_due() && applied.changed().await.is_ok() {} };
     drop(timeout(INIT_TIMEOUT, recorded).await);
 }

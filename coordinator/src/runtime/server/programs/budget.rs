@@ -14,7 +14,6 @@ use tonic::Status;
 use super::disk_room::ENOUGH_BYTES;
 use crate::engine::replicated::{ClusterState, UpkeepCommand};
 use crate::runtime::clock::until_next;
-use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::raft::ReadIndexPolicy;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -38,22 +37,8 @@ pub(crate) fn list(node: &Node, replica: &Replica) -> StoredPrograms {
     }
 }
 
-fn can_delete(replica: &Replica) -> bool {
-    replica.log.state().read(|state| state.upkeep.format >= codec::UPKEEP)
-}
-
-pub(crate) async fn delete(
-    node: &Node,
-    replica: &Replica,
-    handle: &LeaderHandle,
-    program: BlobId,
-) -> Result<(), Status> {
+pub(crate) async fn delete(node: &Node, handle: &LeaderHandle, program: BlobId) -> Result<(), Status> {
     let action = format!("delete program {:.12}", program.to_string());
-    if !can_delete(replica) {
-        return Err(refusal::user(format!(
-            "cannot {action}: the cluster has an earlier format; upgrade all coordinators, with coordinator.upgrade-format on"
-        )));
-    }
     handle
         .change_upkeep(&action, UpkeepCommand::DeleteProgram(program))
         .await
@@ -70,7 +55,7 @@ pub(crate) async fn register(
     size_bytes: u64,
 ) -> Result<(), Status> {
     let is_new = || replica.log.state().read(|state| !state.blobs.contains_key(&blob));
-    if can_delete(replica) && is_new() && program_platform(node, blob).await.is_some() {
+    if is_new() && program_platform(node, blob).await.is_some() {
         let stored = list(node, replica);
         let needed: u64 = stored.programs.iter().filter(|it| !is_spare(it, handle)).map(|it| it.size_bytes).sum();
         if needed + size_bytes > stored.budget_bytes && is_new() {

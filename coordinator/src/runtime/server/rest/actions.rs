@@ -17,7 +17,6 @@ use super::{apply, autoscaler, job_records, priority, quotas, reshapes, submissi
 use crate::engine::replicated::{
     ClusterState, JobState, NewestState, OperationCommand, OperationKind, OperationOutcome,
 };
-use crate::runtime::codec;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::refusal::user;
 
@@ -207,13 +206,6 @@ fn needed_folders(state: &ClusterState, job: &JobState) -> Vec<(JobId, String)> 
 }
 
 async fn begin(context: &Context<'_>, id: Uuid, kind: OperationKind, status: u32) -> Answer {
-    let old = context.replica.log.members_before(codec::OPERATIONS).await;
-    if !old.is_empty() {
-        return Err(user(format!(
-            "cannot begin the operation: {} must be upgraded first; use `tidemill` meanwhile",
-            old.join(", ")
-        )));
-    }
     let begun = context.handle.change_operation("begin the operation", OperationCommand::Begin { id, kind }).await;
     begun.map_err(|error| context.node.refused_by_leader(&error))?;
     Ok(with_status(status, &json!({ "request-id": id.simple().to_string() })))

@@ -10,7 +10,6 @@ use tonic::Status;
 
 use super::key_store::{TICK, WarnOnceLogger};
 use crate::engine::replicated::{ClusterKeyChange, RequestOrigin, SecurityCommand};
-use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::server::Node;
 use crate::runtime::server::refusal::{failed, user};
@@ -98,13 +97,10 @@ impl Node {
         }
         let replicated = self.replicated_keys();
         let survey = self.survey().await?;
-        let old = survey.coordinators_without(|answer| answer.format_version >= codec::SECURED.into());
-        if !old.is_empty() {
-            return Err(user(format!(
-                "cannot secure cluster: some coordinators are down or run an older release ({}); upgrade and start \
-                 them first",
-                old.join(", ")
-            )));
+        let down = survey.coordinators_without(|_| true);
+        if !down.is_empty() {
+            let down = down.join(", ");
+            return Err(user(format!("cannot secure cluster: some coordinators are down ({down}); start them first")));
         }
         let version = replicated.map_or(0, |keys| keys.version);
         if version > 0 && !survey.coordinators_without(|answer| answer.keys_version == 0).is_empty() {

@@ -29,7 +29,6 @@ pub(crate) struct SecurityService {
 impl SecurityService {
     async fn change<T>(&self, request: &Request<T>, action: &str, command: SecurityCommand) -> Answer {
         let (_, handle) = self.node.leading_for(request)?;
-        // Older coordinators cannot read the command, so it must not reach the log of an unsecured cluster.
         self.node.current_keyring()?;
         self.node.propose(&handle, action, command).await?;
         Ok(Response::new(pb::Nothing {}))
@@ -242,11 +241,6 @@ impl pb::security_server::Security for SecurityService {
         let refuse = |reason: &str| user(format!("cannot give job to {name:?}: {reason}"));
         check_name(&name).map_err(|rule| refuse(&rule))?;
         if let Some(owner) = CallerContext::of(&request)?.limited_to() {
-            let old_client = "this command is of an earlier release; use the cluster's `tidemill`";
-            let obstacle = replica.log.state().read(ClusterState::facts_refusal);
-            if let Some(reason) = obstacle.or((!request.get_ref().knows_offers).then_some(old_client)) {
-                return Err(refuse(&format!("the user must accept an offer, and {reason}, or ask an administrator")));
-            }
             let is_offer = *owner != name;
             self.change(&request, "offer job", SecurityCommand::OfferJob { job, user: name }).await?;
             return Ok(Response::new(pb::GiveJobResponse { warnings: Vec::new(), is_offer }));
@@ -269,10 +263,6 @@ impl pb::security_server::Security for SecurityService {
     }
 
     async fn accept_job(&self, request: Request<pb::AcceptJobRequest>) -> Answer {
-        let (replica, _) = self.node.leading()?;
-        if let Some(reason) = replica.log.state().read(ClusterState::facts_refusal) {
-            return Err(user(format!("cannot accept job: {reason}")));
-        }
         let job = convert::job_id(&request.get_ref().job_id, "AcceptJobRequest.job_id")?;
         let name = CallerContext::of(&request)?.caller.to_string();
         self.change(&request, "accept job", SecurityCommand::AcceptJob { job, user: name }).await

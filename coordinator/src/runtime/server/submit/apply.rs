@@ -81,9 +81,7 @@ impl PendingApply<'_> {
         }
         let caller = self.caller();
         let priority = self.wanted.priority()?;
-        let refusal = self.read(|state| {
-            state.names_refusal().map(str::to_owned).or_else(|| state.priority_refusal(priority?, caller))
-        });
+        let refusal = self.read(|state| state.priority_refusal(priority?, caller));
         refusal.map_or(Ok(()), Err)
     }
 

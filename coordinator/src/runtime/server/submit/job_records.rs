@@ -81,9 +81,6 @@ pub(crate) async fn resume(
     if state.read(|state| state.jobs.contains_key(&JobId(id))) {
         return Ok(JobId(id));
     }
-    if let Some(reason) = state.read(ClusterState::names_refusal) {
-        return Err(refuse(reason));
-    }
     let step = state.read(|state| state.resumption(job, JobId(id), id)).map_err(|reason| refuse(&reason))?;
     submission::start_declared(node, replica, handle, step).await?.map_err(|reason| refuse(&reason))?;
     Ok(JobId(id))

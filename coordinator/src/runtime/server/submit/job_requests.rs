@@ -52,11 +52,6 @@ pub(crate) async fn serve(
 ) -> Result<RequestedJob, RequestError> {
     let (replica, handle) = node.leading()?;
     request.check().map_err(|reason| refusal::user(format!("cannot submit job: {reason}")))?;
-    if let Some(reason) = replica.log.state().read(ClusterState::names_refusal)
-        && !request.invocation.labels.is_empty()
-    {
-        return Err(refusal::user(format!("cannot submit a job with labels: {reason}")).into());
-    }
     let pending = PendingRequest {
         node: Arc::clone(node),
         replica: replica.clone(),
@@ -153,12 +148,7 @@ impl PendingRequest {
         let artifact = program.artifact;
         let run = record_run(&mut program, &mut plan);
         let name = self.request.invocation.name.clone().unwrap_or(run.job_name);
-        let mut facts = if self.read(|state| state.stores_facts()) {
-            Facts::of_planning(&run.warnings)
-        } else {
-            program.set_warnings(&run.warnings);
-            Facts::default()
-        };
+        let mut facts = Facts::of_planning(&run.warnings);
         facts.set_labels(&self.request.invocation.labels);
         // Jobs without checkpoints are not deployments: a service may well run two with the same arguments.
         if self.request.invocation.key.is_some() && plan.settings.checkpointing.is_some() {

@@ -128,7 +128,6 @@ pub(crate) async fn submit_keyed(
         if request.spec.is_none() {
             return Err(convert::status(pb::ErrorKind::NotFound, format!("no job has the key {:?}", key.name), None));
         }
-        check_members(replica).await?;
         let spec = checked_spec(node, replica, request.spec).await?;
         if let Some(reason) = replica.log.state().read(|state| state.repeated_output(&spec, &key, caller)) {
             return Err(refusal::user(format!(
@@ -222,13 +221,4 @@ pub(crate) async fn start_declared(
         tracing::warn!(job_id = %spec.id, "cannot confirm the marker of the job's name: {reason}");
     }
     Ok(Ok(()))
-}
-
-/// Refuses the cluster's first key unless every member confirms that it reads keys.
-async fn check_members(replica: &Replica) -> Result<(), Status> {
-    if replica.log.state().read(|state| !state.job_keys.is_empty()) {
-        return Ok(());
-    }
-    let checked = replica.log.check_members(codec::JOB_KEYS).await;
-    checked.map_err(|reason| refusal::user(format!("cannot submit the cluster's first job with a key: {reason}")))
 }

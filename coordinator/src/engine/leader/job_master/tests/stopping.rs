@@ -76,22 +76,6 @@ fn stop_is_withdrawn_after_three_failed_savepoints() {
 }
 
 #[test]
-fn stop_that_cannot_be_withdrawn_fails_only_a_retained_job() {
-    for (retention, status) in
-        [(ExternalizedRetention::RetainOnFailure, "FAILING"), (ExternalizedRetention::DeleteOnEnd, "RUNNING")]
-    {
-        let mut spec = checkpointed();
-        spec.settings.checkpointing.as_mut().expect("it takes some").externalized = retention;
-        let mut harness = Harness::run(spec);
-        harness.want_stop(StopMode::Suspend);
-        let kind = tidemill_model::execution::FailureKind::InvalidInput;
-        let cause = tidemill_model::execution::Failure::new(kind, String::new());
-        harness.step(JobMasterEvent::WithdrawalWithheld(cause));
-        assert_eq!(harness.status(), status);
-    }
-}
-
-#[test]
 fn declined_upgrade_is_abandoned_with_the_reason() {
     let mut harness = Harness::run(checkpointed());
     let request = ReshapeRequest::new(Uuid::from_u128(7), ReshapeTarget::Program(ProgramChange::default()));
