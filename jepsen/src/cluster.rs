@@ -312,8 +312,6 @@ impl Cluster {
             format!("coordinator.join={}", join.join(",")),
             format!("events.dir={}", self.folders.events.display()),
             "coordinator.chaos-api=true".to_owned(),
-            // Faults of links and task managers should hit even a small job.
-            "cluster.evenly-spread-out-slots=true".to_owned(),
             // Clients query jobs long after the jobs have ended.
             "coordinator.history.size=100000".to_owned(),
         ];

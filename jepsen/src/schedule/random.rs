@@ -101,7 +101,7 @@ fn all_cards() -> Vec<(Fault, Target)> {
     let of_several = [
         (Fault::CutPair, Target::TwoWorkers),
         (Fault::CutOneWay, Target::TwoWorkers),
-        (Fault::Kill, Target::LeaderAndTaskManager),
+        (Fault::Kill, Target::LeaderAndWorker),
         (Fault::StorePowerLoss, Target::AllTaskManagers),
     ];
     of_leader.chain(of_worker).chain(of_several).collect()

@@ -19,7 +19,7 @@ pub fn reshape(seed: u64) -> Schedule {
         (Fault::Kill, Target::Worker, 1_000),
         (Fault::KillExecutor, Target::Worker, 100),
         (Fault::KillExecutor, Target::Worker, 100),
-        (Fault::Kill, Target::LeaderAndTaskManager, 1_500),
+        (Fault::Kill, Target::LeaderAndWorker, 1_500),
     ];
     let partitions = [
         (Fault::Isolate, Target::Leader, 5_500),

@@ -17,7 +17,7 @@ pub fn phases(chance: &mut RandomStream) -> Vec<Phase> {
         fault(chance, 13_500, Fault::Kill, Target::LeaderAndTaskManager, 1_500),
     ];
     let minimum = MinimumEventCounts { leader_changes: 2, checkpoints: 6, restores: 3, reshapes: 1 };
-    let suspended = vec![fault(chance, 200, Fault::KillExecutor, Target::TaskManager, 100)];
+    let suspended = vec![fault(chance, 200, Fault::KillExecutor, Target::Worker, 100)];
     let canceled = vec![fault(chance, 200, Fault::KillExecutor, Target::TaskManager, 100)];
     let powerless = vec![fault(chance, 200, Fault::StorePowerLoss, Target::AllTaskManagers, 500)];
     let unmounted = vec![fault(chance, 200, Fault::WithoutMount, Target::TaskManager, 3_000)];

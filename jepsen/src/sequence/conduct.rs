@@ -34,7 +34,7 @@ const PER_SECOND: u64 = 500;
 const PER_SECOND_WATCHED: u64 = 10;
 /// The rate in a phase that loses a zone. The output lasts for three minutes.
 const PER_SECOND_ZONES: u64 = 200;
-/// Enough subtasks to span both task managers, so killing either affects the job.
+/// More subtasks than a task manager has slots, so records cross the network.
 const PARALLELISM: usize = 3;
 /// Parallelism before a suspension; the resumed job uses [`PARALLELISM`].
 const PARALLELISM_BEFORE: usize = 2;
