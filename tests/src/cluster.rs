@@ -7,10 +7,10 @@ use std::process::{ChildStderr, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 use tempfile::TempDir;
-use tidemill::job_client::{ClusterStatus, JobClient, JobDetails};
+use tidemill::job_client::{AttemptDetails, ClusterStatus, JobClient, JobDetails};
 use tidemill_cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 pub use tidemill_demo::observe::{is_alive, sorted_lines};
-use tidemill_model::id::JobId;
+use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_test_servers::{KillOnDrop, Process, await_cluster_turn, http, poll};
 use tokio::sync::OnceCell;
 
@@ -22,9 +22,6 @@ pub const ALWAYS_WARM: &str = "coordinator.slow-barrier=1h";
 /// Enough for all tests that share a cluster at once.
 const SHARED_SLOTS: u32 = 32;
 
-/// Makes a small job use all task managers, so that its records cross the network and any of them can fail it.
-const SPREAD: &str = "cluster.evenly-spread-out-slots=true";
-
 /// A cluster of real processes in a temporary folder. All processes are killed on drop, unless it is shared.
 pub struct TestCluster {
     pub processes: LocalCluster,
@@ -34,12 +31,9 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts a cluster with the default placement, which gives each job few task managers.
-    pub async fn start_compact(coordinators: u32, task_managers: u32, slots: u32) -> Result<Self> {
-        Self::start_after(tempfile::tempdir()?, "", (coordinators, task_managers, slots), &[]).await
-    }
-
-    /// Starts coordinators and task managers and waits until all slots are registered. Jobs spread over all of them.
+    /// Starts coordinators and task managers and waits until all slots are registered.
+    ///
+    /// A job fills one task manager before it takes the next. To cross the network, it needs more than `slots` slots.
     pub async fn start(coordinators: u32, task_managers: u32, slots: u32, settings: &[&str]) -> Result<Self> {
         Self::start_in(&[], coordinators, task_managers, slots, settings).await
     }
@@ -70,9 +64,8 @@ impl TestCluster {
         slots: u32,
         settings: &[&str],
     ) -> Result<Self> {
-        let settings = [&[SPREAD], settings].concat();
         let size = (coordinators, task_managers, slots);
-        let cluster = Self::start_after(tempfile::tempdir()?, &exports(environment), size, &settings).await?;
+        let cluster = Self::start_after(tempfile::tempdir()?, &exports(environment), size, settings).await?;
         Ok(cluster.submitting_in(environment))
     }
 
@@ -109,7 +102,7 @@ impl TestCluster {
             apart.join(" "),
             folder.display()
         );
-        Self::start_after(dir, &before, (1, task_managers, slots), &[SPREAD]).await.map(Some)
+        Self::start_after(dir, &before, (1, task_managers, slots), &[]).await.map(Some)
     }
 
     /// Starts a cluster whose servers first run the shell commands in `lines`.
@@ -191,6 +184,16 @@ impl TestCluster {
         Ok(ProcessName::Coordinator(u32::try_from(index)? + 1))
     }
 
+    /// Returns the task manager that runs the attempt.
+    pub fn host_of(&self, attempt: &AttemptDetails) -> Result<ProcessName> {
+        self.task_manager(attempt.task_manager.as_ref().context("the attempt is placed")?)
+    }
+
+    pub fn task_manager(&self, name: &TaskManagerName) -> Result<ProcessName> {
+        let mut processes = self.processes.layout().names();
+        processes.find(|process| process.to_string() == name.0).with_context(|| format!("which process is {name}?"))
+    }
+
     /// Waits until the job's details satisfy the condition.
     pub async fn until_job(
         &self,
@@ -206,9 +209,8 @@ impl TestCluster {
     pub async fn until_flowing(&self, job: JobId, records: u64) -> Result<JobDetails> {
         let flowing = |details: &JobDetails| {
             // A new leader adopts an attempt just before it notes the process id.
-            let running = |attempt: &tidemill::job_client::AttemptDetails| {
-                attempt.report.state.name() == "RUNNING" && attempt.process_id.is_some()
-            };
+            let running =
+                |attempt: &AttemptDetails| attempt.report.state.name() == "RUNNING" && attempt.process_id.is_some();
             details.records_in >= records && !details.attempts.is_empty() && details.attempts.iter().all(running)
         };
         self.until_job(job, "records flow in all attempts", flowing).await

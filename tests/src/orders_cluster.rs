@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use tidemill::job_client::{AttemptDetails, JobDetails};
-use tidemill_cli::local_cluster::ProcessName;
-use tidemill_model::id::{CheckpointId, JobId, TaskManagerName};
+use tidemill_model::id::{CheckpointId, JobId};
 
 use crate::cluster::{SubmittedProgram, TestCluster, sorted_lines};
 use crate::orders;
@@ -33,22 +32,14 @@ pub struct OrdersCluster {
     version: &'static str,
     /// Path or URL of the checkpoint storage.
     checkpoints: String,
-    task_managers: u32,
 }
 
 impl OrdersCluster {
     /// Writes `lines` input lines and prepares to run `program` on the cluster.
-    pub fn new(cluster: TestCluster, program: &str, task_managers: u32, lines: u64) -> Result<Self> {
+    pub fn new(cluster: TestCluster, program: &str, lines: u64) -> Result<Self> {
         let checkpoints = cluster.path("checkpoints").to_str().context("a UTF-8 path")?.to_owned();
-        let orders = Self {
-            cluster,
-            program: PathBuf::from(program),
-            lines,
-            pace: PACE,
-            version: "first",
-            checkpoints,
-            task_managers,
-        };
+        let orders =
+            Self { cluster, program: PathBuf::from(program), lines, pace: PACE, version: "first", checkpoints };
         orders::write_input(Path::new(&orders.text("in")?), lines, FILES)?;
         Ok(orders)
     }
@@ -137,11 +128,6 @@ impl OrdersCluster {
         let ended = submitted.wait().await?;
         ensure!(ended.code == Some(0), "{}", ended.stderr);
         orders::check(&sorted_lines(Path::new(&self.text(output)?))?, self.lines)
-    }
-
-    pub fn task_manager(&self, name: &TaskManagerName) -> Result<ProcessName> {
-        let mut processes = (1..=self.task_managers).map(ProcessName::TaskManager);
-        processes.find(|process| process.to_string() == name.0).with_context(|| format!("which process is {name}?"))
     }
 }
 

@@ -24,8 +24,9 @@ use crate::setting::{Deployment, ExecutionScenario, PARALLELISM_BETWEEN, RunConf
 /// Number of concurrent jobs. Jobs spend most of their time waiting.
 pub(crate) const AT_A_TIME: usize = 4;
 
-/// Number of task managers and slots per task manager, enough for all concurrent jobs.
-const TASK_MANAGERS: (u32, u32) = (2, 6);
+/// Number of task managers and slots per task manager, enough for all concurrent jobs. At parallelism 3, a job needs
+/// two task managers, so its records cross the network.
+const TASK_MANAGERS: (u32, u32) = (6, 2);
 
 /// Runs the combinations that match all `words`, or a sample of them.
 pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {

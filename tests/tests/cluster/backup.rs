@@ -116,7 +116,7 @@ async fn backup_resumes_a_job_that_was_rescaled_since() -> Result<()> {
 
 async fn restore_old_backup(rescaled_to: Option<u32>) -> Result<()> {
     let cluster = TestCluster::start(1, 1, 3, &[]).await?;
-    let mut orders = OrdersCluster::new(cluster, JOB, 1, 100_000)?;
+    let mut orders = OrdersCluster::new(cluster, JOB, 100_000)?;
     let submitted = orders.submit("out", 2, &[]).await?;
     let job = submitted.job;
     let in_files = |details: &JobDetails| {
@@ -223,7 +223,7 @@ async fn the_last_survivor_of_a_lost_quorum_begins_a_new_cluster() -> Result<()>
 
 #[tokio::test]
 async fn a_job_that_ended_after_the_backup_does_not_run_again() -> Result<()> {
-    let mut orders = OrdersCluster::new(TestCluster::start(1, 1, 2, &[]).await?, JOB, 1, 20_000)?;
+    let mut orders = OrdersCluster::new(TestCluster::start(1, 1, 2, &[]).await?, JOB, 20_000)?;
     let submitted = orders.submit("out", 2, &[]).await?;
     let job = submitted.job;
     orders.until_checkpoint(job, None).await?;

@@ -15,6 +15,7 @@ use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
 
+/// The job needs both.
 const TASK_MANAGERS: u32 = 2;
 
 /// Restarts per fail point.
@@ -51,8 +52,8 @@ fn kill_executors(details: &JobDetails) -> Result<()> {
 
 impl CrashPointCluster {
     async fn start(lines: u64) -> Result<Self> {
-        let cluster = TestCluster::start(3, TASK_MANAGERS, 4, &[]).await?;
-        let orders = OrdersCluster::new(cluster, JOB, TASK_MANAGERS, lines)?;
+        let cluster = TestCluster::start(3, TASK_MANAGERS, 2, &[]).await?;
+        let orders = OrdersCluster::new(cluster, JOB, lines)?;
         Ok(Self { orders, restored: BTreeSet::new(), crashes: 0 })
     }
 

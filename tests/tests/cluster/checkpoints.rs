@@ -78,7 +78,7 @@ struct KillTestCluster {
 impl KillTestCluster {
     async fn start(lines: u64) -> Result<Self> {
         let cluster = TestCluster::start(3, TASK_MANAGERS, 2, &[]).await?;
-        let orders = OrdersCluster::new(cluster, JOB, TASK_MANAGERS, lines)?;
+        let orders = OrdersCluster::new(cluster, JOB, lines)?;
         Ok(Self { orders, random: StdRng::seed_from_u64(SEED) })
     }
 
@@ -107,7 +107,7 @@ impl KillTestCluster {
         let pick = |random: &mut StdRng, count: usize| random.random_range(0..count.max(1));
         let host = |random: &mut StdRng| {
             let name = hosts.iter().nth(pick(random, hosts.len())).context("a task manager")?;
-            self.orders.task_manager(name)
+            self.orders.cluster.task_manager(name)
         };
         let mut victims = Vec::new();
         match victim {
@@ -135,9 +135,9 @@ impl KillTestCluster {
 
 #[tokio::test]
 async fn savepoint_restores_across_parallelism_and_backends() -> Result<()> {
-    let cluster = TestCluster::start(1, 2, 4, &[]).await?;
+    let cluster = TestCluster::start(1, 2, 2, &[]).await?;
     let lines = 60_000;
-    let orders = OrdersCluster::new(cluster, JOB, 2, lines)?;
+    let orders = OrdersCluster::new(cluster, JOB, lines)?;
     let client = orders.cluster.client();
     let mut savepoint: Option<String> = None;
     for (number, (parallelism, backend)) in [(2, &[][..]), (4, ON_DISK), (1, &[])].into_iter().enumerate() {

@@ -19,7 +19,7 @@ async fn survive_kills(
     names: impl Fn() -> Vec<String>,
 ) -> Result<()> {
     let cluster = TestCluster::start_in(variables, 1, 2, 2, &[]).await?;
-    let mut orders = OrdersCluster::new(cluster, JOB, 2, 100_000)?.keeping(&format!("{bucket}/jobs"));
+    let mut orders = OrdersCluster::new(cluster, JOB, 100_000)?.keeping(&format!("{bucket}/jobs"));
     let submitted = orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
     let in_files = |details: &JobDetails| {
@@ -35,7 +35,7 @@ async fn survive_kills(
         let attempt = &details.attempts[0];
         let server = match kill {
             0 => None,
-            1 => Some(orders.task_manager(attempt.task_manager.as_ref().context("a task manager")?)?),
+            1 => Some(orders.cluster.host_of(attempt)?),
             _ => Some(ProcessName::Coordinator(1)),
         };
         kill_process(attempt.process_id.context("an executor")?)?;

@@ -34,12 +34,12 @@ async fn listed(
 
 #[tokio::test]
 async fn drained_task_manager_gets_no_tasks_until_restarted() -> Result<()> {
-    let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
+    let mut cluster = TestCluster::start(3, 3, 1, &[]).await?;
     let numbers = GatedJobInput { count: 60_000, rate: 20_000, parallelism: 2 };
     let moves = cluster.submit_held(Path::new(JOB), "moves", numbers).await?;
     let job = moves.job;
     let before = hosts(&cluster.until_flowing(job, 1_000).await?);
-    assert_eq!(before.len(), 2, "the job is spread over both task managers");
+    assert_eq!(before.len(), 2, "the job needs two task managers");
     let drained = before.first().context("a task manager")?.clone();
     let unknown = cluster.client().drain("unknown").await;
     assert!(matches!(unknown, Err(Error::NotFound(_))), "{unknown:?}");
@@ -53,7 +53,7 @@ async fn drained_task_manager_gets_no_tasks_until_restarted() -> Result<()> {
     let causes: Vec<FailureKind> =
         details.history.iter().filter_map(|entry| Some(entry.cause.as_ref()?.kind)).collect();
     assert_eq!(causes, [FailureKind::Drained]);
-    let empty = |manager: &TaskManagerStatus| manager.draining && manager.jobs.is_empty() && manager.free_slots == 2;
+    let empty = |manager: &TaskManagerStatus| manager.draining && manager.jobs.is_empty() && manager.free_slots == 1;
     let former = listed(&cluster, &drained, "nothing is left there", empty).await?;
 
     // The next leader also schedules nothing on the draining task manager.
@@ -61,13 +61,13 @@ async fn drained_task_manager_gets_no_tasks_until_restarted() -> Result<()> {
     listed(&cluster, &drained, "the next leader knows", |manager| manager.draining).await?;
     let output = cluster.path("waits");
     let path = output.to_str().context("a UTF-8 path")?;
-    let waits = cluster.submit(Path::new(JOB), &["sequence", "1000", "100000", path, "-p", "2"]).await?;
+    let waits = cluster.submit(Path::new(JOB), &["sequence", "1000", "100000", path, "-p", "1"]).await?;
     let told = format!("task manager {drained} is draining and offers no slots");
     let says = |details: &JobDetails| details.waiting_reason.as_ref().is_some_and(|reason| reason.contains(&told));
     cluster.until_job(waits.job, "the new job waits, and says for whom", says).await?;
 
     // The next incarnation accepts work.
-    let names = [1, 2].map(ProcessName::TaskManager);
+    let names = [1, 2, 3].map(ProcessName::TaskManager);
     let process = names.into_iter().find(|name| cluster.processes.pid(*name) == Some(former.process_id));
     let process = process.context("one of the cluster's processes")?;
     cluster.processes.stop_process(process).await?;

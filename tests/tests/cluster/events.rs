@@ -104,7 +104,7 @@ async fn restore_and_commit_events_name_their_checkpoint() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let dir = folder.path().join("events");
     let cluster = TestCluster::start(1, 1, 2, &[&format!("events.dir={}", dir.display())]).await?;
-    let orders = OrdersCluster::new(cluster, JOB, 1, 20_000)?;
+    let orders = OrdersCluster::new(cluster, JOB, 20_000)?;
     let submitted = orders.submit("out", 2, &[]).await?;
     let before = orders.until_checkpoint(submitted.job, None).await?;
     kill_process(before.attempts[0].process_id.context("an executor")?)?;

@@ -15,7 +15,7 @@ const LINES: u64 = 20_000;
 
 /// Starts a cluster, suspends its job partway and returns the savepoint's path.
 async fn suspended() -> Result<(OrdersCluster, String)> {
-    let orders = OrdersCluster::new(TestCluster::start(1, 1, 2, &[]).await?, JOB, 1, LINES)?;
+    let orders = OrdersCluster::new(TestCluster::start(1, 1, 2, &[]).await?, JOB, LINES)?;
     let first = orders.submit("out", 1, &[]).await?;
     orders.until_checkpoint(first.job, None).await?;
     let taken = orders.cluster.client().suspend_job(first.job, Some(&orders.text("savepoint")?)).await?;

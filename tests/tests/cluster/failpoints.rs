@@ -132,9 +132,8 @@ async fn job_leaves_a_task_manager_whose_sessions_keep_breaking() -> Result<()> 
     let cluster = TestCluster::start(1, 2, 2, &["heartbeat.interval=200ms", "heartbeat.timeout=1500ms"]).await?;
     let job = submit(&cluster).await?;
     let first = cluster.until_flowing(job.job, 1_000).await?.attempts.remove(0);
-    let name = first.task_manager.context("a task manager")?.0;
-    let mut workers = [1, 2].map(ProcessName::TaskManager).into_iter();
-    let worker = workers.find(|worker| worker.to_string() == name).context("its process")?;
+    let worker = cluster.host_of(&first)?;
+    let name = worker.to_string();
     let armed = cluster.set_fail_point(&[worker], "tm.heartbeat.pre", "error")?;
     armed.until_fired(5).await?;
 

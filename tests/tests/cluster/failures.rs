@@ -109,15 +109,16 @@ async fn job_over_its_memory_limit_fails_alone_with_a_reason() -> Result<()> {
 
 #[tokio::test]
 async fn a_killed_task_manager_restarts_the_job_on_the_slots_that_are_left() -> Result<()> {
-    let mut cluster = TestCluster::start(1, 2, 2, &[]).await?;
+    let mut cluster = TestCluster::start(1, 3, 1, &[]).await?;
     let numbers = GatedJobInput { count: 100_000, rate: 20_000, parallelism: 2 };
     let submitted = cluster.submit_held(Path::new(JOB), "sums", numbers).await?;
     let output = submitted.output.clone();
     let details = cluster.until_flowing(submitted.job, 1_000).await?;
     let executors = executors(&details);
-    assert_eq!(executors.len(), 2, "the job is spread over both task managers");
-    let doomed = cluster.processes.pid(ProcessName::TaskManager(1)).context("it runs")?;
-    cluster.processes.kill(ProcessName::TaskManager(1)).await?;
+    assert_eq!(executors.len(), 2, "the job needs two task managers");
+    let host = cluster.host_of(&details.attempts[0])?;
+    let doomed = cluster.processes.pid(host).context("it runs")?;
+    cluster.processes.kill(host).await?;
     poll("the killed agent's executor dies with it", || async {
         let orphans = executors.iter().filter(|&&process_id| is_alive(process_id)).count();
         (orphans <= 1 && !is_alive(doomed)).then_some(())
@@ -225,8 +226,15 @@ async fn job_waits_and_reports_its_missing_slots() -> Result<()> {
 
 #[tokio::test]
 async fn job_moves_off_a_task_manager_that_cannot_store_its_artifact() -> Result<()> {
-    let cluster = TestCluster::start(1, 2, 2, &[]).await?;
-    let folder = cluster.processes.process_dir(ProcessName::TaskManager(2)).join("incoming");
+    let cluster = TestCluster::start(1, 2, 3, &[]).await?;
+    let broken = ProcessName::TaskManager(2);
+    // Another job takes a slot of the sound task manager, so that the broken one is the first choice.
+    cluster.client().drain(&broken.to_string()).await?;
+    let other = cluster.path("other");
+    let other = cluster.submit(Path::new(JOB), &["sequence", "100000000", "100", text(&other)?, "-p", "1"]).await?;
+    cluster.until_flowing(other.job, 1).await?;
+    cluster.client().undrain(&broken.to_string()).await?;
+    let folder = cluster.processes.process_dir(broken).join("incoming");
     std::fs::remove_dir_all(&folder)?;
     std::fs::write(&folder, "in the way")?;
     let output = cluster.path("sums");

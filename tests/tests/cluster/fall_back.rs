@@ -33,7 +33,7 @@ fn check_repeated(orders: &OrdersCluster, lines: u64) -> Result<()> {
 #[tokio::test]
 async fn damaged_checkpoint_fails_the_job_and_an_older_one_can_be_restored() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
-    let mut orders = OrdersCluster::new(cluster, JOB, 1, LINES)?.at("1000");
+    let mut orders = OrdersCluster::new(cluster, JOB, LINES)?.at("1000");
     let more = ["execution.checkpointing.interval=1 s", "execution.checkpointing.num-retained=2"];
     let submitted = orders.submit("out", 2, &more).await?;
     let job = submitted.job;

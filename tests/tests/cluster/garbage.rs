@@ -69,7 +69,7 @@ async fn until_later(orders: &OrdersCluster, job: JobId, count: u64) -> Result<J
 #[tokio::test]
 async fn only_unreferenced_checkpoint_files_are_deleted() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
-    let orders = OrdersCluster::new(cluster, JOB, 1, 100_000)?.at("1000");
+    let orders = OrdersCluster::new(cluster, JOB, 100_000)?.at("1000");
     let submitted = orders.submit("out", 2, SETTINGS).await?;
     let job = submitted.job;
     let client = orders.cluster.client();

@@ -40,7 +40,7 @@ fn damage(files: impl IntoIterator<Item = PathBuf>) -> Result<()> {
 #[tokio::test]
 async fn recovery_uses_local_state_unless_damaged() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &["execution.state-recovery.from-local=true"]).await?;
-    let orders = OrdersCluster::new(cluster, JOB, 1, 100_000)?.at("1000");
+    let orders = OrdersCluster::new(cluster, JOB, 100_000)?.at("1000");
     let submitted = orders.submit("out", 2, &["execution.checkpointing.interval=1 s"]).await?;
     let job = submitted.job;
     let remote = PathBuf::from(orders.text("checkpoints")?).join(job.to_string());

@@ -36,7 +36,7 @@ fn client_of(site: &TestDeployment, name: &str) -> Result<JobClient> {
 #[tokio::test]
 async fn drills_and_copies_leave_the_running_job_alone() -> Result<()> {
     let mut site = TestDeployment::secured(1, 2, &[]).await?;
-    let job = site.start_orders("admin", "JOB", "").await?;
+    let (job, host) = site.start_small_orders("admin", "").await?;
     back_up(&site)?;
     let restore = restore_into(&site, "c2")?;
     site.refused("admin", &restore, "coordinator c1 answers")?;
@@ -57,15 +57,15 @@ async fn drills_and_copies_leave_the_running_job_alone() -> Result<()> {
     site.until_logged("c4", "runs on a copy of a data directory").await?;
     site.kill("c4");
 
-    site.kill("w1");
+    site.kill(&host);
     assert!(site.until_checkpoint(job).await?.restored_checkpoint.is_some());
     site.finish_orders(job).await.map(drop)
 }
 
 #[tokio::test]
 async fn restore_takes_over_a_job_that_was_upgraded_since() -> Result<()> {
-    let mut site = TestDeployment::secured(1, 2, &[]).await?;
-    let job = site.start_orders("admin", "JOB", "").await?;
+    let mut site = TestDeployment::secured(1, 1, &[]).await?;
+    let (job, _) = site.start_small_orders("admin", "").await?;
     let phrase = back_up(&site)?;
     site.start("w3", &[REMOTE, "-Dsecurity.join-file=taskmanager"]).await?;
     site.until_complete().await?;
@@ -100,8 +100,8 @@ async fn restore_takes_over_a_job_that_was_upgraded_since() -> Result<()> {
 
 #[tokio::test]
 async fn take_over_resumes_the_job_of_a_running_cluster() -> Result<()> {
-    let mut site = TestDeployment::secured(1, 2, &[]).await?;
-    let job = site.start_orders("admin", "JOB", "").await?;
+    let mut site = TestDeployment::secured(1, 1, &[]).await?;
+    let (job, _) = site.start_small_orders("admin", "").await?;
     let phrase = back_up(&site)?;
     let restore = restore_into(&site, "c2")? + " --take-over --confirm";
     succeeded(site.command("admin", &restore).arg(phrase).output()?)?;
@@ -138,8 +138,8 @@ async fn job_that_ended_before_a_backup_knew_a_checkpoint_is_not_repeated() -> R
 
 #[tokio::test]
 async fn rehearsal_fails_if_the_newest_checkpoint_is_damaged() -> Result<()> {
-    let mut site = TestDeployment::secured(1, 2, &[]).await?;
-    let job = site.start_orders("admin", "JOB", "").await?;
+    let mut site = TestDeployment::secured(1, 1, &[]).await?;
+    let (job, _) = site.start_small_orders("admin", "").await?;
     back_up(&site)?;
     site.until_checkpoint(job).await?;
     site.running.clear();
@@ -154,8 +154,8 @@ async fn rehearsal_fails_if_the_newest_checkpoint_is_damaged() -> Result<()> {
 
 #[tokio::test]
 async fn deleted_folder_is_named_until_it_has_its_owner_again() -> Result<()> {
-    let site = TestDeployment::secured(1, 2, &[]).await?;
-    let job = site.start_orders("admin", "JOB", "").await?;
+    let site = TestDeployment::secured(1, 1, &[]).await?;
+    let (job, _) = site.start_small_orders("admin", "").await?;
     let folder = site.path(&format!("checkpoints/{job}"));
     fs::rename(&folder, site.path("deleted"))?;
     site.until_alarm(&format!("job {job}: no checkpoint completes")).await?;

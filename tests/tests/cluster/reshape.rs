@@ -311,8 +311,9 @@ async fn an_upgrade_replaces_a_hung_job_and_discards_its_state() -> Result<()> {
 #[tokio::test]
 async fn an_upgrade_rescues_a_job_that_restarts_in_a_loop() -> Result<()> {
     let mut job = RunningJob::start(TestCluster::start(1, 2, 2, &[]).await?, "crashing", &[]).await?;
+    let host = job.cluster.host_of(&job.client.get_job(job.id).await?.attempts[0])?;
     fs::write(job.cluster.path("poison"), "")?;
-    job.cluster.processes.kill(ProcessName::TaskManager(1)).await?;
+    job.cluster.processes.kill(host).await?;
     job.until("the job restarts", |job| job.restarts >= 2).await?;
     job.change(job.version("first"), ReshapePhase::Completed, "").await?;
     assert_eq!(job.until_committed().await?, "first");
@@ -372,7 +373,9 @@ async fn a_drain_without_spare_slots_repeats_no_record() -> Result<()> {
 
 #[tokio::test]
 async fn evening_out_refills_a_task_manager_and_repeats_no_record() -> Result<()> {
-    let job = RunningJob::start(TestCluster::start(1, 2, 2, &[]).await?, "first", &[]).await?;
+    // Only this placement lets evening out divide a job. The next test has the default.
+    let cluster = TestCluster::start(1, 2, 2, &["cluster.evenly-spread-out-slots=true"]).await?;
+    let job = RunningJob::start(cluster, "first", &[]).await?;
     let second = ProcessName::TaskManager(2).to_string();
     let hosts = |job: &JobDetails| job.attempts.iter().map(|it| &it.task_manager).collect::<BTreeSet<_>>().len();
     let even_out = async || {
@@ -404,7 +407,7 @@ async fn evening_out_refills_a_task_manager_and_repeats_no_record() -> Result<()
 
 #[tokio::test]
 async fn evening_out_survives_its_leader_and_keeps_each_job_whole() -> Result<()> {
-    let mut cluster = TestCluster::start_compact(3, 2, 8).await?;
+    let mut cluster = TestCluster::start(3, 2, 8, &[]).await?;
     let client = cluster.client();
     let second = ProcessName::TaskManager(2).to_string();
     client.drain(&second).await?;

@@ -28,7 +28,7 @@ const OUTAGE: usize = KILLS / 2;
 
 async fn start(server: &S3Proxy, lines: u64) -> Result<OrdersCluster> {
     let cluster = TestCluster::start_in(&server.environment(), 1, TASK_MANAGERS, 2, &[]).await?;
-    let orders = OrdersCluster::new(cluster, JOB, TASK_MANAGERS, lines)?;
+    let orders = OrdersCluster::new(cluster, JOB, lines)?;
     Ok(orders.keeping(&format!("s3://{BUCKET}/jobs")))
 }
 
@@ -54,7 +54,7 @@ async fn throttled_s3_with_outages_keeps_output_exactly_once() -> Result<()> {
         if kill == KILLS {
             break;
         } else if kill % 3 == 2 {
-            let name = orders.task_manager(attempt.task_manager.as_ref().context("a task manager")?)?;
+            let name = orders.cluster.host_of(attempt)?;
             orders.cluster.processes.kill(name).await?;
             orders.cluster.processes.start_process(name).await?;
         } else if kill == OUTAGE {

@@ -28,7 +28,7 @@ fn in_files(details: &JobDetails) -> bool {
 async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
     let server = S3Proxy::start(BUCKET);
     let cluster = TestCluster::shared().await?;
-    let orders = OrdersCluster::new(cluster, JOB, 1, 200_000)?;
+    let orders = OrdersCluster::new(cluster, JOB, 200_000)?;
     let client = orders.cluster.client();
     let job = orders.submit("out", 2, &[]).await?.job;
     orders.cluster.until_job(job, "the state is in files", in_files).await?;
@@ -65,7 +65,7 @@ async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
 #[tokio::test]
 async fn a_job_starts_from_the_folder_of_a_checkpoint_whose_cluster_is_gone() -> Result<()> {
     let lines = 100_000;
-    let mut orders = OrdersCluster::new(TestCluster::start(1, 1, 2, &[]).await?, JOB, 1, lines)?;
+    let mut orders = OrdersCluster::new(TestCluster::start(1, 1, 2, &[]).await?, JOB, lines)?;
     let job = orders.submit("out", 2, &[]).await?.job;
     orders.cluster.until_job(job, "the state is in files", in_files).await?;
     for name in [ProcessName::Coordinator(1), ProcessName::TaskManager(1)] {

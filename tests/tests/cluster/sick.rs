@@ -438,9 +438,7 @@ async fn staged_output_in_two_folders_completes_no_checkpoint() -> Result<()> {
 
 #[tokio::test]
 async fn short_job_leaves_a_bad_worker_before_its_first_checkpoint() -> Result<()> {
-    let Some(mut site) = start_with(|_| Vec::new()).await? else {
-        return Ok(());
-    };
+    let Some(mut site) = start().await? else { return Ok(()) };
     // It has the most free slots.
     restart_after(&mut site, "w1", "", "-Dtaskmanager.numberOfTaskSlots=8").await?;
     on_machine(&site, "w1", "mount -t tmpfs none")?;

@@ -24,7 +24,7 @@ fn kill_executor(details: &JobDetails) -> Result<()> {
 #[tokio::test]
 async fn status_lists_prepared_part_files_until_their_commit_is_confirmed() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
-    let orders = OrdersCluster::new(cluster, JOB, 1, 20_000)?;
+    let orders = OrdersCluster::new(cluster, JOB, 20_000)?;
     let client = orders.cluster.client();
     let submitted = orders.submit("out", 2, &[]).await?;
     let job = submitted.job;

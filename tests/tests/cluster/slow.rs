@@ -34,7 +34,7 @@ async fn until_page(cluster: &TestCluster, process: ProcessName, path: &str, tex
 
 #[tokio::test]
 async fn job_commits_through_slow_syncs_and_a_killed_leader() -> Result<()> {
-    let mut orders = OrdersCluster::new(TestCluster::start(3, 2, 1, &[]).await?, JOB, 2, 60_000)?;
+    let mut orders = OrdersCluster::new(TestCluster::start(3, 2, 1, &[]).await?, JOB, 60_000)?;
     let submitted = orders.submit("out", 2, &[]).await?;
     let job = submitted.job;
     orders.until_checkpoint(job, None).await?;

@@ -14,7 +14,7 @@ use crate::JOB;
 #[tokio::test]
 async fn repeated_stop_returns_the_same_savepoint() -> Result<()> {
     let cluster = TestCluster::shared().await?;
-    let orders = OrdersCluster::new(cluster, JOB, 1, 60_000)?;
+    let orders = OrdersCluster::new(cluster, JOB, 60_000)?;
     let client = orders.cluster.client();
     let job = orders.submit("out", 2, &[]).await?.job;
     orders.until_checkpoint(job, None).await?;
@@ -129,9 +129,9 @@ async fn go_on_with_numbers(manner: &[&str]) -> Result<()> {
 
 #[tokio::test]
 async fn drained_job_publishes_all_records_that_it_read() -> Result<()> {
-    let cluster = TestCluster::start(1, 2, 2, &[]).await?;
+    let cluster = TestCluster::start(1, 2, 1, &[]).await?;
     let lines = 60_000;
-    let orders = OrdersCluster::new(cluster, JOB, 2, lines)?;
+    let orders = OrdersCluster::new(cluster, JOB, lines)?;
     let submitted = orders.submit("out", 2, &[]).await?;
     orders.until_checkpoint(submitted.job, None).await?;
     orders.cluster.client().stop_job(submitted.job, StopMode::Drain).await?;

@@ -166,7 +166,7 @@ async fn leader_with_a_nearly_full_disk_transfers_leadership() -> Result<()> {
 async fn full_checkpoint_disk_fails_checkpoints_but_not_the_job() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let folder = cluster.path("small");
-    let orders = OrdersCluster::new(cluster, JOB, 1, 200_000)?.at("1000");
+    let orders = OrdersCluster::new(cluster, JOB, 200_000)?.at("1000");
     let orders = orders.keeping(folder.to_str().context("a UTF-8 path")?);
     fs::create_dir(&folder)?;
     // The disk is unmounted first, so that the cluster can remove its folder.

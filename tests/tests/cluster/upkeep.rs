@@ -17,7 +17,7 @@ async fn commands_work_beside_a_dead_voter_until_it_is_replaced() -> Result<()> 
     let option = "-Dcoordinator.replace-dead-after=4s";
     let mut site = TestDeployment::secured(3, 2, &[option]).await?;
     site.kill("c3");
-    let job = site.start_orders("admin", "JOB", "--key orders ").await?;
+    let (job, _) = site.start_small_orders("admin", "--key orders ").await?;
     site.run("admin", &format!("rescale {job} -p 3"))?;
     site.finish_orders(job).await?;
     site.until_alarm("coordinator c3 has not answered the leader").await?;

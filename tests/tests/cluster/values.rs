@@ -62,7 +62,8 @@ async fn collection_that_differs_in_an_executor_is_warned_of() -> Result<()> {
 
 #[tokio::test]
 async fn value_stays_through_a_restart_a_rescale_and_an_upgrade() -> Result<()> {
-    let mut cluster = TestCluster::start(1, 2, 4, &[]).await?;
+    // From its rescale on, the job needs both task managers.
+    let mut cluster = TestCluster::start(1, 2, 2, &[]).await?;
     let job = cluster.client().submit(with_checkpoints(&cluster, case(&cluster, "stamped")).parallelism(2)).await?;
     cluster.until_flowing(job.id(), 10).await?;
     job.rescale(3).await?;

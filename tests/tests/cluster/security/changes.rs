@@ -26,7 +26,7 @@ async fn revoking_access_lists_affected_jobs_and_ends_streams_and_executors() ->
     }
     assert!(!site.text("c1.log").contains("sesame"));
 
-    let job = site.start_orders("ann", "JOB", "").await?;
+    let (job, host) = site.start_small_orders("ann", "").await?;
     assert!(
         site.run("bob", "list")?.contains(" ann\n")
             && site.run("bob", &format!("status {job}"))?.contains("Owner       ann")
@@ -41,12 +41,11 @@ async fn revoking_access_lists_affected_jobs_and_ends_streams_and_executors() ->
     assert!(anns.watch_job(job, remove).await.is_err_and(|error| error.to_string().contains("token is not accepted")));
 
     let attempts = site.client().get_job(job).await?.attempts;
-    let on_w2 = attempts.iter().find(|attempt| attempt.task_manager.as_ref().is_some_and(|name| name.0 == "w2"));
-    let executor = on_w2.and_then(|attempt| attempt.process_id).context("an executor")?;
-    site.run("admin", "security revoke w2")?;
-    site.until_logged("w2", "the cluster refuses this task manager: its key was revoked").await?;
-    assert!(!is_alive(executor) && site.run("admin", "security status")?.contains("revoked  w2"));
-    site.kill("w2");
+    let executor = attempts[0].process_id.context("an executor")?;
+    site.run("admin", &format!("security revoke {host}"))?;
+    site.until_logged(&host, "the cluster refuses this task manager: its key was revoked").await?;
+    assert!(!is_alive(executor) && site.run("admin", "security status")?.contains(&format!("revoked  {host}")));
+    site.kill(&host);
     site.finish_orders(job).await?;
 
     site.write("token", site.run("admin", "user reset bob --valid 1d")?)?;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use tidemill_cli::local_cluster::Programs;
 use tidemill_model::execution::FailureKind;
 use tidemill_proto::version::RELEASE;
-use tidemill_test_servers::KillOnDrop;
+use tidemill_test_servers::{KillOnDrop, poll};
 
 use super::site::{REMOTE, TestDeployment, causes, release};
 
@@ -15,12 +15,11 @@ const DRAINS: &str = "-Dtaskmanager.drain-timeout=10 min";
 
 #[tokio::test]
 async fn may_stop_command_refuses_if_quorum_or_jobs_are_at_risk() -> Result<()> {
-    let mut site = TestDeployment::secured(3, 2, &[DRAINS]).await?;
-    site.start("w2", &[REMOTE]).await?;
+    let mut site = TestDeployment::secured(3, 1, &[DRAINS]).await?;
+    let (job, _) = site.start_small_orders("admin", "").await?;
+    site.start("w2", &[REMOTE, "-Dsecurity.join-file=taskmanager"]).await?;
     site.until_complete().await?;
-    let job = site.start_orders("admin", "JOB", "").await?;
     site.refused("admin", "cluster may-stop c9", "no member, host or zone")?;
-    site.refused("admin", "cluster may-stop w2", "taskmanager drain w2")?;
     site.run("admin", "cluster may-stop --wait c2")?;
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
     site.refused("admin", &format!("cluster may-stop {}", machine.trim()), "the quorum is 2, and 0 would remain")?;
@@ -33,6 +32,11 @@ async fn may_stop_command_refuses_if_quorum_or_jobs_are_at_risk() -> Result<()> 
     site.stop("w1").await?;
     site.until_checkpoint(job).await?;
     site.refused("admin", "cluster may-stop w2 --json", "need 2 slots, and 0 are free")?;
+    site.start("w1", &[REMOTE, DRAINS]).await?;
+    site.until_complete().await?;
+    // Unlike w1, it would not drain itself.
+    poll("w2 needs a drain", async || site.refused("admin", "cluster may-stop w2", "taskmanager drain w2").ok())
+        .await?;
     assert_eq!(causes(&site.finish_orders(job).await?), [], "the drain hands over, although c2 is down");
     Ok(())
 }

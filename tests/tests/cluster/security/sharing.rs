@@ -18,7 +18,7 @@ async fn important_job_takes_the_slots_of_a_limited_user() -> Result<()> {
     site.add_user("bob", "submitter")?;
     site.refused("ann", "quota set ann --slots 9", "needs the role admin")?;
     site.run("admin", "quota set --default --slots 3")?;
-    let orders = site.start_orders("ann", "JOB", "").await?;
+    let (orders, _) = site.start_small_orders("ann", "").await?;
     site.refused("ann", "run --detached -p 2 JOB -- collect 3", "would need 4 slots, and the quota is 3")?;
     site.refused("ann", &format!("rescale {orders} -p 4"), "the quota is 3")?;
     site.refused("ann", &format!("job priority {orders} high"), "the highest priority of user ann is normal")?;
@@ -61,7 +61,7 @@ async fn limited_user_escapes_neither_by_a_gift_nor_by_a_strategy() -> Result<()
         site.add_user(user, role)?;
     }
     site.run("admin", "quota set ann --slots 2 --priority low")?;
-    let orders = site.start_orders("ann", "JOB", "-Drestart-strategy.type=none ").await?;
+    let (orders, _) = site.start_small_orders("ann", "-Drestart-strategy.type=none ").await?;
     let status = || site.run("ann", &format!("status {orders}"));
 
     for giver in ["ann", "admin"] {

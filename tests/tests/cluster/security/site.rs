@@ -17,7 +17,6 @@ use tidemill_model::id::JobId;
 use tidemill_test_servers::{KillOnDrop, await_cluster_turn, poll};
 use tidemill_tests::cluster::sorted_lines;
 use tidemill_tests::orders;
-use tidemill_tests::orders_cluster::PACE;
 
 use crate::JOB;
 
@@ -36,6 +35,9 @@ const RELEASE_TIMERS: [&str; 6] = [
 
 /// Begins the name of each folder with an earlier release's programs.
 const RELEASE_PREFIX: &str = "tidemill-earlier-release-";
+
+/// The delay for each line, in microseconds.
+const PACE: u32 = 10_000;
 
 /// Input for five minutes at `PACE`, so that the job ends only when a test releases it.
 const ORDERS: u64 = 120_000;
@@ -147,10 +149,6 @@ impl TestDeployment {
         let log = File::options().create(true).append(true).open(self.path(&format!("{name}.log")))?;
         if program.to_string_lossy().contains(RELEASE_PREFIX) {
             command.args(RELEASE_TIMERS);
-        }
-        if scope == "coordinator" {
-            // Records must cross the links between task managers.
-            command.arg("-Dcluster.evenly-spread-out-slots=true");
         }
         command.arg("-Dtaskmanager.numberOfTaskSlots=2").args(options).current_dir(&self.dir).stderr(log);
         let (process, ready) = first_line(command).await?;
@@ -277,26 +275,36 @@ impl TestDeployment {
         self.client().list_jobs().await?.iter().map(|job| job.id).max().context("a job")
     }
 
-    /// Starts a slow job with checkpoints, which exchanges records between two task managers.
+    /// Starts a slow job with checkpoints. It needs three slots, so it exchanges records between two task managers.
     pub(crate) async fn start_orders(&self, user: &str, program: &str, options: &str) -> Result<JobId> {
         orders::write_input(&self.path("in"), ORDERS, 8)?;
         self.submit_orders(user, program, options).await
     }
 
+    /// Starts that job in the two slots of one task manager. Also returns the name of that task manager.
+    pub(crate) async fn start_small_orders(&self, user: &str, options: &str) -> Result<(JobId, String)> {
+        orders::write_input(&self.path("in"), ORDERS, 8)?;
+        let job = self.run_orders(user, &format!("-p 2 {options}JOB")).await?;
+        Ok((job.id, job.attempts[0].task_manager.clone().context("a task manager")?.0))
+    }
+
     /// Like [`start_orders`](Self::start_orders), on the input that an earlier job has begun to read.
     pub(crate) async fn submit_orders(&self, user: &str, program: &str, options: &str) -> Result<JobId> {
+        let JobDetails { id, attempts, .. } = self.run_orders(user, &format!("-p 3 {options}{program}")).await?;
+        ensure!(attempts.iter().any(|attempt| attempt.task_manager != attempts[0].task_manager), "the job is spread");
+        Ok(id)
+    }
+
+    async fn run_orders(&self, user: &str, options_and_program: &str) -> Result<JobDetails> {
         let checkpoints = self.path("checkpoints");
         let words = format!(
-            "run --detached -p 2 -Dexecution.runtime-mode=streaming -Dexecution.checkpointing.interval=300ms \
+            "run --detached -Dexecution.runtime-mode=streaming -Dexecution.checkpointing.interval=300ms \
              -Dexecution.checkpointing.dir={} -Dexecution.checkpointing.tolerable-failed-checkpoints=1000 \
-             {options}{program} -- orders in {PACE} out release first 0",
+             {options_and_program} -- orders in {PACE} out release first 0",
             checkpoints.display()
         );
         self.run(user, &words)?;
-        let job = self.newest_job().await?;
-        let attempts = self.until_checkpoint(job).await?.attempts;
-        ensure!(attempts.iter().any(|attempt| attempt.task_manager != attempts[0].task_manager), "the job is spread");
-        Ok(job)
+        self.until_checkpoint(self.newest_job().await?).await
     }
 
     /// Waits for two more checkpoints, so that at least one has crossed every connection after this call.

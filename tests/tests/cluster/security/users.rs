@@ -29,7 +29,7 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
     let bobs = JobClient::new(site.coordinators()).with_token(&site.token("bob")?);
     assert!(bobs.get_blob(result.collected[0].blob).await.is_err_and(|error| error.to_string().contains("denied")));
 
-    let job = site.start_orders("ann", "JOB", "").await?;
+    let (job, _) = site.start_small_orders("ann", "").await?;
     assert!(site.run("eve", &format!("status {job}"))?.contains("RUNNING"));
     site.run("eve", &format!("checkpoints {job}"))?;
     site.refused("eve", "run JOB -- collect 3", "needs the role submitter")?;
@@ -114,7 +114,7 @@ async fn secret_reaches_only_its_owners_jobs_and_stays_off_disk() -> Result<()> 
     assert!(site.path("crashed").exists(), "the second attempt has read it");
     assert!(is_stored(&site.path("c2/raft"), "shop-db") && !is_stored(&site.path(""), "sesame-4711"));
 
-    let job = site.start_orders("ann", "JOB", "").await?;
+    let (job, _) = site.start_small_orders("ann", "").await?;
     let elsewhere = CallerCredentials::worker(&site, "w9").await?;
     let opened =
         elsewhere.call(&site, &site.leader().await?, "/tidemill.v1.Security/OpenSecrets", pb::JobId::from(job)).await;
