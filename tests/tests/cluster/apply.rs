@@ -40,7 +40,7 @@ struct Deployment {
 impl Deployment {
     async fn start(language: Language, coordinators: u32) -> Result<Self> {
         let sql = format!("coordinator.sql-program={}", Path::new(JOB).with_file_name("tidemill-sql").display());
-        let cluster = TestCluster::start(coordinators, 2, 2, &[&sql]).await?;
+        let cluster = TestCluster::start(coordinators, 1, 4, &[&sql]).await?;
         fs::create_dir(cluster.path("in"))?;
         Ok(Self { cluster, language, kills: (coordinators > 1).then_some(0), rows: 0 })
     }
@@ -332,8 +332,7 @@ async fn restored_cluster_does_not_go_back_to_a_replaced_job() -> Result<()> {
     let raft = processes.raft_address(coordinator)?;
     let place =
         format!("--dir {} --name coordinator-1 --raft {raft} --client {}", dir.display(), processes.addresses()[0]);
-    let machines = [ProcessName::TaskManager(1), ProcessName::TaskManager(2)];
-    for process in machines.into_iter().chain([coordinator]) {
+    for process in [ProcessName::TaskManager(1), coordinator] {
         orders.cluster.processes.kill(process).await?;
     }
     fs::remove_dir_all(&dir)?;
@@ -345,7 +344,7 @@ async fn restored_cluster_does_not_go_back_to_a_replaced_job() -> Result<()> {
     ensure!(report.contains(&format!("NOT RESUMED: job {second} has replaced it")), "{report}");
     let confirmation = phrase(&restore("suspended.backup", "no").await?)?;
     ensure!(restore("suspended.backup", &confirmation).await?.status.success());
-    for process in [coordinator].into_iter().chain(machines) {
+    for process in [coordinator, ProcessName::TaskManager(1)] {
         orders.cluster.processes.start_process(process).await?;
     }
 

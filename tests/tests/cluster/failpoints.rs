@@ -98,7 +98,7 @@ async fn a_submission_whose_answer_was_lost_is_repeated_and_gives_one_job() -> R
 #[tokio::test]
 async fn job_ends_despite_a_crash_while_committing_its_output() -> Result<()> {
     for point in ["sink.commit.pre", "sink.commit.post"] {
-        let cluster = TestCluster::start(3, 1, 2, &[]).await?;
+        let cluster = TestCluster::start(1, 1, 2, &[]).await?;
         let worker = ProcessName::TaskManager(1);
         // Executors inherit their task manager's fail points at startup.
         let armed = cluster.set_fail_point(&[worker], point, "abort")?;
@@ -156,7 +156,7 @@ async fn job_leaves_a_task_manager_whose_sessions_keep_breaking() -> Result<()> 
 
 #[tokio::test]
 async fn job_master_panic_restarts_no_task() -> Result<()> {
-    let cluster = TestCluster::start(3, 2, 1, &[]).await?;
+    let cluster = TestCluster::start(1, 2, 1, &[]).await?;
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
     let epoch = cluster.leader_status().await?.epoch;
@@ -172,7 +172,7 @@ async fn job_master_panic_restarts_no_task() -> Result<()> {
 
 #[tokio::test]
 async fn repeated_job_master_panics_fail_the_job_and_free_its_slots() -> Result<()> {
-    let cluster = TestCluster::start(3, 2, 1, &[]).await?;
+    let cluster = TestCluster::start(1, 2, 1, &[]).await?;
     let job = submit(&cluster).await?;
     cluster.until_flowing(job.job, 1_000).await?;
     let epoch = cluster.leader_status().await?.epoch;

@@ -54,7 +54,7 @@ async fn a_killed_executor_restarts_its_job_and_the_result_is_right() -> Result<
 
 #[tokio::test]
 async fn process_abort_restarts_its_job_and_spares_other_jobs() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 4, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let right = cluster.path("right");
     let once = cluster.path("once");
     let numbers = GatedJobInput { count: 60_000, rate: 10_000, parallelism: 2 };

@@ -73,7 +73,7 @@ async fn jobs_give_their_results_on_three_coordinators_and_two_task_managers() -
 
 #[tokio::test]
 async fn two_jobs_share_a_cluster() -> Result<()> {
-    let cluster = TestCluster::start(1, 2, 2, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let left = cluster.path("left");
     let right = cluster.path("right");
     let one = cluster.submit(Path::new(JOB), &["sequence", "20000", "10000", text(&left)?, "-p", "2"]).await?;
@@ -103,7 +103,7 @@ async fn a_missing_input_fails_the_job_and_names_the_file() -> Result<()> {
 
 #[tokio::test]
 async fn word_count_counts_real_text_on_a_cluster() -> Result<()> {
-    let cluster = TestCluster::start(3, 2, 2, &[]).await?;
+    let cluster = TestCluster::start(1, 2, 2, &[]).await?;
     let input = cluster.path("text");
     let output = cluster.path("counts");
     std::fs::create_dir(&input)?;

@@ -217,8 +217,7 @@ async fn the_previous_program_takes_no_watermark_in_the_future() -> Result<()> {
 
 #[tokio::test]
 async fn a_start_from_a_savepoint_warns_of_state_that_it_discards() -> Result<()> {
-    let RunningJob { cluster, client, id } =
-        RunningJob::start(TestCluster::start(1, 1, 2, &[]).await?, "first", &[]).await?;
+    let RunningJob { cluster, client, id } = RunningJob::start(TestCluster::shared().await?, "first", &[]).await?;
     let savepoint = client.suspend_job(id, Some(&cluster.path("savepoint").display().to_string())).await?.path;
     let from = format!("-Dexecution.state-recovery.path={savepoint}");
     for (version, allows, warns) in [("first", false, false), ("reduced", false, true), ("reduced", true, false)] {
@@ -252,7 +251,7 @@ async fn failing_successors_are_rolled_back() -> Result<()> {
 #[tokio::test]
 async fn an_upgrade_of_spilled_windows_has_a_trial() -> Result<()> {
     let little_memory = ["-Dstate.memory.fixed-per-slot=1"];
-    let job = RunningJob::start(TestCluster::start(1, 1, 2, &[]).await?, "timely", &little_memory).await?;
+    let job = RunningJob::start(TestCluster::shared().await?, "timely", &little_memory).await?;
     let ended = job.change(job.version("fragile"), ReshapePhase::Completed, "").await?;
     assert_eq!(ended.cold_reason.as_deref(), Some("the windows of operator \"windows\" have spilled"));
     fs::write(job.cluster.path("poison"), "")?;
@@ -261,6 +260,7 @@ async fn an_upgrade_of_spilled_windows_has_a_trial() -> Result<()> {
     job.until_committed().await?;
     let numbers = versions::numbers(&versions::committed(&job.cluster.path(""))?);
     assert!(numbers.is_sorted_by(|one, next| one < next), "a number is repeated");
+    job.client.cancel_job(job.id).await?;
     Ok(())
 }
 

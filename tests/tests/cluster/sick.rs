@@ -32,6 +32,19 @@ async fn start_with(options: impl Fn(&TestDeployment) -> Vec<String>) -> Result<
     Ok(Some(site))
 }
 
+/// Starts one coordinator instead of three, for faults that only task managers notice.
+async fn start_workers() -> Result<Option<TestDeployment>> {
+    let Some(mut site) = machines()? else { return Ok(None) };
+    site.start("c1", &["--insecure"]).await?;
+    site.run("admin", "cluster init")?;
+    let addresses = format!("-Dcoordinator.addresses={}", site.address("c1", "client"));
+    for name in ["w1", "w2"] {
+        site.start(name, &["--insecure", &addresses]).await?;
+    }
+    site.until_complete().await?;
+    Ok(Some(site))
+}
+
 /// Returns a deployment without servers, each of which will have its own mounts.
 fn machines() -> Result<Option<TestDeployment>> {
     if !is_root_or_skip() {
@@ -102,7 +115,7 @@ async fn first_job_starts_under_a_leader_without_the_mount() -> Result<()> {
 
 #[tokio::test]
 async fn no_row_is_lost_with_the_mount_of_the_output() -> Result<()> {
-    let Some(site) = start().await? else { return Ok(()) };
+    let Some(site) = start_workers().await? else { return Ok(()) };
     // The sink's folder is the mount point, which stays writable.
     let output = site.path("checkpoints");
     let options = format!(
@@ -257,7 +270,7 @@ async fn first_job_of_a_new_cluster_refuses_a_worker_without_the_mount() -> Resu
 
 #[tokio::test]
 async fn no_sink_writes_below_a_mount_that_is_missing() -> Result<()> {
-    let Some(mut site) = start().await? else { return Ok(()) };
+    let Some(mut site) = start_workers().await? else { return Ok(()) };
     site.kill("w2");
     let mount = site.path("checkpoints");
     let required = format!("-Dtaskmanager.required-mounts={}", mount.display());
@@ -281,7 +294,7 @@ async fn no_sink_writes_below_a_mount_that_is_missing() -> Result<()> {
 
 #[tokio::test]
 async fn job_leaves_a_worker_whose_fstab_mount_has_failed() -> Result<()> {
-    let Some(mut site) = start().await? else { return Ok(()) };
+    let Some(mut site) = start_workers().await? else { return Ok(()) };
     let mount = site.path("checkpoints");
     fs::create_dir(site.path("etc"))?;
     site.write("etc/fstab", format!("files:/out {} nfs4 nofail 0 0\n", mount.display()))?;
@@ -338,7 +351,7 @@ async fn no_sink_writes_where_another_worker_has_had_a_mount() -> Result<()> {
 
 #[tokio::test]
 async fn subtask_restarts_when_a_mount_hides_its_open_file() -> Result<()> {
-    let Some(site) = start().await? else { return Ok(()) };
+    let Some(site) = start_workers().await? else { return Ok(()) };
     let options = format!(
         "-Dexecution.runtime-mode=streaming -Dexecution.checkpointing.interval=200ms -Dexecution.checkpointing.dir={}",
         site.path("state").display()
@@ -396,7 +409,7 @@ async fn worker_fetches_a_damaged_program_again() -> Result<()> {
 
 #[tokio::test]
 async fn subtask_that_a_rescale_adds_refuses_another_output_folder() -> Result<()> {
-    let Some(site) = start().await? else { return Ok(()) };
+    let Some(site) = start_workers().await? else { return Ok(()) };
     let options = format!(
         "-Dexecution.checkpointing.interval=200ms -Dexecution.checkpointing.dir={}",
         site.path("state").display()
@@ -425,7 +438,7 @@ async fn subtask_that_a_rescale_adds_refuses_another_output_folder() -> Result<(
 
 #[tokio::test]
 async fn staged_output_in_two_folders_completes_no_checkpoint() -> Result<()> {
-    let Some(site) = start().await? else { return Ok(()) };
+    let Some(site) = start_workers().await? else { return Ok(()) };
     on_machine(&site, "w1", "mount -t tmpfs none")?;
     let options = format!(
         "-Dexecution.runtime-mode=streaming -Drestart-strategy.type=none -Dexecution.checkpointing.interval=200ms \

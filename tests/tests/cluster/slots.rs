@@ -26,7 +26,7 @@ fn tenants(details: &JobDetails) -> Result<BTreeSet<Tenants>> {
 
 #[tokio::test]
 async fn members_of_a_group_share_slots_and_groups_do_not() -> Result<()> {
-    let cluster = TestCluster::start(1, 2, 2, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let submitted = cluster.submit(Path::new(JOB), &["groups", "-p", "2"]).await?;
     let details = cluster.until_flowing(submitted.job, 1).await?;
     // Vertex 0 is the source, 1 the sums, 2 the maps and the sink behind them.

@@ -87,7 +87,7 @@ async fn staged_output_is_published_once_across_rescaling() -> Result<()> {
 
 async fn go_on_with_numbers(manner: &[&str]) -> Result<()> {
     let count = 300_000;
-    let cluster = TestCluster::start(1, 1, 4, &[]).await?;
+    let cluster = TestCluster::shared().await?;
     let client = cluster.client();
     let text = |name: &str| cluster.path(name).display().to_string();
     let directory = format!("execution.checkpointing.dir={}", text("checkpoints"));
