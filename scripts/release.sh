@@ -19,16 +19,20 @@ MENTIONS=(
   'packaging/compose/compose.yaml tidemill:'
   'packaging/helm/tidemill/Chart.yaml ^(version|appVersion): '
 )
+OLDEST_PEER='const OLDEST_PEER: &str = "'
 NUMBER='[0-9]+\.[0-9]+\.[0-9]+'
 
 check_version() {
-  local mention found
+  local mention found previous
   for mention in "${MENTIONS[@]}"; do
     found=$(grep -o -E "${mention#* }$NUMBER" "${mention%% *}" | grep -o -E "$NUMBER$" | sort -u) || true
     [ "$found" = "$version" ] || die "cannot release $version: ${mention%% *} names ${found:-no version}; correct it"
   done
   { grep -q -F "| $version | $UNRELEASED |" CHANGELOG.md && grep -q -x -F "## $version" CHANGELOG.md; } ||
     die "cannot release $version: CHANGELOG.md needs a section for it, and a row with \"$UNRELEASED\""
+  previous=$(sed -n -E "s/^\| ($NUMBER) \| [0-9a-f]{7,} \|.*/\1/p" CHANGELOG.md | head -n 1)
+  grep -q -F "$OLDEST_PEER$previous\"" model/src/release.rs ||
+    die "cannot release $version: OLDEST_PEER in model/src/release.rs is not the previous release $previous; correct it"
 }
 
 check_release() {
@@ -48,6 +52,7 @@ begin_next_version() {
   for mention in "${MENTIONS[@]}"; do sed -i -E "s/(${mention#* })$NUMBER/\1$next/g" "${mention%% *}"; done
   sed -i -e "s/^| $version | $UNRELEASED |/| $next | $UNRELEASED | $next |\n| $version | $commit |/" \
     -e "s/^## $version$/## $next\n\n&/" CHANGELOG.md
+  sed -i -E "s/($OLDEST_PEER)$NUMBER/\1$version/" model/src/release.rs
   cargo update --quiet --workspace
 }
 

@@ -23,6 +23,7 @@ pub mod losses;
 pub mod mutant;
 pub mod protocol;
 pub mod refusal;
+pub mod release;
 pub mod reshape;
 pub mod restart;
 pub mod savepoint;

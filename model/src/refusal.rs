@@ -58,3 +58,22 @@ impl From<&str> for Refusal {
         reason.to_owned().into()
     }
 }
+
+impl RefusalCode {
+    fn words(self) -> &'static str {
+        match self {
+            Self::MembersOnly => "this needs another member's certificate; check the address and path",
+            Self::RevokedKey => "its key was revoked; empty its directory and join again",
+            Self::UntrustedCertificate => "the certificate is not from a trusted CA",
+            Self::EarlyCertificate => {
+                "the certificate is not valid yet: its issuer's clock is over a day ahead of this machine's"
+            }
+        }
+    }
+}
+
+impl From<RefusalCode> for Refusal {
+    fn from(code: RefusalCode) -> Self {
+        Self { code: Some(code), reason: code.words().to_owned() }
+    }
+}

@@ -1,18 +1,18 @@
 //! The code of a refused call.
 //!
-//! The code travels in a header. An `ErrorDetail` would make clients of earlier releases take a missing identity for a
+//! The code travels in a header. An `ErrorDetail` would make clients take a missing identity for a
 //! server's fault.
 
 use std::error::Error;
 use std::io;
 
 use tidemill_model::refusal::{Refusal, RefusalCode};
+use tonic::Status;
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Status};
 
 const HEADER: &str = "tidemill-refusal";
 
-/// Marks a refusal without a code, so that words which its message only quotes do not count.
+/// Marks a refusal without a code, for which 0.5.0 would otherwise search the message.
 const OTHER: &str = "other";
 
 /// Adds a code to a status. A status that sums up several calls may have several.
@@ -24,8 +24,6 @@ pub fn mark(status: &mut Status, code: Option<RefusalCode>) {
 pub fn has_code(status: &Status, code: RefusalCode) -> bool {
     if status.metadata().contains_key(HEADER) {
         status.metadata().get_all(HEADER).iter().any(|value| value == code.name())
-    } else if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) {
-        RefusalCode::from_text(status.message()) == Some(code)
     } else {
         own_refusal(status).is_some_and(|refusal| refusal.code == Some(code))
     }

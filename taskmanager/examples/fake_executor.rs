@@ -103,7 +103,10 @@ fn serve(mut control: UnixStream, mode: &str, spec: pb::JobSpec) -> io::Result<(
         _ => convert::fingerprint_bytes(graph.fingerprint()),
     };
     if mode != "hang" {
-        say(&mut control, Event::Ready(Ready { fingerprint, hands_over: true }))?;
+        say(
+            &mut control,
+            Event::Ready(Ready { fingerprint, hands_over: true, release: tidemill_proto::version::RELEASE.to_owned() }),
+        )?;
     }
     loop {
         let command: pb::ExecutorCommand = read_frame(&mut control)?;

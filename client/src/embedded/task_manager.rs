@@ -82,9 +82,7 @@ impl EmbeddedTaskManager {
             process_id: std::process::id(),
             fence: leader.epoch(),
             // If the job master panics, the leader then closes the session, which ends the program.
-            reports_jobs: false,
-            hands_over: false,
-            mirrors: false,
+            is_embedded: true,
         };
         let (outbound, mut commands) = mpsc::channel(hello.slots.session_capacity());
         let inbox = leader

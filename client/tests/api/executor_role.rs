@@ -79,7 +79,8 @@ fn answer(environments: &str) -> (Event, Option<i32>) {
         folder: String::new(),
         peer_timeout_ms: None,
         plans: false,
-        relays_watermarks: false,
+        relays_watermarks: true,
+        release: tidemill_proto::version::RELEASE.to_owned(),
     };
     let start = pb::ExecutorCommand { command: Some(Told::Start(start)) }.encode_to_vec();
     let length = u32::try_from(start.len()).unwrap().to_le_bytes();

@@ -11,7 +11,7 @@ use tidemill_proto::convert;
 use tidemill_proto::pb::raft_client::RaftClient;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
 use tidemill_proto::pb::{self, ErrorKind};
-use tidemill_proto::version::PROTOCOL_VERSION;
+use tidemill_proto::version::{PROTOCOL_VERSION, RELEASE};
 use tidemill_test_servers::eventually;
 use tonic::{Code, Status};
 use uuid::Uuid;
@@ -195,7 +195,7 @@ fn read(id: Bytes) -> pb::ReadJobRequest {
 
 fn hello(cluster_id: Bytes) -> pb::TaskManagerMessage {
     let hello = pb::Hello {
-        installation: None,
+        installation: Some(pb::Installation { release: RELEASE.to_owned(), ..Default::default() }),
         cluster_id,
         task_manager_id: convert::uuid_bytes(TaskManagerId(Uuid::new_v4()).0),
         name: "tm-1".to_owned(),

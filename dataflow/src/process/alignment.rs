@@ -32,8 +32,6 @@ const LOST_REPORTS_MAX: u32 = 20;
 /// The alignment groups of a job, as one executor sees them.
 pub(super) struct WatermarkExchange {
     groups: Vec<ExchangedGroup>,
-    /// Whether the task manager's release passes reports on.
-    is_relayed: bool,
 }
 
 struct ExchangedGroup {
@@ -50,12 +48,7 @@ struct ExchangedGroup {
 impl WatermarkExchange {
     /// Makes groups with subtasks elsewhere wait for the first answer, so it must precede the tasks' start. Returns
     /// `None` if the job aligns no source.
-    pub(super) fn new(
-        flow: &Flow,
-        executor: &mut Executor,
-        deployment: &JobDeployment,
-        is_relayed: bool,
-    ) -> Option<Self> {
+    pub(super) fn new(flow: &Flow, executor: &mut Executor, deployment: &JobDeployment) -> Option<Self> {
         let mut sources_by_name: BTreeMap<&str, Vec<JobVertexId>> = BTreeMap::new();
         for vertex in &flow.graph().vertices {
             if let Some(alignment) = flow.alignment(vertex.id) {
@@ -71,7 +64,7 @@ impl WatermarkExchange {
             let interval = ReportInterval::new(drifts.min().unwrap_or(0), executors.len());
             let spans_executors = executors.len() > 1;
             let members = executor.alignment_group(name);
-            members.set_remote((spans_executors && is_relayed).then_some(Timestamp::MIN));
+            members.set_remote(spans_executors.then_some(Timestamp::MIN));
             groups.push(ExchangedGroup {
                 name: name.to_owned(),
                 sources,
@@ -81,7 +74,7 @@ impl WatermarkExchange {
                 has_warned: false,
             });
         }
-        (!groups.is_empty()).then_some(Self { groups, is_relayed })
+        (!groups.is_empty()).then_some(Self { groups })
     }
 
     /// Starts the thread, which ends when `control` or `answers` closes.
@@ -90,13 +83,7 @@ impl WatermarkExchange {
         control: Arc<ControlSocket>,
         answers: Receiver<Vec<GroupWatermark>>,
     ) -> Result<(), Error> {
-        let body = move || {
-            if self.is_relayed {
-                self.run(&control, &answers);
-            } else {
-                self.align_locally("this task manager runs an earlier release; upgrade the task manager");
-            }
-        };
+        let body = move || self.run(&control, &answers);
         spawn(TaskKind::Control, "executor watermarks", body).map(drop).map_err(Error::set_up("start a thread"))
     }
 
@@ -120,8 +107,7 @@ impl WatermarkExchange {
                     lost_reports = lost_reports.saturating_add(has_subtasks.into());
                     if lost_reports >= LOST_REPORTS_MAX {
                         self.align_locally(
-                            "no leader answers; check with `tidemill cluster status` that a leader runs, and upgrade \
-                             coordinators of earlier releases",
+                            "no leader answers; check with `tidemill cluster status` that a leader runs",
                         );
                     }
                 }
@@ -150,10 +136,7 @@ impl ExchangedGroup {
         let others = answer.iter().find(|group| group.sources == self.sources)?;
         self.spans_executors |= others.is_partial || others.lowest != END_OF_TIME;
         if others.is_partial {
-            self.warn(
-                "some subtasks do not report; check with `tidemill status` that all subtasks run, and upgrade task \
-                 managers of earlier releases",
-            );
+            self.warn("some subtasks do not report; check with `tidemill status` that all subtasks run");
         } else {
             self.has_warned = false;
         }

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::{JobSettings, JobSpec, Program};
 use tidemill_model::protocol::{ExecutorLaunchConfig, ExecutorMessage, JobPlan, PlanningRun};
+use tidemill_model::release::Release;
 use tidemill_model::security::SecretValue;
 
 use self::control::ControlSocket;
@@ -101,6 +102,13 @@ pub fn detect() -> Result<Option<ExecutorRole>, Error> {
         // The agent exited before the parent-death signal was set.
         std::process::exit(0);
     }
+    if let Err(release) = Release::check(role.start.release) {
+        let message = format!(
+            "cannot run the job's program: the task manager runs {release}; upgrade the cluster, or build the program \
+             with the cluster's release"
+        );
+        role.refuse(Failure::new(tidemill_model::execution::FailureKind::InvalidArtifact, message));
+    }
     limits::yield_to_servers()?;
     let points = tidemill_failpoint::set_from_environment();
     points.map_err(|error| Error::set_up("set its fail points")(io::Error::other(error)))?;
@@ -176,7 +184,14 @@ impl ExecutorRole {
             Err(failure) => self.refuse(Failure { vertex: None, ..failure }),
         };
         let implicit_rebalances = flow.plan().implicit_rebalances();
-        let plan = JobPlan { graph: flow.graph().clone(), settings, difference, implicit_rebalances, run: Some(run) };
+        let plan = JobPlan {
+            graph: flow.graph().clone(),
+            settings,
+            difference,
+            implicit_rebalances,
+            run,
+            release: Some(Release::CURRENT),
+        };
         // An earlier exit could reach the task manager before the plan.
         exit(self.control.write(ExecutorMessage::Planned(Box::new(plan))).and_then(|()| self.control.read()).map(drop))
     }

@@ -14,6 +14,7 @@ use tidemill_model::id::{AttemptNumber, CheckpointId};
 use tidemill_model::protocol::{
     ExecutorCommand, ExecutorEvent, ExecutorLaunchConfig, ExecutorMessage, FinalizationKind, Progress,
 };
+use tidemill_model::release::Release;
 use tidemill_model::status::ExecutorFigures;
 
 use super::alignment::WatermarkExchange;
@@ -56,7 +57,7 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
         }
     })
     .map_err(Error::set_up("start a thread"))?;
-    control.write(ExecutorMessage::Ready { fingerprint, hands_over: true })?;
+    control.write(ExecutorMessage::Ready { fingerprint, release: Some(Release::CURRENT) })?;
     let mut mirror = None;
     let (watermarks_tx, watermarks_rx) = bounded(1);
     while let Some(command) = control.read()? {
@@ -189,7 +190,7 @@ impl ExecutorService {
         }
         let mut executor = self.standby().take().unwrap_or_else(|| self.new_executor(events)).with_network(network);
         self.progress.get_or_init(|| executor.watch());
-        let watermarks = WatermarkExchange::new(&self.flow, &mut executor, deployment, self.start.relays_watermarks);
+        let watermarks = WatermarkExchange::new(&self.flow, &mut executor, deployment);
         Deployment { attempt, executor, watermarks }
     }
 

@@ -131,7 +131,8 @@ impl FakeTaskManager {
             secrets: std::collections::BTreeMap::new(),
             spec: Some(spec.into()),
             plans: false,
-            relays_watermarks: false,
+            relays_watermarks: true,
+            release: tidemill_proto::version::RELEASE.to_owned(),
             cluster_id: convert::uuid_bytes(id::<ClusterId>(0xC).0),
             task_manager_id: convert::uuid_bytes(id::<TaskManagerId>(100 + index).0),
             memory_bytes: 1 << 20,
@@ -152,7 +153,14 @@ impl FakeTaskManager {
         let flow = Arc::clone(flow);
         let fingerprint = convert::fingerprint_bytes(flow.graph().fingerprint());
         let served = std::thread::spawn(move || service::serve(role, flow));
-        assert_eq!(agent.hear(), PbEvent::Ready(pb::executor_event::Ready { fingerprint, hands_over: true }));
+        assert_eq!(
+            agent.hear(),
+            PbEvent::Ready(pb::executor_event::Ready {
+                fingerprint,
+                hands_over: true,
+                release: tidemill_proto::version::RELEASE.to_owned()
+            })
+        );
         (agent, served)
     }
 

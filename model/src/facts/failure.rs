@@ -1,7 +1,7 @@
 //! The causes of failures that decisions depend on.
 //!
-//! The place that knows a cause states it in the failure's facts. A failure has no facts if a process of an earlier
-//! release has made or relayed it, or if the cluster stored it before format 10. Its cause is then in the markers below,
+//! The place that knows a cause states it in the failure's facts. A failure has no facts if the cluster stored it
+//! before format 10, or if a program that counts as 0.5.0 is in fact older. Its cause is then in the markers below,
 //! which messages must therefore retain. Messages also quote text of the job's program, so a marker counts only in the
 //! kinds of failure that Tidemill writes it to, and never within an executor's quoted output.
 
@@ -39,6 +39,8 @@ pub enum FailureCause {
     TakenOver,
     /// A restore of the cluster has ended the job, so the checkpoints that the cluster knows are outdated.
     NotResumed,
+    /// The job's program was built with a release that the task managers no longer run.
+    ProgramTooOld,
 }
 
 impl Failure {
@@ -76,6 +78,7 @@ impl Failure {
                 FailureCause::Unreachable(peer),
                 FailureCause::TakenOver,
                 FailureCause::NotResumed,
+                FailureCause::ProgramTooOld,
             ];
             return known.into_iter().find(|cause| cause.code() == code);
         }
@@ -100,6 +103,11 @@ impl Failure {
         self.cause() == Some(FailureCause::OutOfMemory)
     }
 
+    #[must_use]
+    pub fn is_of_old_program(&self) -> bool {
+        self.cause() == Some(FailureCause::ProgramTooOld)
+    }
+
     /// Returns whether the failed task got no answer from the task manager with this name.
     #[must_use]
     pub fn cannot_reach(&self, peer: &TaskManagerName) -> bool {
@@ -116,6 +124,7 @@ impl FailureCause {
             Self::Unreachable(_) => "unreachable_peer",
             Self::TakenOver => "taken_over",
             Self::NotResumed => "not_resumed",
+            Self::ProgramTooOld => "program_too_old",
         }
     }
 

@@ -13,7 +13,7 @@
 //! | the guarantees and alignment of sources and sinks | a vertex's notes | `endpoints.rs` |
 //! | priority, request, deployment, defaults, changed options | a program's variables | `recorded.rs` |
 //! | a SQL script and its warnings | a program's arguments | `script.rs` |
-//! | a checkpoint's timeout, and the alarms and refusals of earlier releases | messages | `messages.rs` |
+//! | a checkpoint's timeout | messages | `messages.rs` |
 //! | a program's warnings, and the subjects of gauges | standard error, and names of metrics | `messages.rs` |
 
 mod endpoints;

@@ -17,6 +17,7 @@ use crate::execution::{AttemptReport, Failure, Finalization, JobDeployment, Sche
 use crate::id::{CheckpointId, ClusterId, ExecutionAttemptId, ExecutionVertexId, SubtaskIndex, TaskManagerId};
 use crate::job::JobSpec;
 use crate::job_graph::Fingerprint;
+use crate::release::Release;
 use crate::security::SecretValue;
 use crate::status::ExecutorFigures;
 
@@ -40,8 +41,8 @@ pub struct ExecutorLaunchConfig {
     pub peer_timeout: Duration,
     /// Whether the executor only answers with [`ExecutorMessage::Planned`].
     pub plans: bool,
-    /// Whether the task manager takes [`ExecutorMessage::Watermarks`]. Older releases do not.
-    pub relays_watermarks: bool,
+    /// The task manager's release; `None` if it is too old to tell.
+    pub release: Option<Release>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +63,7 @@ pub enum ExecutorCommand {
         checkpoint: CheckpointId,
         subtasks: Vec<ExecutionVertexId>,
     },
-    /// The answer to [`ExecutorMessage::Watermarks`]. Programs of older releases never ask, so they never get it.
+    /// The answer to [`ExecutorMessage::Watermarks`].
     Watermarks(Vec<GroupWatermark>),
 }
 
@@ -71,8 +72,8 @@ pub enum ExecutorMessage {
     /// The program has built a graph with this fingerprint.
     Ready {
         fingerprint: Fingerprint,
-        /// Whether the program takes part in hand-overs. Programs of older releases do not.
-        hands_over: bool,
+        /// The release that the program was built with; `None` if it is too old to tell.
+        release: Option<Release>,
     },
     Planned(Box<JobPlan>),
     /// The answer to [`ExecutorCommand::Load`].
@@ -138,6 +139,8 @@ pub struct Progress {
     pub wants_mirror: bool,
     /// What the job's mirror has; `None` without a mirror, or if its last order has failed.
     pub copy: Option<MirrorCopy>,
+    /// The oldest release among the executors' programs, which the task manager adds; `None` until one is ready.
+    pub release: Option<Release>,
 }
 
 /// The files of some subtasks in one checkpoint, which a mirror has completely.
@@ -165,6 +168,7 @@ impl Progress {
         self.records_out += other.records_out;
         self.firing_steps += other.firing_steps;
         self.wants_mirror |= other.wants_mirror;
+        self.release = self.release.into_iter().chain(other.release).min();
         self.outage = self.outage.take().or_else(|| other.outage.clone());
         self.add_watermarks(other.watermarks.iter().cloned());
         self.figures.extend(other.figures.iter().cloned());

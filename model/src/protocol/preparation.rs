@@ -7,6 +7,7 @@ use crate::execution::{Failure, Schedule};
 use crate::id::{AttemptNumber, CheckpointId, JobId};
 use crate::job::{JobSettings, JobSpec};
 use crate::job_graph::JobGraph;
+use crate::release::Release;
 
 /// Starts a standby executor, which opens no source or sink. It replaces the job's earlier standby, and ends with the
 /// task manager's next report unless a deployment has taken it over.
@@ -43,8 +44,9 @@ pub struct JobPlan {
     pub difference: Option<StateDifference>,
     /// The indices of the edges that rebalance only because their ends differ in parallelism.
     pub implicit_rebalances: Vec<u32>,
-    /// `None` from a program or a task manager of an earlier release.
-    pub run: Option<PlanningRun>,
+    pub run: PlanningRun,
+    /// The release that the program was built with; `None` if it is too old to tell.
+    pub release: Option<Release>,
 }
 
 /// Why a program must take over from a savepoint of the running job, and not from a checkpoint.
@@ -54,15 +56,6 @@ pub struct StateDifference {
     pub reason: String,
     /// Whether the running program can still read the new program's checkpoints, as a rollback needs.
     pub can_go_back: bool,
-}
-
-impl StateDifference {
-    /// Stands for the difference that an earlier release reports without a cause.
-    #[must_use]
-    pub fn unexplained() -> Self {
-        let reason = "the states, their types or the sinks differ, or windows have spilled".to_owned();
-        Self { reason, can_go_back: false }
-    }
 }
 
 /// What a program's run has yielded besides the graph and the settings.

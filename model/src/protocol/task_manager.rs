@@ -22,12 +22,8 @@ pub struct TaskManagerHello {
     pub process_id: u32,
     /// The highest epoch this incarnation has seen.
     pub fence: LeaderEpoch,
-    /// Whether the task manager supports [`TaskManagerCommand::ReportJob`]. Older releases do not.
-    pub reports_jobs: bool,
-    /// Whether the task manager takes part in hand-overs. Older releases do not.
-    pub hands_over: bool,
-    /// Whether the task manager supports [`TaskManagerCommand::Mirror`]. Older releases do not.
-    pub mirrors: bool,
+    /// Whether it is part of a user's own process. It then neither repeats a job's report nor mirrors state.
+    pub is_embedded: bool,
 }
 
 /// A task manager's state, for all jobs or for one job.
@@ -43,7 +39,6 @@ pub struct Report {
     /// Acknowledgements of checkpoints that no leader has completed or aborted yet.
     pub checkpoints: Vec<CheckpointReport>,
     /// Triggers of checkpoints, each with the attempts that have it and have not answered yet.
-    /// Releases up to 0.4.0 report none.
     pub triggers: Vec<CheckpointCommand>,
 }
 

@@ -1,6 +1,6 @@
 //! Faults of a cluster that need an operator, and how the reports of several coordinators combine.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::value::{Error, StrDeserializer};
@@ -95,22 +95,11 @@ impl Alarm {
 
     /// Lists a cluster's alarms, each with the first coordinator that reports it.
     ///
-    /// The leader repeats the failed checks of its followers. A repetition has the same machine and reason, but only
-    /// one of the two may have a code while their releases differ.
+    /// The leader repeats the failed checks of its followers. A repetition has the same machine and reason.
     pub fn distinct<'a, R: Copy>(reports: impl IntoIterator<Item = (R, &'a [Self])>) -> Vec<(R, &'a Self)> {
-        let mut distinct: Vec<(R, &Self)> = Vec::new();
-        let mut positions = BTreeMap::new();
-        for (reporter, alarms) in reports {
-            for alarm in alarms {
-                let position = *positions.entry((&alarm.machine, &alarm.reason)).or_insert(distinct.len());
-                match distinct.get_mut(position) {
-                    None => distinct.push((reporter, alarm)),
-                    Some((_, known)) if known.code == AlarmCode::Unknown => *known = alarm,
-                    Some(_) => {}
-                }
-            }
-        }
-        distinct
+        let mut seen = BTreeSet::new();
+        let all = reports.into_iter().flat_map(|(reporter, alarms)| alarms.iter().map(move |alarm| (reporter, alarm)));
+        all.filter(|(_, alarm)| seen.insert((&alarm.machine, &alarm.reason))).collect()
     }
 }
 
@@ -125,19 +114,19 @@ mod tests {
         assert_eq!(AlarmCode::named("flooded_rack"), AlarmCode::Unknown);
     }
 
+    fn alarm(machine: &str, reason: &str) -> [Alarm; 1] {
+        [Alarm::new(AlarmCode::UnusableDisk, Some(machine.to_owned()), reason.to_owned())]
+    }
+
     #[test]
-    fn repeated_alarm_of_an_earlier_release_counts_once_with_its_code() {
-        let text = "coordinator c1 cannot use its disk";
-        let follower = [Alarm::from_text(text, Some("c1"))];
-        let leader = [Alarm::new(AlarmCode::UnusableDisk, Some("c1".to_owned()), text.to_owned())];
-        assert_eq!(Alarm::distinct([("c1", &follower[..]), ("c2", &leader[..])]), [("c1", &leader[0])]);
-        let earlier_leader = [Alarm::from_text(text, Some("c2"))];
-        assert_eq!(Alarm::distinct([("c1", &leader[..]), ("c2", &earlier_leader[..])]), [("c1", &leader[0])]);
+    fn alarm_that_the_leader_repeats_counts_once() {
+        let own = alarm("c1", "coordinator c1 cannot use its disk");
+        assert_eq!(Alarm::distinct([("c1", &own[..]), ("c2", &own[..])]), [("c1", &own[0])]);
     }
 
     #[test]
     fn equal_texts_about_different_machines_stay_apart() {
-        let reports = ["c1", "c2"].map(|name| (name, [Alarm::from_text("the replica has stopped", Some(name))]));
+        let reports = ["c1", "c2"].map(|name| (name, alarm(name, "the replica has stopped")));
         let distinct = Alarm::distinct(reports.iter().map(|(name, alarms)| (*name, &alarms[..])));
         let texts: Vec<String> = distinct.iter().map(|(name, alarm)| alarm.attributed_to(name)).collect();
         assert_eq!(texts, ["c1: the replica has stopped", "c2: the replica has stopped"]);

@@ -12,6 +12,7 @@ use crate::id::{AttemptNumber, CheckpointId, JobId, JobVertexId, TaskManagerName
 use crate::job::{HistoryEntry, JobStatus};
 use crate::job_graph::JobGraph;
 use crate::protocol::InputWatermark;
+use crate::release::Release;
 use crate::sharing::Priority;
 use crate::time::Timestamp;
 
@@ -72,6 +73,8 @@ pub struct JobDetails {
     pub is_sql: bool,
     /// Whether the job runs in batch mode.
     pub is_batch: bool,
+    /// The release that the job's program was built with; `None` unless an executor runs and the leader answers.
+    pub release: Option<Release>,
     /// What the job runs. `None` while watching, and unless the caller is its owner or an administrator.
     pub definition: Option<JobDefinition>,
     /// The cluster's time at which the figures were read; `None` if none were asked for.
@@ -89,7 +92,7 @@ pub struct AttemptDetails {
     pub slot: Option<u32>,
     /// The executor's process id, if known.
     pub process_id: Option<u32>,
-    /// `None` if the attempt has sent no figures, as in a program of an earlier release.
+    /// `None` if the attempt has sent no figures yet.
     pub figures: Option<SubtaskFigures>,
     /// Size of the subtask's state in the newest checkpoint; `None` without a checkpoint.
     pub state_bytes: Option<u64>,

@@ -111,12 +111,7 @@ impl TryFrom<pb::ClusterStatusResponse> for ClusterStatus {
     type Error = Error;
 
     fn try_from(status: pb::ClusterStatusResponse) -> Result<Self, Error> {
-        let alarm_details = if status.alarm_details.is_empty() {
-            let own = status.nodes.iter().find(|node| node.node_id == status.node_id);
-            status.alarms.iter().map(|text| Alarm::from_text(text, own.map(|own| own.name.as_str()))).collect()
-        } else {
-            status.alarm_details.into_iter().map(Alarm::from).collect()
-        };
+        let alarm_details = status.alarm_details.into_iter().map(Alarm::from).collect();
         Ok(Self {
             cluster: cluster_id(&status.cluster_id, "ClusterStatusResponse.cluster_id")?,
             epoch: Some(LeaderEpoch(status.epoch)).filter(|epoch| epoch.0 != 0),

@@ -11,13 +11,14 @@ use tidemill_model::protocol::{
 
 use super::task_manager::{kind_from_pb, kind_to_pb};
 use super::{
-    Error, all, cluster_id, finalization_from_pb, finalization_to_pb, fingerprint, fingerprint_bytes, list, required,
-    task_manager_id, uuid_bytes,
+    Error, all, cluster_id, finalization_from_pb, finalization_to_pb, fingerprint, fingerprint_bytes, list,
+    release_text, required, task_manager_id, uuid_bytes,
 };
 use crate::data_socket::PEER_TIMEOUT_DEFAULT;
 use crate::pb;
 use crate::pb::executor_command::{CancelTasks, Command, FinalizeExecutor, LoadState, MirrorState};
 use crate::pb::executor_event::{self, AttemptChanged, Event, Finalized, Loaded, Ready};
+use crate::version::reported_release;
 
 impl From<ExecutorLaunchConfig> for pb::ExecutorCommand {
     fn from(launch: ExecutorLaunchConfig) -> Self {
@@ -34,7 +35,8 @@ impl From<ExecutorLaunchConfig> for pb::ExecutorCommand {
             secrets: launch.secrets.into_iter().map(|(name, value)| (name, value.0.into())).collect(),
             peer_timeout_ms: u64::try_from(launch.peer_timeout.as_millis()).ok(),
             plans: launch.plans,
-            relays_watermarks: launch.relays_watermarks,
+            relays_watermarks: true,
+            release: release_text(launch.release),
         };
         Self { command: Some(Command::Start(start)) }
     }
@@ -57,7 +59,7 @@ impl TryFrom<pb::ExecutorStart> for ExecutorLaunchConfig {
             secrets: super::secrets(start.secrets),
             peer_timeout: start.peer_timeout_ms.map_or(PEER_TIMEOUT_DEFAULT, Duration::from_millis),
             plans: start.plans,
-            relays_watermarks: start.relays_watermarks,
+            release: reported_release(&start.release, start.relays_watermarks),
         })
     }
 }
@@ -115,9 +117,11 @@ impl TryFrom<pb::ExecutorCommand> for ExecutorCommand {
 impl From<ExecutorMessage> for pb::ExecutorEvent {
     fn from(message: ExecutorMessage) -> Self {
         let event = match message {
-            ExecutorMessage::Ready { fingerprint, hands_over } => {
-                Event::Ready(Ready { fingerprint: fingerprint_bytes(fingerprint), hands_over })
-            }
+            ExecutorMessage::Ready { fingerprint, release } => Event::Ready(Ready {
+                fingerprint: fingerprint_bytes(fingerprint),
+                hands_over: true,
+                release: release_text(release),
+            }),
             ExecutorMessage::Planned(plan) => Event::Planned((*plan).into()),
             ExecutorMessage::Loaded { checkpoint, obstacle } => {
                 Event::Loaded(Loaded { checkpoint: checkpoint.0, obstacle })
@@ -141,6 +145,7 @@ impl From<ExecutorMessage> for pb::ExecutorEvent {
                 figures,
                 wants_mirror,
                 copy,
+                release: _,
             }) => Event::Progress(executor_event::Progress {
                 copy: copy.map(Into::into),
                 records_in,
@@ -163,7 +168,7 @@ impl TryFrom<pb::ExecutorEvent> for ExecutorMessage {
         Ok(match required(event.event, "ExecutorEvent.event")? {
             Event::Ready(ready) => Self::Ready {
                 fingerprint: fingerprint(&ready.fingerprint, "ExecutorEvent.Ready.fingerprint")?,
-                hands_over: ready.hands_over,
+                release: reported_release(&ready.release, ready.hands_over),
             },
             Event::Planned(plan) => Self::Planned(Box::new(plan.try_into()?)),
             Event::Loaded(Loaded { checkpoint, obstacle }) => {
@@ -198,6 +203,7 @@ impl TryFrom<pb::ExecutorEvent> for ExecutorMessage {
                 wants_mirror,
                 watermarks: watermarks.into_iter().map(Into::into).collect(),
                 figures: super::figures::shared(figures)?,
+                release: None,
             }),
         })
     }

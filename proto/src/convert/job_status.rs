@@ -51,6 +51,7 @@ impl From<JobDetails> for pb::JobDetails {
             zones: job.zones.map(Into::into),
             is_sql: job.is_sql,
             is_batch: job.is_batch,
+            release: super::release_text(job.release),
             definition: job.definition.map(Into::into),
             observed_ms: job.observed.map(|time| time.0),
             read: None,
@@ -137,6 +138,7 @@ impl TryFrom<pb::JobDetails> for JobDetails {
             zones: details.zones.map(Into::into),
             is_sql: details.is_sql,
             is_batch: details.is_batch,
+            release: details.release.parse().ok(),
             definition: details.definition.map(Into::into),
             observed: details.observed_ms.map(Timestamp),
         })

@@ -57,3 +57,8 @@ fn all<From, To: std::convert::From<From>>(values: Vec<From>) -> Vec<To> {
 fn millis(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
+
+/// Encodes a release; an empty text stands for `None`.
+fn release_text(release: Option<tidemill_model::release::Release>) -> String {
+    release.map(|release| release.to_string()).unwrap_or_default()
+}

@@ -178,13 +178,9 @@ impl TryFrom<pb::Preload> for Preload {
 }
 
 impl From<JobPlan> for pb::JobPlan {
-    fn from(JobPlan { graph, settings, difference, implicit_rebalances, run }: JobPlan) -> Self {
-        let run = run.map(|PlanningRun { job_name, variables, arguments, warnings }| pb::PlanningRun {
-            job_name,
-            variables,
-            arguments: arguments.map(|values| Arguments { values }),
-            warnings,
-        });
+    fn from(JobPlan { graph, settings, difference, implicit_rebalances, run, release }: JobPlan) -> Self {
+        let PlanningRun { job_name, variables, arguments, warnings } = run;
+        let arguments = arguments.map(|values| Arguments { values });
         Self {
             graph: Some(graph.into()),
             settings: Some(settings.into()),
@@ -192,7 +188,8 @@ impl From<JobPlan> for pb::JobPlan {
             difference: difference
                 .map(|StateDifference { reason, can_go_back }| pb::StateDifference { reason, can_go_back }),
             implicit_rebalances,
-            run,
+            run: Some(pb::PlanningRun { job_name, variables, arguments, warnings }),
+            release: super::release_text(release),
         }
     }
 }
@@ -201,20 +198,18 @@ impl TryFrom<pb::JobPlan> for JobPlan {
     type Error = Error;
 
     fn try_from(plan: pb::JobPlan) -> Result<Self, Error> {
+        let is_recent = plan.run.is_some() && (plan.has_same_state || plan.difference.is_some());
+        let pb::PlanningRun { job_name, variables, arguments, warnings } = plan.run.unwrap_or_default();
+        let arguments = arguments.map(|arguments| arguments.values);
         Ok(Self {
             graph: required(plan.graph, "JobPlan.graph")?.try_into()?,
             settings: required(plan.settings, "JobPlan.settings")?.try_into()?,
-            difference: match plan.difference {
-                Some(pb::StateDifference { reason, can_go_back }) => Some(StateDifference { reason, can_go_back }),
-                None => (!plan.has_same_state).then(StateDifference::unexplained),
-            },
+            difference: plan
+                .difference
+                .map(|pb::StateDifference { reason, can_go_back }| StateDifference { reason, can_go_back }),
             implicit_rebalances: plan.implicit_rebalances,
-            run: plan.run.map(|pb::PlanningRun { job_name, variables, arguments, warnings }| PlanningRun {
-                job_name,
-                variables,
-                arguments: arguments.map(|arguments| arguments.values),
-                warnings,
-            }),
+            run: PlanningRun { job_name, variables, arguments, warnings },
+            release: crate::version::reported_release(&plan.release, is_recent),
         })
     }
 }

@@ -19,7 +19,7 @@ use super::{
 use crate::pb;
 use crate::pb::coordinator_message::Message as ToTaskManager;
 use crate::pb::task_manager_message::Message as ToLeader;
-use crate::version::PROTOCOL_VERSION;
+use crate::version::{PROTOCOL_VERSION, RELEASE};
 
 /// Encodes a session's first message. `cluster` is `None` until a leader has welcomed the task manager.
 pub fn hello_to_pb(
@@ -37,21 +37,18 @@ pub fn hello_to_pb(
         process_id: hello.process_id,
         fence: hello.fence.0,
         protocol_version: PROTOCOL_VERSION,
-        reports_jobs: hello.reports_jobs,
-        hands_over: hello.hands_over,
-        mirrors: hello.mirrors,
+        reports_jobs: true,
+        hands_over: true,
+        mirrors: true,
         zone: hello.zone.given_name().unwrap_or_default().to_owned(),
-        installation: Some(installation),
+        installation: Some(pb::Installation { plans_new_jobs: true, relays_watermarks: true, ..installation }),
     };
     pb::TaskManagerMessage { message: Some(ToLeader::Hello(hello)) }
 }
 
 /// Decodes a hello and the cluster that it expects. The caller checks the protocol version first.
 pub fn hello_from_pb(hello: pb::Hello) -> Result<(Option<ClusterId>, TaskManagerHello), Error> {
-    // Earlier releases do not name their machine.
-    let host = hello.data_address.rsplit_once(':').map_or("", |(host, _)| host);
-    let machine = hello.installation.as_ref().map(|it| it.host_name.as_str()).filter(|name| !name.is_empty());
-    let zone = Zone::new(&hello.zone, machine.unwrap_or(host));
+    let zone = Zone::new(&hello.zone, hello.installation.as_ref().map_or("", |it| &it.host_name));
     let cluster =
         if hello.cluster_id.is_empty() { None } else { Some(cluster_id(&hello.cluster_id, "Hello.cluster_id")?) };
     let location = TaskManagerLocation {
@@ -62,20 +59,7 @@ pub fn hello_from_pb(hello: pb::Hello) -> Result<(Option<ClusterId>, TaskManager
     let slots = SlotOffer { count: hello.slots, memory_bytes: hello.slot_memory_bytes };
     let process_id = hello.process_id;
     let fence = LeaderEpoch(hello.fence);
-    let reports_jobs = hello.reports_jobs;
-    Ok((
-        cluster,
-        TaskManagerHello {
-            location,
-            zone,
-            slots,
-            process_id,
-            fence,
-            reports_jobs,
-            hands_over: hello.hands_over,
-            mirrors: hello.mirrors,
-        },
-    ))
+    Ok((cluster, TaskManagerHello { location, zone, slots, process_id, fence, is_embedded: false }))
 }
 
 /// Encodes the settings that a welcome carries.
@@ -86,6 +70,7 @@ pub fn welcome_to_pb(cluster: ClusterId, heartbeat_interval: Duration, heartbeat
         heartbeat_timeout_ms: millis(heartbeat_timeout),
         aligns_watermarks: true,
         joins_reports: true,
+        release: RELEASE.to_owned(),
     }
 }
 
@@ -205,12 +190,14 @@ impl From<TaskManagerMessage> for pb::TaskManagerMessage {
                             figures,
                             wants_mirror,
                             copy,
+                            release,
                         },
                     )| {
                         pb::JobProgress {
                             outage,
                             wants_mirror,
                             copy: copy.map(Into::into),
+                            release: super::release_text(release),
                             figures: figures.iter().map(|figures| figures.as_ref().into()).collect(),
                             job: uuid_bytes(job.0),
                             records_in,
@@ -258,6 +245,7 @@ impl TryFrom<pb::TaskManagerMessage> for TaskManagerMessage {
                          figures,
                          wants_mirror,
                          copy,
+                         release,
                      }| {
                         Ok((
                             job_id(&job, "JobProgress.job")?,
@@ -268,6 +256,7 @@ impl TryFrom<pb::TaskManagerMessage> for TaskManagerMessage {
                                 outage,
                                 wants_mirror,
                                 copy: copy.map(TryInto::try_into).transpose()?,
+                                release: release.parse().ok(),
                                 figures: super::figures::shared(figures)?,
                                 watermarks: watermarks.into_iter().map(Into::into).collect(),
                             },

@@ -1409,6 +1409,8 @@ pub struct JobPlan {
     /// Absent with has_same_state, and in earlier releases.
     #[prost(message, optional, tag = "6")]
     pub difference: ::core::option::Option<StateDifference>,
+    #[prost(string, tag = "7")]
+    pub release: ::prost::alloc::string::String,
 }
 /// Why a program must take over from a savepoint of the running job.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1825,6 +1827,8 @@ pub struct JobProgress {
     /// Rises while timers or windows fire that no barrier may interrupt.
     #[prost(uint64, tag = "9")]
     pub firing_steps: u64,
+    #[prost(string, tag = "10")]
+    pub release: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Heartbeat {
@@ -1907,6 +1911,8 @@ pub struct Welcome {
     /// Whether the leader takes a report in parts.
     #[prost(bool, tag = "5")]
     pub joins_reports: bool,
+    #[prost(string, tag = "6")]
+    pub release: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatAnswer {
@@ -2961,6 +2967,8 @@ pub struct JobDetails {
     pub observed_ms: ::core::option::Option<u64>,
     #[prost(message, optional, tag = "30")]
     pub read: ::core::option::Option<ReadInfo>,
+    #[prost(string, tag = "28")]
+    pub release: ::prost::alloc::string::String,
 }
 /// `model/src/status/definition.rs` explains each field.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6744,6 +6752,8 @@ pub struct ExecutorStart {
     /// Whether the task manager takes the event `watermarks`.
     #[prost(bool, tag = "12")]
     pub relays_watermarks: bool,
+    #[prost(string, tag = "13")]
+    pub release: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupWatermarks {
@@ -6844,6 +6854,8 @@ pub mod executor_event {
         /// Whether the program takes part in hand-overs.
         #[prost(bool, tag = "2")]
         pub hands_over: bool,
+        #[prost(string, tag = "3")]
+        pub release: ::prost::alloc::string::String,
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct AttemptChanged {

@@ -145,7 +145,10 @@ impl AgentFixture {
         text += &self.step(Event::ExecutorStarted { executor, process_id });
         text + &self.step(Event::ExecutorSent {
             executor,
-            message: ExecutorMessage::Ready { fingerprint: spec().fingerprint(), hands_over: true },
+            message: ExecutorMessage::Ready {
+                fingerprint: spec().fingerprint(),
+                release: Some(tidemill_model::release::Release::CURRENT),
+            },
         })
     }
 

@@ -44,8 +44,9 @@ impl Agent {
                         let trigger = (command.checkpoint, command.action);
                         generation.triggers.extend(attempts.iter().map(|id| (id.vertex, trigger)));
                     }
-                    let command = ExecutorCommand::Checkpoint(generation.note_hold(part(attempts)));
-                    outbox.push(Action::SendToExecutor { executor, command });
+                    let command = part(attempts);
+                    generation.note_hold(&command);
+                    outbox.push(Action::SendToExecutor { executor, command: ExecutorCommand::Checkpoint(command) });
                 }
                 None => decline(&part(attempts), "its executor is not ready", outbox),
             }
@@ -60,21 +61,11 @@ fn decline(command: &CheckpointCommand, reason: &str, outbox: &mut Outbox) {
 }
 
 impl ExecutorGeneration {
-    /// Returns the command as the executor understands it. An earlier release can at best pause its sources.
-    fn note_hold(&mut self, command: CheckpointCommand) -> CheckpointCommand {
-        let Some(kind) = command.action.snapshot().filter(|kind| command.action != CheckpointAction::Trigger(*kind))
-        else {
-            return command;
-        };
-        if !self.hands_over {
-            return CheckpointCommand {
-                action: CheckpointAction::Trigger(kind),
-                suspends: command.action == CheckpointAction::Hold(kind),
-                ..command
-            };
+    /// Remembers the attempts that a command may slow or hold.
+    fn note_hold(&mut self, command: &CheckpointCommand) {
+        if command.action.snapshot().is_some_and(|kind| command.action != CheckpointAction::Trigger(kind)) {
+            self.held.clone_from(&command.attempts);
         }
-        self.held.clone_from(&command.attempts);
-        command
     }
 
     /// Ends a hold, if there may be one.

@@ -20,18 +20,21 @@ use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId, ExecutorPhase}
 use super::generation::ExecutorGeneration;
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
-use super::standby::cannot_plan;
+use super::program_release::check_program;
 
 impl Agent {
     /// Handles an executor's message. An executor that serves no generation any more is ignored.
     pub(super) fn received(&mut self, executor: ExecutorId, message: ExecutorMessage, outbox: &mut Outbox) {
         match (message, self.served_by(executor)) {
-            (ExecutorMessage::Ready { .. }, Some(generation)) if generation.plans() => {
-                self.give_up(executor, &cannot_plan(), outbox)
-            }
-            (ExecutorMessage::Ready { fingerprint, hands_over }, Some(generation)) => {
-                generation.hands_over = hands_over;
-                self.ready(executor, fingerprint, outbox);
+            (ExecutorMessage::Ready { fingerprint, release }, Some(generation)) => {
+                // Only a program that is too old takes the request for a plan as an ordinary start.
+                match check_program(&generation.spec, release.filter(|_| !generation.plans())) {
+                    Ok(release) => {
+                        generation.progress.release = Some(release);
+                        self.ready(executor, fingerprint, outbox);
+                    }
+                    Err(failure) => self.give_up(executor, &failure, outbox),
+                }
             }
             (ExecutorMessage::Planned(plan), _) => self.planned(executor, plan, outbox),
             (ExecutorMessage::Refused(failure), _) => self.give_up(executor, &failure, outbox),
@@ -56,6 +59,7 @@ impl Agent {
                     Arc::make_mut(figures).process.memory_limit_bytes =
                         generation.memory_limit.map(|limit| limit.bytes);
                 }
+                progress.release = generation.progress.release;
                 let earlier = std::mem::replace(&mut generation.progress, progress);
                 if generation.progress.figures.is_empty() {
                     generation.progress.figures = earlier.figures;

@@ -45,8 +45,6 @@ pub(crate) struct ExecutorGeneration {
     pub(crate) progress: Progress,
     /// `None` once the generation is deployed.
     pub(crate) standby: Option<Standby>,
-    /// Whether the executor's program takes part in hand-overs.
-    pub(crate) hands_over: bool,
     /// The attempts that may be slowed or held for their successor.
     pub(crate) held: Vec<ExecutionAttemptId>,
     /// `None`: unlimited.
@@ -76,7 +74,6 @@ impl ExecutorGeneration {
             phase: ExecutorPhase::Exited,
             progress: Progress::default(),
             standby: None,
-            hands_over: false,
             held: Vec::new(),
             memory_limit: None,
             started: Instant::default(),

@@ -20,6 +20,7 @@ mod kept_logs;
 mod memory_limit;
 mod mirror;
 mod outbox;
+mod program_release;
 mod standby;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Standby executors, which start before their job is handed over to them.
 
 use tidemill_model::config::TASKMANAGER_MEMORY_PROCESS_SIZE;
-use tidemill_model::execution::{Failure, FailureKind, Schedule};
+use tidemill_model::execution::Schedule;
 use tidemill_model::id::{AttemptNumber, JobId};
 use tidemill_model::job::JobSpec;
 use tidemill_model::mutant::{self, Mutant};
@@ -12,6 +12,7 @@ use super::agent::Agent;
 use super::executor_lifecycle::{ExecutorGenerationId, ExecutorId};
 use super::generation::Standby;
 use super::outbox::Outbox;
+use super::program_release::check_program;
 
 impl Agent {
     pub(super) fn prepare(&mut self, preparation: Preparation, outbox: &mut Outbox) {
@@ -37,9 +38,7 @@ impl Agent {
         let schedule = generation.standby.as_ref().and_then(|standby| standby.schedule.clone());
         // A standby without an executor has reported its failure.
         let (Some(executor), Some(schedule)) = (generation.phase.ready(), schedule) else { return };
-        let obstacle = if !generation.hands_over {
-            "the program was built with a release without hand-overs".to_owned()
-        } else if memory_bytes > self.free_memory_bytes() {
+        let obstacle = if memory_bytes > self.free_memory_bytes() {
             format!(
                 "a second copy of the state, about {} mb, exceeds {}",
                 memory_bytes >> 20,
@@ -101,14 +100,11 @@ impl Agent {
 
     pub(super) fn planned(&mut self, executor: ExecutorId, plan: Box<JobPlan>, outbox: &mut Outbox) {
         let Some(generation) = self.served_by(executor).filter(|generation| generation.plans()) else { return };
+        if let Err(failure) = check_program(&generation.spec, plan.release) {
+            return self.give_up(executor, &failure, outbox);
+        }
         generation.report_preparation(PreparationOutcome::Planned(plan), outbox);
         let job = generation.job();
         self.dismiss(job, outbox);
     }
-}
-
-/// Returns the failure of a program that took the request for a plan as an ordinary start.
-pub(super) fn cannot_plan() -> Failure {
-    let message = "the program was built with a release without hand-overs; rebuild it, and use `tidemill upgrade`";
-    Failure::new(FailureKind::InvalidArtifact, message.to_owned())
 }

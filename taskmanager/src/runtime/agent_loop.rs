@@ -67,10 +67,6 @@ impl AgentStatus {
 /// The agent's end of a session; dropping it ends the session.
 pub(crate) struct SessionHandle {
     pub(crate) outbound: mpsc::Sender<pb::TaskManagerMessage>,
-    /// Whether the leader's release knows [`TaskManagerMessage::Watermarks`].
-    pub(crate) aligns_watermarks: bool,
-    /// Whether the leader's release takes a report in parts.
-    pub(crate) joins_reports: bool,
     pub(crate) _dropped: oneshot::Sender<()>,
 }
 
@@ -78,12 +74,11 @@ impl SessionHandle {
     /// Returns whether to send `message`. Executors repeat their watermarks, so those leave room for other messages.
     fn takes(&self, message: &TaskManagerMessage) -> bool {
         let has_room = self.outbound.capacity() > self.outbound.max_capacity() / 2;
-        !matches!(message, TaskManagerMessage::Watermarks(_)) || (self.aligns_watermarks && has_room)
+        !matches!(message, TaskManagerMessage::Watermarks(_)) || has_room
     }
 
     fn send(&self, message: TaskManagerMessage) -> Result<(), TrySendError<()>> {
-        let parts = if self.joins_reports { report_parts::split(message.into()) } else { vec![message.into()] };
-        for part in parts {
+        for part in report_parts::split(message.into()) {
             self.outbound.try_reserve()?.send(part);
         }
         Ok(())

@@ -82,12 +82,8 @@ async fn first_message(control: &mut UnixStream, unsent: &[u8]) -> ExecutorMessa
     };
     let Ok(Some(event)) = read.await else { return std::future::pending().await };
     match ExecutorMessage::try_from(event) {
-        Ok(ExecutorMessage::Planned(plan)) if plan.run.is_some() => ExecutorMessage::Planned(plan),
-        Ok(refused @ ExecutorMessage::Refused(_)) => refused,
-        Ok(_) | Err(_) => refusal(
-            "the program was built with a release that only submits itself; rebuild it, or use `tidemill run`"
-                .to_owned(),
-        ),
+        Ok(message) => message,
+        Err(error) => refusal(error.to_string()),
     }
 }
 
@@ -114,11 +110,9 @@ fn add_output(message: &mut ExecutorMessage, stdout: &str, stderr: &str) {
                 failure.message += &format!("\nits {name}:\n{}", end_of(text.trim_end()));
             }
         }
-    } else if let ExecutorMessage::Planned(plan) = message
-        && let Some(run) = &mut plan.run
-    {
+    } else if let ExecutorMessage::Planned(plan) = message {
         let warnings: Vec<&str> = stderr.lines().filter_map(warning_in).collect();
-        run.warnings = end_of(&warnings.join("\n")).lines().map(str::to_owned).collect();
+        plan.run.warnings = end_of(&warnings.join("\n")).lines().map(str::to_owned).collect();
     }
 }
 

@@ -261,7 +261,7 @@ fn write_first_frames(
         spec: start.spec.as_ref().clone(),
         cluster: start.cluster,
         plans: start.plans,
-        relays_watermarks: true,
+        release: Some(tidemill_model::release::Release::CURRENT),
         task_manager,
         memory_bytes: start.memory_bytes,
         memory_limit_bytes: start.memory_limit.map(|limit| limit.bytes),

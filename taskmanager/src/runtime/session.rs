@@ -14,7 +14,7 @@ use tidemill_model::id::LeaderEpoch;
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{FencedCommand, TaskManagerCommand, TaskManagerHello};
 use tidemill_proto::pb::coordinator_message::Message as FromLeader;
-use tidemill_proto::version::CAN_ENROLL_METADATA;
+use tidemill_proto::version::{CAN_ENROLL_METADATA, check_server, reported_release};
 use tidemill_proto::{convert, names, pb};
 use tidemill_security::describe;
 use tidemill_security::is_loopback;
@@ -278,6 +278,11 @@ impl LeaderConnector {
         let Some(FromLeader::Welcome(welcome)) = first.message else {
             return Err(broken("its first message was no welcome"));
         };
+        if let Err(error) =
+            check_server(reported_release(&welcome.release, welcome.joins_reports), || "the leader".to_owned())
+        {
+            return Err(refused(error.into()));
+        }
         self.health.mounts.learn(first.network_mounts);
         let epoch = LeaderEpoch(first.epoch);
         let named = convert::task_manager_id(&first.task_manager_id, "CoordinatorMessage.task_manager_id");
@@ -286,12 +291,7 @@ impl LeaderConnector {
         });
         let (task_manager, cluster) = both.map_err(|error| broken(&error.to_string()))?;
         let (dropped, drop_signal) = oneshot::channel();
-        let handle = SessionHandle {
-            outbound: outbound.clone(),
-            aligns_watermarks: welcome.aligns_watermarks,
-            joins_reports: welcome.joins_reports,
-            _dropped: dropped,
-        };
+        let handle = SessionHandle { outbound: outbound.clone(), _dropped: dropped };
         let event = Event::Welcomed { epoch, task_manager, cluster };
         let (reported, report) = oneshot::channel();
         let opened = self.inbox.send(AgentMessage::SessionOpened { handle, event, reported }).await;

@@ -248,9 +248,7 @@ impl TaskManager {
             slots: self.settings.offer,
             process_id: std::process::id(),
             fence: LeaderEpoch(0),
-            reports_jobs: true,
-            hands_over: true,
-            mirrors: true,
+            is_embedded: false,
         }
     }
 
@@ -264,8 +262,7 @@ impl TaskManager {
             glibc,
             drains_on_stop,
             host_name,
-            plans_new_jobs: true,
-            relays_watermarks: true,
+            ..Default::default()
         }
     }
 

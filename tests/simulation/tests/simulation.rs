@@ -29,10 +29,9 @@ const DECISIONS: [&str; 20] = [
 ];
 
 /// Paths of reshapes that random seeds must take. Scenarios cover the rare ones.
-const RESHAPE_PATHS: [&str; 18] = [
+const RESHAPE_PATHS: [&str; 16] = [
     "abandoned: cancelled",
     "abandoned: job ends",
-    "abandoned: outdated task manager",
     "abandoned: restart",
     "completed: drain",
     "completed: rescale",
@@ -42,7 +41,6 @@ const RESHAPE_PATHS: [&str; 18] = [
     "hand-over at a checkpoint",
     "hand-over at a savepoint",
     "hand-over of a stuck job",
-    "hand-over of an outdated program",
     "hand-over to another sink",
     "left a suspect",
     "rolled back",
@@ -202,7 +200,6 @@ fn reshape_paths(scenario: Scenario) -> &'static [(&'static str, u64)] {
         Scenario::FlawedChanges => &[
             ("abandoned: no plan", 1),
             ("abandoned: no slots", 1),
-            ("abandoned: outdated program", 1),
             ("abandoned: standby dies", 1),
             ("abandoned: timeout", 1),
             ("abandoned: unreadable state", 1),

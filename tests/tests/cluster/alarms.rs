@@ -89,12 +89,6 @@ async fn command_line_rest_and_metrics_show_the_same_alarms() -> Result<()> {
     let metrics = page(&site, &site.leader().await?, "/metrics").await?;
     assert!(metrics.contains("\ntidemill_coordinator_alarms 4\n"), "{metrics}");
 
-    // An earlier release sends the texts alone.
-    let message = pb::ClusterStatusResponse::from(site.client().leader_status().await?);
-    let earlier = ClusterStatus::try_from(pb::ClusterStatusResponse { alarm_details: Vec::new(), ..message })?;
-    let is_silent_member = |it: &Alarm| it.code == AlarmCode::Unknown && it.machine.as_deref() == Some("c3");
-    assert!(earlier.alarm_details.len() == 4 && earlier.alarm_details.iter().any(is_silent_member), "{earlier:?}");
-
     site.client().cancel_job(job.id).await?;
     site.start("c3", &["--insecure"]).await?;
     site.start("w1", &["--insecure", &format!("-Dcoordinator.addresses={}", site.coordinators().join(","))]).await?;

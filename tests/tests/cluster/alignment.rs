@@ -154,36 +154,3 @@ async fn restarted_region_rejoins_its_group_when_embedded() -> Result<()> {
     let _job = KillOnDrop(Command::new(JOB).arg("aligned").arg(folder.path()).args(options).spawn()?);
     Splits(folder.path().to_owned()).check_region_restart().await
 }
-
-#[tokio::test]
-async fn earlier_servers_cause_a_warning_and_no_restart() -> Result<()> {
-    let Some((_folder, earlier)) = release("543abe5")? else { return Ok(()) };
-    let cases: [(&str, &[&str]); 2] = [
-        ("c1", &["no leader answers"]),
-        ("w2", &["this task manager runs an earlier release", "some subtasks do not report"]),
-    ];
-    for (outdated, reasons) in cases {
-        let programs = |name| if name == outdated { Ok(earlier.clone()) } else { Programs::find() };
-        let mut site = TestDeployment::new()?;
-        site.programs = programs("c1")?;
-        site.start("c1", &["--insecure"]).await?;
-        site.run("admin", "cluster init")?;
-        let addresses = format!("-Dcoordinator.addresses={}", site.address("c1", "client"));
-        for name in ["w1", "w2"] {
-            site.programs = programs(name)?;
-            site.start(name, &["--insecure", &addresses, "-Dtaskmanager.numberOfTaskSlots=1"]).await?;
-        }
-        site.until_complete().await?;
-
-        let splits = Splits(site.path(""));
-        splits.allow("fast", FAR)?;
-        site.run("admin", &format!("run --detached -p 1 JOB -- aligned {}", splits.0.display()))?;
-        splits.until_at("fast", FAR).await?;
-        for reason in reasons {
-            until_warning(&splits.0, reason).await?;
-        }
-        assert_eq!(site.client().get_job(site.newest_job().await?).await?.restarts, 0);
-        assert!(!site.text("c1.log").contains("invalid message"));
-    }
-    Ok(())
-}

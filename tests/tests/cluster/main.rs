@@ -4,7 +4,6 @@ mod alarms;
 mod alignment;
 mod apply;
 mod backup;
-mod chaos;
 #[cfg(feature = "failpoints")]
 mod checkpoint_windows;
 mod checkpoints;

@@ -1,7 +1,6 @@
-//! This build takes over from a release: its running processes, folders, savepoints and backups.
+//! This build takes over from the previous release: its running processes, folders, savepoints and backups.
 //!
-//! The release's own programs write the data during each test. `TIDEMILL_RELEASE` names the release's commit, and
-//! defaults to the newest. `make verify-all PARTS=test-upgrade` provides the programs.
+//! The release's own programs write the data during each test. `make verify-all PARTS=test-upgrade` provides them.
 
 use std::fs;
 use std::process::Command;
@@ -13,13 +12,12 @@ use tidemill_cli::local_cluster::Programs;
 use tidemill_model::id::JobId;
 use tidemill_test_servers::{http, poll};
 
-use crate::security::site::{TestDeployment, release, succeeded};
+use crate::security::site::{TestDeployment, previous_release, succeeded};
 use crate::security::upgrade::start_open;
 
 const COORDINATORS: [&str; 3] = ["c1", "c2", "c3"];
 const WORKERS: [&str; 2] = ["w1", "w2"];
 
-/// The first release has no TLS.
 const INSECURE: &str = "--insecure";
 
 /// A cluster of the release's processes with a running job. Each server that starts later is of this build.
@@ -34,7 +32,7 @@ struct ReleasedCluster {
 impl ReleasedCluster {
     /// Returns `None` after a reported skip.
     async fn start(job_options: &str) -> Result<Option<Self>> {
-        let Some((programs, servers)) = release(&commit()?)? else { return Ok(None) };
+        let Some((programs, servers)) = previous_release()? else { return Ok(None) };
         let mut site = TestDeployment::new()?;
         std::os::unix::fs::symlink(programs.path().join("tidemill-test-job"), site.path("old-job"))?;
         site.programs = servers;
@@ -74,14 +72,6 @@ impl ReleasedCluster {
     }
 }
 
-fn commit() -> Result<String> {
-    if let Ok(commit) = std::env::var("TIDEMILL_RELEASE") {
-        return Ok(commit);
-    }
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/earlier_releases.sh");
-    Ok(succeeded(Command::new(script).args(["commits", "newest"]).output()?)?.trim().to_owned())
-}
-
 #[tokio::test]
 async fn job_survives_a_rolling_upgrade() -> Result<()> {
     let Some(mut old) = ReleasedCluster::start("").await? else { return Ok(()) };
@@ -114,7 +104,7 @@ async fn transfer_to(site: &TestDeployment, name: &str) -> Result<()> {
 #[tokio::test]
 async fn mixed_cluster_works_under_either_release() -> Result<()> {
     const OPTIONS: [&str; 2] = [INSECURE, "-Dcoordinator.raft.snapshot-every=10"];
-    let Some((_programs, released)) = release(&commit()?)? else { return Ok(()) };
+    let Some((_programs, released)) = previous_release()? else { return Ok(()) };
     let mut site = TestDeployment::new()?;
     site.programs = released.clone();
     start_open(&mut site, &OPTIONS).await?;
@@ -175,7 +165,6 @@ async fn rebuilt_job_continues_from_a_savepoint() -> Result<()> {
 #[tokio::test]
 async fn restored_backup_continues_its_job() -> Result<()> {
     let Some(mut old) = ReleasedCluster::start("").await? else { return Ok(()) };
-    // A checkpoint of the first release has no metadata of its own, so none may follow the backup.
     for name in WORKERS {
         old.site.kill(name);
     }

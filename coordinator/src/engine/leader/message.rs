@@ -29,8 +29,6 @@ pub struct JobReport {
     pub checkpoints: Vec<CheckpointReport>,
     /// Triggers that attempts have received, and have not answered yet.
     pub triggers: Vec<CheckpointCommand>,
-    /// Whether the task manager takes part in hand-overs.
-    pub hands_over: bool,
     pub zone: Zone,
 }
 

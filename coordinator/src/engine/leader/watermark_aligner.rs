@@ -53,14 +53,13 @@ impl WatermarkAligner {
     }
 
     /// Records a report from task manager `sender`, and answers for the groups in which the executor has a current
-    /// attempt. `can_report` is false for a task manager of an earlier release, which is not waited for.
+    /// attempt.
     pub fn answer(
         &mut self,
         now: Instant,
         job: &JobState,
         sender: TaskManagerId,
         report: ExecutorWatermarks,
-        can_report: impl Fn(TaskManagerId) -> bool,
     ) -> ExecutorWatermarks {
         self.groups.retain(|_, observations| observations.values().any(|known| now < known.expires));
         let reporter = SubtaskHost::Executor(sender, report.attempt);
@@ -82,9 +81,7 @@ impl WatermarkAligner {
             for host in hosts.into_iter().filter(|host| *host != reporter) {
                 let starting = Observation { lowest: i64::MIN, expires: now + START_TIMEOUT };
                 let known = observations.entry(host).or_insert(starting);
-                let is_unable =
-                    known.lowest == i64::MIN && matches!(host, SubtaskHost::Executor(id, _) if !can_report(id));
-                if is_unable || known.expires <= now {
+                if known.expires <= now {
                     others.is_partial = true;
                 } else {
                     others.lowest = others.lowest.min(known.lowest);
@@ -128,7 +125,6 @@ mod tests {
         aligner: WatermarkAligner,
         job: JobState,
         elapsed: Duration,
-        can_report: bool,
     }
 
     impl Fixture {
@@ -136,7 +132,7 @@ mod tests {
             let mut job = JobState::new(spec(1), Timestamp(1));
             job.schedule = Some(schedule(&job.spec, 0));
             job.awaiting.clear();
-            Self { aligner: WatermarkAligner::default(), job, elapsed: Duration::ZERO, can_report: true }
+            Self { aligner: WatermarkAligner::default(), job, elapsed: Duration::ZERO }
         }
 
         /// Returns the answer's watermark, and whether the answer is partial.
@@ -144,7 +140,7 @@ mod tests {
             let groups = vec![GroupWatermark { sources: vec![JobVertexId(0)], lowest, is_partial: false }];
             let report = ExecutorWatermarks { job: self.job.spec.id, attempt: AttemptNumber(attempt), groups };
             let now = Instant::from_origin(self.elapsed);
-            let answer = self.aligner.answer(now, &self.job, task_manager(sender).id, report, |_| self.can_report);
+            let answer = self.aligner.answer(now, &self.job, task_manager(sender).id, report);
             answer.groups.first().map(|group| (group.lowest, group.is_partial))
         }
 
@@ -176,11 +172,6 @@ mod tests {
         fixture.report(2, 0, 7);
         assert_eq!(fixture.report_for(REPORT_LIFETIME / 2), Some((7, false)));
         assert_eq!(fixture.report_for(REPORT_LIFETIME / 2), OMITTED);
-    }
-
-    #[test]
-    fn earlier_release_is_omitted_at_once() {
-        assert_eq!(Fixture { can_report: false, ..Fixture::new() }.report(1, 0, 50), OMITTED);
     }
 
     #[test]

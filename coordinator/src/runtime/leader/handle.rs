@@ -72,6 +72,8 @@ pub struct JobObservation {
     pub records_in: u64,
     /// Records consumed by the sinks.
     pub records_out: u64,
+    /// The release of the job's program; `None` until an executor is ready.
+    pub release: Option<tidemill_model::release::Release>,
     pub watermarks: Vec<tidemill_model::protocol::InputWatermark>,
     /// `None` if checkpointing is off or the job has no master.
     pub checkpoints: Option<CheckpointActivity>,

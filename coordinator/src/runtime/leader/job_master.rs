@@ -185,7 +185,8 @@ impl Message<GetJobObservation> for JobMasterActor {
     type Reply = Result<JobObservation, Infallible>;
 
     async fn handle(&mut self, _: GetJobObservation, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
-        let tidemill_model::protocol::Progress { records_in, records_out, watermarks, .. } = self.engine.progress();
+        let tidemill_model::protocol::Progress { records_in, records_out, watermarks, release, .. } =
+            self.engine.progress();
         let now = self.arguments.context.clock.now();
         let (checkpoints, figures) = (self.engine.observe_checkpoints(now), self.engine.figures(now));
         let attempts = self.engine.observe();
@@ -200,6 +201,7 @@ impl Message<GetJobObservation> for JobMasterActor {
             zones: self.engine.observe_zones(),
             records_in,
             records_out,
+            release,
             watermarks,
             checkpoints,
             figures,

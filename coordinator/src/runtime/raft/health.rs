@@ -216,7 +216,15 @@ impl RaftLog {
 
     /// Stops this replica permanently, because its data has diverged from the cluster's.
     pub fn give_up(&self, reason: String) {
-        let failure = self.with_metrics(|metrics| ReplicaFailure::diverged(reason, metrics));
+        self.stop_with(self.with_metrics(|metrics| ReplicaFailure::diverged(reason, metrics)));
+    }
+
+    /// Stops the replica, and with it the coordinator.
+    pub(crate) fn end_process(&self, reason: String) {
+        self.stop_with(ReplicaFailure::Broken { reason });
+    }
+
+    fn stop_with(&self, failure: ReplicaFailure) {
         let first = self.health().failure.send_if_modified(|known| {
             let first = known.is_none();
             known.get_or_insert(failure);

@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    pub(super) fn refused_by_membership(&self, error: &membership::Error) -> Status {
+    pub(super) fn refused_by_membership(&self, error: &changes::Error) -> Status {
         let message = error.to_string();
         match error {
             changes::Error::NotLeading

@@ -9,7 +9,7 @@ use tidemill_model::health::NetworkMounts;
 use tidemill_model::id::{LeaderEpoch, TaskManagerId};
 use tidemill_model::protocol::{FencedCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_proto::report_parts::ReportJoiner;
-use tidemill_proto::version::{CAN_ENROLL_METADATA, check_version};
+use tidemill_proto::version::{check_server, check_version};
 use tidemill_proto::{convert, pb};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -113,7 +113,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let (replica, handle) = self.node.leading()?;
         let call = CallerContext::of(&request)?;
-        if request.metadata().contains_key(CAN_ENROLL_METADATA) && self.node.issues_certificates() {
+        if call.task_manager().is_none() && self.node.issues_certificates() {
             return Err(Status::unauthenticated("cannot open session: the cluster is secured; enroll first"));
         }
         let mut inbound = request.into_inner();
@@ -126,6 +126,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         let name = hello.name.clone();
         self.node.check_task_manager(&call, &name)?;
         let installation = hello.installation.clone().unwrap_or_default();
+        check_server(installation.release.parse().ok(), || format!("task manager {name}"))?;
         let (cluster, hello) = convert::hello_from_pb(hello)?;
         if let Some(expected) = cluster.filter(|cluster| *cluster != replica.cluster) {
             let message = format!(

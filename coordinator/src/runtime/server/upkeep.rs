@@ -12,6 +12,7 @@ use super::health::stall::watch_stall;
 use super::membership::address_check::watch_address;
 use super::membership::changes::settle_regularly;
 use super::membership::format_version::raise_when_possible;
+use super::membership::old_members::stop_beside_old_members;
 use super::node::Node;
 use super::operations::carry_out_operations;
 use super::programs::budget::remove_deleted_files;
@@ -39,6 +40,7 @@ pub(super) async fn start_upkeep(node: Arc<Node>) {
     until_stopped(&node, "fitness", watch_fitness(node.clone(), replica.clone()));
     until_stopped(&node, "default-folder", mark_default_folder(node.clone(), replica.clone()));
     until_stopped(&node, "mounts", record_mounts(node.clone(), replica.clone()));
+    until_stopped(&node, "old-members", stop_beside_old_members(replica.clone()));
     until_stopped(&node, "format", raise_when_possible(node.clone(), replica.clone()));
     until_stopped(&node, "programs", remove_deleted_files(node.clone(), replica.clone()));
     until_stopped(&node, "job-programs", store_changed_programs(node.clone(), replica.clone()));

@@ -20,12 +20,7 @@ impl WatermarkResponder {
         aligner.enter(self.epoch);
         let answer = replica.log.state().read(|state| {
             let job = state.jobs.get(&report.job)?;
-            let locations = &job.schedule.as_ref()?.task_managers;
-            let can_report = |id: TaskManagerId| {
-                let installation = locations.get(&id).and_then(|location| node.installations.of(&location.name.0));
-                installation.is_none_or(|installation| installation.relays_watermarks)
-            };
-            Some(aligner.answer(node.clock().now(), job, self.task_manager, report, can_report))
+            Some(aligner.answer(node.clock().now(), job, self.task_manager, report))
         });
 
         // A full queue would close the session, whereas the executor repeats an unanswered report.

@@ -76,6 +76,7 @@ fn job() -> JobDetails {
         zones: None,
         is_sql: false,
         is_batch: false,
+        release: None,
         definition: None,
         observed: None,
     }

@@ -82,7 +82,10 @@ fn graph_mismatch_fails_the_attempts_and_kills_the_executor() {
     bench.step(Event::ExecutorStarted { executor: ONE, process_id: 1 });
     let text = bench.step(Event::ExecutorSent {
         executor: ONE,
-        message: ExecutorMessage::Ready { fingerprint: Fingerprint([0; 32]), hands_over: true },
+        message: ExecutorMessage::Ready {
+            fingerprint: Fingerprint([0; 32]),
+            release: Some(tidemill_model::release::Release::CURRENT),
+        },
     });
     assert!(text.starts_with("tell leader: v0[0]#0 FAILED (graph mismatch: the program built graph"), "{text}");
     assert!(text.ends_with("kill executor-1\n"), "{text}");

@@ -22,7 +22,7 @@ use tidemill_model::protocol::{
 use tidemill_model::sharing::Priority;
 use tidemill_model::status::{ExecutorFigures, ProcessFigures, SubtaskFigures, Work};
 use tidemill_proto::pb::task_manager_message::Message as ToLeader;
-use tidemill_proto::version::PROTOCOL_VERSION;
+use tidemill_proto::version::{PROTOCOL_VERSION, RELEASE};
 use tidemill_proto::{convert, pb};
 
 use super::SharedTally;
@@ -57,7 +57,11 @@ impl Agent {
         let name = format!("agent-{number}");
         let hello = pb::Hello {
             task_manager_id: convert::uuid_bytes(uuid::Uuid::now_v7()),
-            installation: Some(pb::Installation { host_name: name.clone(), ..pb::Installation::default() }),
+            installation: Some(pb::Installation {
+                host_name: name.clone(),
+                release: RELEASE.to_owned(),
+                ..pb::Installation::default()
+            }),
             name,
             data_address: data_address.to_string(),
             zone: zone.to_owned(),

@@ -31,7 +31,6 @@ pub mod stays_warm;
 pub mod terminal;
 pub mod transactions;
 mod truth;
-pub mod understood;
 pub mod undisturbed;
 
 use crate::sim::fact::ObservedEvent;
@@ -92,8 +91,6 @@ pub enum Violation {
     Transactions(#[from] transactions::Violation),
     #[error("terminal: {0}")]
     Terminal(#[from] terminal::Violation),
-    #[error("understood: {0}")]
-    Understood(#[from] understood::Violation),
     #[error("undisturbed: {0}")]
     Undisturbed(#[from] undisturbed::Violation),
     /// A client received an invalid response.
@@ -133,7 +130,6 @@ impl Violation {
             Self::Resumes(_) => "resumes",
             Self::StaysWarm(_) => "stays-warm",
             Self::Terminal(_) => "terminal",
-            Self::Understood(_) => "understood",
             Self::Undisturbed(_) => "undisturbed",
             Self::Answer(_) => "answer",
             Self::Panic(_) => "panic",
@@ -173,7 +169,6 @@ impl Invariants {
         self.fence.observe(fact)?;
         self.one_writer.observe(&self.truth, fact)?;
         self.held_barrier.observe(fact)?;
-        understood::observe(&self.truth, fact)?;
         self.decided_first.observe(fact)?;
         self.one_execution.observe(fact)?;
         self.checkpoint_ids.observe(fact)?;

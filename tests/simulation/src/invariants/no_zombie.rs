@@ -55,7 +55,7 @@ impl NoZombieInvariant {
             | FailureKind::Restore => matches!(state.status, JobStatus::Running | JobStatus::Restarting),
         };
         let mut scheduled = state.schedule.iter().flat_map(|schedule| schedule.attempt_ids(*job));
-        if by_attempt && !truth.cannot_deploy(state) && !scheduled.any(|(attempt, _)| self.failed.contains(&attempt)) {
+        if by_attempt && !scheduled.any(|(attempt, _)| self.failed.contains(&attempt)) {
             return Err(Violation::Baseless { job: *job, cause: cause.to_string() });
         }
         Ok(())

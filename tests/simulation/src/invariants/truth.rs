@@ -13,8 +13,6 @@ use crate::sim::fact::ObservedEvent;
 pub(crate) struct NewestReplicaState {
     pub(crate) index: u64,
     pub(crate) state: ClusterState,
-    /// Task managers of a release without hand-overs.
-    pub(super) outdated: BTreeSet<TaskManagerId>,
     /// The job's spec at the completion of each checkpoint.
     pub(super) writers: BTreeMap<(JobId, CheckpointId), JobSpec>,
 }
@@ -22,9 +20,6 @@ pub(crate) struct NewestReplicaState {
 impl NewestReplicaState {
     /// Updates the state. Returns true if the fact is the first application of an entry.
     pub(super) fn observe(&mut self, fact: &ObservedEvent<'_>) -> bool {
-        if let ObservedEvent::OutdatedStarted { task_manager } = fact {
-            self.outdated.insert(*task_manager);
-        }
         if let ObservedEvent::Applied { index, after, .. } = fact
             && *index > self.index
         {
@@ -43,13 +38,6 @@ impl NewestReplicaState {
     /// Returns `None` if the job retains no checkpoint.
     pub(super) fn newest_writer(&self, job: JobId) -> Option<&JobSpec> {
         self.writers.get(&(job, self.job(job)?.checkpoints.latest()?))
-    }
-
-    /// Tells whether an outdated task manager would have to restore another spec's checkpoint. The leader fails such attempts.
-    pub(super) fn cannot_deploy(&self, job: &JobState) -> bool {
-        let mut hosts = job.schedule.iter().flat_map(|schedule| schedule.task_managers.keys());
-        self.newest_writer(job.spec.id).is_some_and(|writer| *writer != job.spec)
-            && hosts.any(|host| self.outdated.contains(host))
     }
 
     pub(crate) fn job(&self, job: JobId) -> Option<&JobState> {

@@ -13,7 +13,7 @@ use tidemill_model::savepoint::SavepointRestore;
 use super::program::{Flaw, Version, build_graph};
 use super::random::SplitMix64;
 
-/// The flaws of declared programs. A program of an earlier release cannot be declared.
+/// The flaws of declared programs.
 const FLAWS: [Flaw; 6] = [
     Flaw::RefusesToPlan,
     Flaw::HangsInPlanning,

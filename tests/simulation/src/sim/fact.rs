@@ -82,10 +82,6 @@ pub enum ObservedEvent<'a> {
     Finalizing {
         spec: &'a JobSpec,
     },
-    /// A task manager of a release without hand-overs has started.
-    OutdatedStarted {
-        task_manager: TaskManagerId,
-    },
     TaskStopped {
         attempt: ExecutionAttemptId,
         task_manager: TaskManagerId,

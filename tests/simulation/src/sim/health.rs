@@ -65,7 +65,7 @@ impl World {
         let machine = &mut self.places[place];
         let health = machine.life.verdicts.health.clone();
         let report = Some((connection, health.clone()));
-        if !machine.is_outdated && machine.reported_health != report {
+        if machine.reported_health != report {
             machine.reported_health = report;
             self.send_up(connection, MessageToCoordinator::Health(health));
         }

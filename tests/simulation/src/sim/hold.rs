@@ -4,7 +4,6 @@ use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand};
 use tidemill_model::job::JobStatus;
 
 use super::clock::{SECOND, Time};
-use super::program::Flaw;
 use super::task::Task;
 use super::world::World;
 use crate::invariants::reshape_ends;
@@ -15,15 +14,6 @@ const LEADERLESS_MAX: Time = 5 * SECOND;
 impl World {
     /// Begins or ends a task's hold.
     pub(super) fn follow_hold(&mut self, task: &mut Task, command: &CheckpointCommand) {
-        let is_outdated = task.version.flaw == Flaw::Outdated;
-        let is_new = matches!(
-            command.action,
-            CheckpointAction::Round { .. }
-                | CheckpointAction::Aligned
-                | CheckpointAction::Hold(_)
-                | CheckpointAction::Resume
-        );
-        assert!(!is_outdated || !is_new, "a program of an earlier release received: {command}");
         let checkpoint = command.checkpoint;
         match command.action {
             CheckpointAction::Trigger(_) if !command.suspends => task.hold.at = None,
@@ -56,14 +46,14 @@ impl World {
         }
     }
 
-    /// Checks that a held task has a reason to wait. Only the next checkpoint releases a program of an earlier release.
+    /// Checks that a held task has a reason to wait.
     pub(super) fn check_hold(&mut self, task: &mut Task) {
         let job = &self.watch.truth().jobs[&task.attempt.job];
         let is_useless =
             job.status == JobStatus::Restarting || job.status == JobStatus::Running && job.reshaping.pending.is_none();
         let is_wanted = job.stop.is_none() && job.schedule.iter().any(|schedule| schedule.wants(&task.attempt));
         let is_calm = !self.nemesis.active || self.plan.scenario.is_some();
-        if !(is_useless && is_wanted && is_calm) || task.version.flaw == Flaw::Outdated {
+        if !(is_useless && is_wanted && is_calm) {
             task.hold.vain_since = None;
         } else if self.now - *task.hold.vain_since.get_or_insert(self.now)
             > reshape_ends::VAIN_HOLD_MAX.as_secs() * SECOND

@@ -55,19 +55,6 @@ impl World {
         self.after(pause, Event::Operator);
     }
 
-    /// Upgrades the outdated task manager if a job's failure asks for it. After a rollback in an upgrade's trial, the job
-    /// cannot start there, and restarts until then.
-    pub(super) fn upgrade_if_asked(&mut self) {
-        let restarting = self.watch.truth().jobs.values().filter(|job| job.status == JobStatus::Restarting);
-        let mut causes = restarting.filter_map(|job| job.history.last()?.cause.as_ref());
-        if causes.any(|cause| cause.message.ends_with("upgrade it first"))
-            && std::mem::take(&mut self.places[0].is_outdated)
-        {
-            self.note(&ObservedEvent::WorkersDisturbed { job: None });
-            self.crash_for(Process::TaskManager(0), SECOND);
-        }
-    }
-
     fn drain(&mut self, task_manager: TaskManagerId, draining: bool) {
         self.propose_as_operator(CommandBody::SetDraining { task_manager, draining });
     }

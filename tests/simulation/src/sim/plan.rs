@@ -65,9 +65,6 @@ pub(crate) struct SimulationPlan {
     pub(crate) reconcile_timeout: Duration,
     pub(crate) orphan_timeout: Duration,
     pub(crate) cancellation_timeout: Duration,
-    /// Whether the first task manager runs an older release, which reports only once per session and has no
-    /// hand-overs.
-    pub(crate) outdated: bool,
     /// `None`: jobs never double up.
     pub(crate) slot_wait: Option<Duration>,
     /// The number of named zones; `None`: each machine is a zone.
@@ -123,7 +120,6 @@ impl SimulationPlan {
                 600
             }),
             cancellation_timeout: Duration::from_secs(4),
-            outdated: random.chance(200),
             zones: None,
             has_mirrors: false,
             has_priorities: false,
@@ -152,7 +148,6 @@ impl SimulationPlan {
         plan.jobs = (0..names).map(|number| name_template(number, &mut random)).collect();
         plan.slots = 3;
         plan.spare = plan.task_managers as u64 * u64::from(plan.slots) - names * PARALLELISM;
-        plan.outdated = false;
         plan.has_priorities = false;
         plan
     }
@@ -166,8 +161,8 @@ impl SimulationPlan {
             if !random.chance(if job.spec.settings.checkpointing.is_some() { 700 } else { 30 }) {
                 continue;
             }
-            let flaw = random.pick(&[Flaw::Outdated, Flaw::RestartsInLoop]).filter(|_| random.chance(200));
-            Version { flaw: flaw.unwrap_or_default(), ..Version::default() }.install(&mut job.spec);
+            let flaw = if random.chance(100) { Flaw::RestartsInLoop } else { Flaw::None };
+            Version { flaw, ..Version::default() }.install(&mut job.spec);
             job.records = job.records.map(|records| records * 5);
             let ends = job.records.is_some() || job.cancel_at.is_some();
             let mut widest = PARALLELISM;

@@ -9,8 +9,6 @@ use tidemill_model::savepoint::UnclaimedStatePolicy;
 pub(crate) enum Flaw {
     #[default]
     None,
-    /// Built with a release without hand-overs.
-    Outdated,
     RefusesToPlan,
     HangsInPlanning,
     /// Plans, but exits before it is ready to run tasks.
@@ -22,9 +20,8 @@ pub(crate) enum Flaw {
 }
 
 impl Flaw {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::None,
-        Self::Outdated,
         Self::RefusesToPlan,
         Self::HangsInPlanning,
         Self::ExitsAtStart,

@@ -11,7 +11,7 @@ use super::program::{Flaw, Version};
 use crate::invariants::undisturbed::SUSPICION;
 
 /// Words in the reason of an abandonment, and the path's name. The first match counts.
-const ABANDONED: [(&str, &str); 11] = [
+const ABANDONED: [(&str, &str); 9] = [
     ("a user cancelled", "abandoned: cancelled"),
     ("slots", "abandoned: no slots"),
     ("timed out", "abandoned: timeout"),
@@ -19,8 +19,6 @@ const ABANDONED: [(&str, &str); 11] = [
     ("cannot read the state", "abandoned: unreadable state"),
     ("restarted first", "abandoned: restart"),
     ("the job is", "abandoned: job ends"),
-    ("was built with a release", "abandoned: outdated program"),
-    ("runs a release", "abandoned: outdated task manager"),
     ("executor process", "abandoned: standby dies"),
     ("has finished", "abandoned: finished operator"),
 ];
@@ -37,7 +35,6 @@ pub(super) fn taken(body: &CommandBody, before: &JobState, after: &JobState) -> 
             (Some(_), CheckpointKind::Savepoint) => "hand-over at a savepoint",
         });
         let [old, new] = [before, after].map(|job| Version::of(&job.spec));
-        paths.extend((old.flaw == Flaw::Outdated).then_some("hand-over of an outdated program"));
         paths.extend((old.sink != new.sink).then_some("hand-over to another sink"));
     }
     if matches!(body, CommandBody::RecordSchedule { .. }) && after.schedule.iter().any(is_doubled_up) {

@@ -174,7 +174,6 @@ impl SimulationPlan {
         };
         let mut plan = Self::of(0);
         plan.scenario = Some(scenario);
-        plan.outdated = false;
         plan.slot_wait = None;
         plan.zones = None;
         plan.has_mirrors = false;

@@ -193,7 +193,7 @@ impl World {
     /// Handles a ping. A new leader's first one leads the search to it.
     pub(super) fn leader_announced(&mut self, place: usize, node: Node, epoch: LeaderEpoch) {
         let here = &mut self.places[place];
-        if here.is_outdated || epoch <= here.search.announced.max(here.agent.fence()) {
+        if epoch <= here.search.announced.max(here.agent.fence()) {
             return;
         }
         here.search.announced = epoch;

@@ -32,7 +32,6 @@ impl World {
             return self.after(SECOND, Event::Look);
         }
         self.sweep_connections();
-        self.upgrade_if_asked();
         match self.unsettled() {
             Ok(()) => self.converged = true,
             Err(violation) if self.now >= self.plan.duration + LIMIT => self.watch.wrong(violation),
@@ -117,7 +116,7 @@ impl World {
                 return Err(converged::Violation::NoCheckpoint { job });
             }
             self.nothing_drains(state)?;
-            if settings.is_some() && !self.plan.outdated && state.schedule.iter().any(is_doubled_up) {
+            if settings.is_some() && state.schedule.iter().any(is_doubled_up) {
                 return Err(converged::Violation::NotSpread { job });
             }
             let scheduled = state.schedule.iter().flat_map(|schedule| schedule.attempt_ids(job));

@@ -3,6 +3,7 @@
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::JobSpec;
 use tidemill_model::protocol::{ExecutorMessage, JobPlan, StateDifference};
+use tidemill_model::release::Release;
 use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorId};
 
 use super::fact::ObservedEvent;
@@ -24,17 +25,18 @@ impl World {
                 }
                 return self.kill_executor(place, executor, 6);
             }
-            (Flaw::Outdated, _) => ExecutorMessage::Ready { fingerprint: graph.fingerprint(), hands_over: false },
-            (_, false) => ExecutorMessage::Ready { fingerprint: graph.fingerprint(), hands_over: true },
+            (_, false) => ExecutorMessage::Ready { fingerprint: graph.fingerprint(), release: Some(Release::CURRENT) },
             (Flaw::HangsInPlanning, true) => return,
             (Flaw::RefusesToPlan, true) => refused(FailureKind::Panic, "the program refuses to plan".to_owned()),
             (_, true) => match self.try_state(spec) {
                 Ok(has_same_state) => ExecutorMessage::Planned(Box::new(JobPlan {
                     graph,
                     settings: spec.settings.clone(),
-                    difference: (!has_same_state).then(StateDifference::unexplained),
+                    difference: (!has_same_state)
+                        .then(|| StateDifference { reason: "the states differ".to_owned(), can_go_back: false }),
                     implicit_rebalances: Vec::new(),
-                    run: None,
+                    run: Default::default(),
+                    release: Some(Release::CURRENT),
                 })),
                 Err(reason) => refused(FailureKind::Restore, reason),
             },

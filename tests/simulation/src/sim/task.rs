@@ -152,7 +152,7 @@ impl Task {
             Flaw::PanicsAtStart => Some(FailureKind::Panic),
             Flaw::PanicsAfterCheckpoint => self.is_notified.then_some(FailureKind::Panic),
             Flaw::RestartsInLoop => (has_faults && (self.is_restored || self.is_notified)).then_some(FailureKind::Io),
-            Flaw::None | Flaw::Outdated | Flaw::RefusesToPlan | Flaw::HangsInPlanning | Flaw::ExitsAtStart => None,
+            Flaw::None | Flaw::RefusesToPlan | Flaw::HangsInPlanning | Flaw::ExitsAtStart => None,
         }
     }
 }

@@ -37,8 +37,6 @@ pub(crate) struct TaskManagerMachine {
     /// The data port's address, stable across incarnations.
     pub(crate) address: String,
     pub(crate) id: TaskManagerId,
-    /// Whether an older release runs here, which reports only once per session and has no hand-overs.
-    pub(crate) is_outdated: bool,
     /// `None` while the agent has a session, and before its first.
     pub(crate) leaderless_since: Option<Time>,
     zone: Zone,
@@ -60,7 +58,6 @@ impl TaskManagerMachine {
         let agent = Agent::new(settings(id, offer, plan), life.clock.instant(0));
         let search = LeaderDiscovery::new(random.index(plan.coordinators));
         let address = format!("tm-{place}:6121");
-        let is_outdated = place == 0 && plan.outdated;
         let handle = None;
         let executors = BTreeMap::new();
         Self {
@@ -68,7 +65,6 @@ impl TaskManagerMachine {
             place,
             address,
             id,
-            is_outdated,
             leaderless_since: None,
             zone: Zone { name: format!("zone-{}", plan.zone_of(place)), is_named: plan.zones.is_some() },
             offer,
@@ -98,9 +94,7 @@ impl TaskManagerMachine {
             slots: self.offer,
             process_id: 100,
             fence: self.agent.fence(),
-            reports_jobs: !self.is_outdated,
-            hands_over: !self.is_outdated,
-            mirrors: !self.is_outdated,
+            is_embedded: false,
         }
     }
 }
@@ -123,9 +117,6 @@ fn incarnation(place: usize, boot: u64) -> TaskManagerId {
 
 impl World {
     pub(crate) fn start_task_manager(&mut self, place: usize) {
-        if self.places[place].is_outdated {
-            self.note(&ObservedEvent::OutdatedStarted { task_manager: self.places[place].id });
-        }
         let boot = self.places[place].life.boot;
         self.after(TICK, Event::AgentTick { place, boot });
         let delay = self.random.between(1, 50) * MILLISECOND;

@@ -94,7 +94,6 @@ impl SimulationStats {
             | ObservedEvent::HoldPassed { .. }
             | ObservedEvent::Notified { .. }
             | ObservedEvent::Finalizing { .. }
-            | ObservedEvent::OutdatedStarted { .. }
             | ObservedEvent::WorkersDisturbed { .. } => {}
         }
     }

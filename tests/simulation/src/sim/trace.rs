@@ -128,7 +128,6 @@ fn weight(fact: &ObservedEvent<'_>) -> u64 {
         ObservedEvent::StreamsDisturbed => 18,
         ObservedEvent::HoldPassed { checkpoint, .. } | ObservedEvent::Notified { checkpoint, .. } => checkpoint.0 << 13,
         ObservedEvent::Finalizing { .. } => 19,
-        ObservedEvent::OutdatedStarted { .. } => 20,
         ObservedEvent::StepProposed { .. } => 21,
         ObservedEvent::LeaderHandsOver { to, .. } => to.0 << 15,
     }
@@ -177,7 +176,6 @@ fn line(fact: &ObservedEvent<'_>) -> Option<String> {
         ObservedEvent::MasterPanicked { job } => format!("job {job}: its master panicked"),
         ObservedEvent::CheckpointAborted { job, reason } => format!("job {job}: checkpoint aborted: {reason}"),
         ObservedEvent::HoldPassed { attempt, checkpoint } => format!("{attempt} reads past the hold at {checkpoint}"),
-        ObservedEvent::OutdatedStarted { task_manager } => format!("task manager {task_manager}: has no hand-overs"),
         ObservedEvent::Notified { .. }
         | ObservedEvent::Finalizing { .. }
         | ObservedEvent::WorkersDisturbed { .. }

@@ -147,9 +147,6 @@ impl World {
         if self.plan.has_priorities {
             self.after(0, Event::Priorities);
         }
-        if self.plan.outdated {
-            self.note(&ObservedEvent::StreamsDisturbed);
-        }
         self.after(self.plan.quiet_start, Event::Fault);
         self.after(self.plan.quiet_start, Event::Audit);
         self.after(self.plan.duration, Event::Look);

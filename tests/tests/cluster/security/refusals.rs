@@ -1,4 +1,4 @@
-//! A refusal carries its code, whatever its words. Only the words of an earlier release count.
+//! A refusal carries its code, whatever its words.
 
 use anyhow::{Context, Result};
 use tidemill_model::refusal::RefusalCode;
@@ -6,8 +6,7 @@ use tidemill_model::security::Trust;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::{self, raft_client::RaftClient};
 use tidemill_proto::refusal::has_code;
-use tidemill_security::access::Caller;
-use tidemill_security::{AccessDenied, ChannelPool, SecurityContext, Tls};
+use tidemill_security::{ChannelPool, SecurityContext, Tls};
 use tonic::{Request, Status};
 
 use super::site::TestDeployment;
@@ -32,7 +31,7 @@ async fn refusals_by_either_end_carry_their_codes() -> Result<()> {
     let denied = client.identify(request).await.err().context("a user is no member")?;
     let reworded = Status::with_metadata(denied.code(), "other words", denied.metadata().clone());
     assert_eq!(codes(&reworded), [RefusalCode::MembersOnly], "{denied}");
-    assert_eq!(codes(&Status::new(denied.code(), denied.message())), [RefusalCode::MembersOnly]);
+    assert_eq!(codes(&Status::new(denied.code(), denied.message())), [], "words alone are no code");
 
     let without_authority = channels(Trust { authorities: Vec::new(), ..token.trust.clone() });
     let call = |channel| async { ClientClient::new(channel).cluster_status(pb::ClusterStatusRequest::default()).await };
@@ -40,17 +39,4 @@ async fn refusals_by_either_end_carry_their_codes() -> Result<()> {
     assert_eq!(codes(&failed), [RefusalCode::UntrustedCertificate], "{failed}");
     assert!(failed.message().ends_with("cannot verify the server: the certificate is not from a trusted CA"));
     Ok(())
-}
-
-#[test]
-fn words_count_only_in_a_denial_of_an_earlier_release() {
-    let revoked = "its key was revoked; empty its directory and join again";
-    let earlier = Status::permission_denied(format!("access denied to taskmanager:w1: {revoked}"));
-    assert_eq!(codes(&earlier), [RefusalCode::RevokedKey]);
-    let early = "access denied: the certificate is not valid yet: its issuer's clock is over a day ahead of this \
-                 machine's; wait for automatic certificate renewal, or rejoin with security.join-file";
-    assert_eq!(codes(&Status::unauthenticated(early)), [RefusalCode::EarlyCertificate]);
-
-    assert_eq!(codes(&AccessDenied::Forbidden { caller: Caller::Local, reason: revoked.into() }.into()), []);
-    assert_eq!(codes(&Status::invalid_argument(format!("cannot find job {revoked:?}"))), []);
 }

@@ -5,11 +5,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 use tidemill_cli::local_cluster::Programs;
-use tidemill_model::execution::FailureKind;
+use tidemill_model::release::OLDEST_PEER;
 use tidemill_proto::version::RELEASE;
 use tidemill_test_servers::{KillOnDrop, poll};
 
-use super::site::{REMOTE, TestDeployment, causes, release};
+use super::site::{REMOTE, TestDeployment, causes, previous_release};
 
 const DRAINS: &str = "-Dtaskmanager.drain-timeout=10 min";
 
@@ -52,13 +52,12 @@ async fn the_last_task_manager_stops_without_waiting_for_slots() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_manuals_commands_upgrade_release_0_2_during_a_job() -> Result<()> {
-    let Some((released, old)) = release("4fdad5b")? else { return Ok(()) };
+async fn the_manuals_commands_upgrade_the_last_release_during_a_job() -> Result<()> {
+    let Some((released, old)) = previous_release()? else { return Ok(()) };
     let mut site = TestDeployment::secured_with(old, 3, 2, &[]).await?;
     std::os::unix::fs::symlink(released.path().join("tidemill-test-job"), site.path("old-job"))?;
     let job = site.start_orders("admin", "old-job", "").await?;
-    assert_eq!(site.run("admin", "cluster members")?.matches("earlier").count(), 3);
-    site.refused("admin", "run --key k JOB -- collect 1", "upgrade the coordinator")?;
+    assert_eq!(site.run("admin", "cluster members")?.matches(OLDEST_PEER).count(), 5);
     site.programs = Programs::find()?;
 
     let section =
@@ -84,6 +83,9 @@ async fn the_manuals_commands_upgrade_release_0_2_during_a_job() -> Result<()> {
     site.until_complete().await?;
     let members = site.run("admin", "cluster members")?;
     assert_eq!(members.lines().filter(|line| line.ends_with(RELEASE)).count(), 5, "{members}");
-    assert_eq!(causes(&site.finish_orders(job).await?), [FailureKind::Drained; 2]);
+    let is_warned = async || site.run("admin", &format!("status {job}")).ok().filter(|it| it.contains("will refuse"));
+    let status = poll("the status warns of the job's program", is_warned).await?;
+    assert!(status.contains(&format!("built with release {OLDEST_PEER}")), "{status}");
+    assert_eq!(causes(&site.finish_orders(job).await?), [], "the drains hand over");
     Ok(())
 }

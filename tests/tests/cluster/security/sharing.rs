@@ -68,9 +68,6 @@ async fn limited_user_escapes_neither_by_a_gift_nor_by_a_strategy() -> Result<()
         site.refused(giver, &format!("job give {orders} eve"), "eve is a viewer")?;
     }
     site.refused("bob", &format!("job accept {orders}"), "is not offered to bob")?;
-    let earlier = pb::GiveJobRequest { job_id: convert::uuid_bytes(orders.0), user: "bob".into(), knows_offers: false };
-    let ann = CallerCredentials::user(&site.token("ann")?);
-    assert_ne!(ann.call(&site, "c1", "/tidemill.v1.Security/GiveJob", earlier).await?, Code::Ok);
     assert!(site.run("ann", &format!("job give {orders} bob"))?.contains("stays yours"));
     assert!(status()?.contains("offered to bob"));
     site.refused("ann", "run --detached -p 2 JOB -- collect 3", "the quota is 2")?;

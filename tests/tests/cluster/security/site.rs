@@ -340,14 +340,16 @@ impl Drop for TestDeployment {
     }
 }
 
-/// Unpacks a release's programs. Reports a skipped check and returns `None` without the archives.
-pub(crate) fn release(commit: &str) -> Result<Option<(TempDir, Programs)>> {
+/// Unpacks the previous release's programs. Reports a skipped check and returns `None` without the archives.
+pub(crate) fn previous_release() -> Result<Option<(TempDir, Programs)>> {
     let Some(releases) = std::env::var_os("TIDEMILL_RELEASES_DIR") else {
         tidemill_tests::skip::skip("TIDEMILL_RELEASES_DIR is not set");
         return Ok(None);
     };
     let dir = TempDir::with_prefix(RELEASE_PREFIX)?;
-    let archive = Path::new(&releases).join(commit).join("bin.tar.xz");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/earlier_releases.sh");
+    let commit = succeeded(Command::new(script).arg("commit").output()?)?;
+    let archive = Path::new(&releases).join(commit.trim()).join("bin.tar.xz");
     succeeded(
         Command::new("tar").args(["--strip-components=1", "-xf"]).arg(archive).arg("-C").arg(dir.path()).output()?,
     )?;

@@ -296,8 +296,7 @@ impl JobMaster {
         let mut groups: BTreeMap<(TaskManagerId, AttemptNumber), Vec<ExecutionAttemptId>> = BTreeMap::new();
         for (attempt, slot) in schedule.attempt_ids(self.job.spec.id) {
             let live = self.attempts.is_live(attempt.vertex);
-            let is_understood = action != CheckpointAction::Resume || self.hosts.hands_over(slot.task_manager);
-            if live && is_understood && whom(&attempt) {
+            if live && whom(&attempt) {
                 groups.entry((slot.task_manager, attempt.attempt)).or_default().push(attempt);
             }
         }
@@ -306,8 +305,7 @@ impl JobMaster {
         let must_align =
             action == CheckpointAction::Trigger(CheckpointKind::Periodic) && self.job.may_return_to_previous_program();
         for ((task_manager, _), attempts) in groups {
-            let action =
-                if must_align && self.hosts.hands_over(task_manager) { CheckpointAction::Aligned } else { action };
+            let action = if must_align { CheckpointAction::Aligned } else { action };
             let command = TaskManagerCommand::Checkpoint(CheckpointCommand { action, checkpoint, attempts, suspends });
             self.send(task_manager, command, actions);
         }

@@ -18,7 +18,6 @@ use crate::engine::replicated::JobState;
 struct Registration {
     location: TaskManagerLocation,
     zone: Zone,
-    hands_over: bool,
 }
 
 #[derive(Debug, Default)]
@@ -41,8 +40,8 @@ impl JobTaskManagers {
         Self { used, ..Self::default() }
     }
 
-    pub(super) fn register(&mut self, location: TaskManagerLocation, hands_over: bool, zone: Zone) {
-        self.registered.insert(location.id, Registration { location, zone, hands_over });
+    pub(super) fn register(&mut self, location: TaskManagerLocation, zone: Zone) {
+        self.registered.insert(location.id, Registration { location, zone });
     }
 
     /// Discards all observations of a task manager. Draining is a decision and stays.
@@ -61,10 +60,6 @@ impl JobTaskManagers {
 
     pub(super) fn is_registered(&self, task_manager: TaskManagerId) -> bool {
         self.registered.contains_key(&task_manager)
-    }
-
-    pub(super) fn hands_over(&self, task_manager: TaskManagerId) -> bool {
-        self.registered.get(&task_manager).is_some_and(|registration| registration.hands_over)
     }
 
     /// Returns `None` for an unregistered task manager.

@@ -46,7 +46,7 @@ impl JobMaster {
         let acknowledged = std::mem::take(&mut report.checkpoints);
         let triggers = std::mem::take(&mut report.triggers);
         self.lose_former_incarnation(&location);
-        self.hosts.register(location, report.hands_over, std::mem::take(&mut report.zone));
+        self.hosts.register(location, std::mem::take(&mut report.zone));
         self.reshape_reconnected(id);
         if let Some(finalized) = &report.finalized {
             self.finalized(now, id, finalized);

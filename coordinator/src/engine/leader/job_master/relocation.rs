@@ -46,8 +46,7 @@ impl JobMaster {
     }
 
     fn can_hand_over(&self, now: Instant) -> bool {
-        let has_old_host = || self.job.schedule.as_ref().and_then(|schedule| self.old_host(schedule)).is_some();
-        self.checkpoints.is_some() && self.job.stop.is_none() && !self.moving.is_paused(now) && !has_old_host()
+        self.checkpoints.is_some() && self.job.stop.is_none() && !self.moving.is_paused(now)
     }
 
     fn fits_one_zone(&self, now: Instant) -> bool {

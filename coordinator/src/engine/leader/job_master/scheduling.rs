@@ -274,11 +274,6 @@ impl JobMaster {
                 continue;
             };
             let inheritance = self.job.inheritance(restore.as_ref().map(|restore| restore.checkpoint));
-            // An earlier release would drop the field, and start the attempts without state.
-            if inheritance.checkpoint.is_some() && !self.hosts.hands_over(task_manager) {
-                irretrievable.extend(start.into_iter().map(|attempt| (attempt, self.needs_upgrade(task_manager))));
-                continue;
-            }
             let restore = restore.filter(|_| inheritance.checkpoint.is_none());
             let deployment = JobDeployment { job, schedule, start, restore, inheritance, requires_owner_file: false };
             let command = TaskManagerCommand::Deploy { spec: Box::new(self.job.spec.clone()), deployment };

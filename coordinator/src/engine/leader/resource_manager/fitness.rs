@@ -127,9 +127,7 @@ mod tests {
             slots: SlotOffer { count: 2, memory_bytes: 1024 },
             process_id: 7,
             fence: LeaderEpoch(0),
-            reports_jobs: true,
-            hands_over: false,
-            mirrors: false,
+            is_embedded: false,
             zone: Zone::default(),
         }
     }

@@ -44,7 +44,7 @@ impl ResourceManager {
     pub(super) fn empty_report(&self, job: JobId, host: TaskManagerId) -> Option<ResourceManagerAction> {
         self.session(host)?;
         let hello = &self.task_managers.get(&host)?.hello;
-        let report = JobReport { hands_over: hello.hands_over, zone: hello.zone.clone(), ..JobReport::default() };
+        let report = JobReport { zone: hello.zone.clone(), ..JobReport::default() };
         let location = hello.location.clone();
         Some(ResourceManagerAction::Tell(job, JobMasterEvent::TaskManagerRegistered { location, report }))
     }
@@ -110,7 +110,7 @@ impl ResourceManager {
     pub(super) fn offer_mirror_hosts(&mut self, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
         let zone_of = |host| {
             let hello = &self.task_managers.get(&host)?.hello;
-            hello.mirrors.then_some(hello.zone.name.as_str())
+            (!hello.is_embedded).then_some(hello.zone.name.as_str())
         };
         let free = self.pool.mirror_room(job, self.known.of(job), zone_of);
         for host in free.keys() {

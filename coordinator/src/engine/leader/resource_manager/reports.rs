@@ -124,7 +124,7 @@ impl ResourceManager {
         }
         let Some(hello) = self.task_managers.get(&id).map(|known| known.hello.clone()) else { return };
         for (job, report) in shares {
-            let report = JobReport { hands_over: hello.hands_over, zone: hello.zone.clone(), ..report };
+            let report = JobReport { zone: hello.zone.clone(), ..report };
             if self.jobs.contains_key(&job) {
                 self.note_known(job, id, actions);
                 actions.push(ResourceManagerAction::Tell(
@@ -184,14 +184,14 @@ impl ResourceManager {
         self.introduce_spares(job, actions);
     }
 
-    /// Requests new reports for one job without affecting other jobs (`job-isolation`). The exception is a task manager
-    /// whose version reports only once per session: it must reconnect.
+    /// Requests new reports for one job without affecting other jobs (`job-isolation`). The exception is an embedded task
+    /// manager, whose session is closed.
     fn ask_for_reports(&mut self, now: Instant, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
         for &id in self.known.of(job) {
             let Some(known) = self.task_managers.get_mut(&id) else { continue };
             // An unregistered task manager will send a full report anyway.
             let SessionState::Registered { session } = known.link else { continue };
-            if known.hello.reports_jobs && !mutant::active(Mutant::StreamsClosedByPanic) {
+            if !known.hello.is_embedded && !mutant::active(Mutant::StreamsClosedByPanic) {
                 *known.asked.entry(job).or_default() += 1;
                 let command = TaskManagerCommand::ReportJob { job };
                 actions.push(ResourceManagerAction::Send { session, task_manager: id, command });

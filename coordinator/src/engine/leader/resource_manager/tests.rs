@@ -37,9 +37,7 @@ fn hello(n: u128, session: u64) -> Event {
         slots,
         process_id: 7,
         fence: LeaderEpoch(0),
-        reports_jobs: true,
-        hands_over: false,
-        mirrors: false,
+        is_embedded: false,
         zone: Zone::default(),
     };
     Event::Hello { session: SessionId(session), hello }
@@ -331,12 +329,12 @@ fn job_master_restart_requests_task_states_of_its_job_only() {
 }
 
 #[test]
-fn job_master_restart_disconnects_old_release_task_managers() {
+fn job_master_restart_disconnects_an_embedded_task_manager() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     let mut hello_before = hello(1, 1);
     if let Event::Hello { hello, .. } = &mut hello_before {
-        hello.reports_jobs = false;
+        hello.is_embedded = true;
     }
     manager.step(at(0), hello_before);
     let running = report(attempt(&spec(5), 0, 0, 0), ExecutionState::Running);

@@ -75,9 +75,7 @@ impl Cluster {
                 slots: SlotOffer { count: SLOTS, memory_bytes: 1 },
                 process_id: 1,
                 fence: Default::default(),
-                reports_jobs: true,
-                hands_over: false,
-                mirrors: true,
+                is_embedded: false,
             };
             machines.insert(hello.location.id, Machine { hello, attempts: BTreeSet::new(), copies: BTreeMap::new() });
         }

@@ -139,15 +139,12 @@ async fn an_overloaded_job_master_does_not_end_the_leadership() {
     let slots = SlotOffer { count: 1, memory_bytes: 1024 };
     let process_id = 7;
     let fence = LeaderEpoch(0);
-    let reports_jobs = true;
     let hello = TaskManagerHello {
         location: task_manager(1),
         slots,
         process_id,
         fence,
-        reports_jobs,
-        hands_over: false,
-        mirrors: false,
+        is_embedded: false,
         zone: Zone::default(),
     };
     let session = first.open_session(hello, outbound).await.expect("it leads");

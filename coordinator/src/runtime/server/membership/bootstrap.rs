@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::{join_all, try_join_all};
 use tidemill_model::id::{ClusterId, DirectoryId, NodeId};
 use tidemill_proto::pb::raft_client::RaftClient;
-use tidemill_proto::version::check_version;
+use tidemill_proto::version::{check_server, check_version};
 use tidemill_proto::{convert, pb};
 use tidemill_security::{ChannelPool, describe};
 use tonic::{Code, Status};
@@ -229,7 +229,9 @@ pub(crate) async fn identify(channels: &ChannelPool, address: &str) -> Result<Pe
         if not_raft { IdentifyPeerError::NotRaft { address: address.to_owned() } } else { failed(describe(&status)) }
     });
     let answer = answer?.into_inner();
-    check_version(answer.protocol_version, || format!("coordinator {}", answer.name))
+    let peer = || format!("coordinator {}", answer.name);
+    check_version(answer.protocol_version, peer)
+        .and_then(|()| check_server(answer.release.parse().ok(), peer))
         .map_err(|error| failed(error.to_string()))?;
     identified(address, answer).map_err(|error| failed(error.to_string()))
 }

@@ -6,4 +6,5 @@ pub(crate) mod changes;
 pub(crate) mod draining;
 pub(crate) mod format_version;
 pub(crate) mod installations;
+pub(crate) mod old_members;
 pub(crate) mod processes;

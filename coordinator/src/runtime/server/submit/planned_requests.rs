@@ -101,7 +101,7 @@ pub(crate) fn plan_for_upgrade(request: &JobRequest, program: &mut ArtifactProgr
 
 /// Gives a program the arguments and variables that its planning has yielded. Returns the job's name and the warnings.
 pub(crate) fn record_run(program: &mut ArtifactProgram, plan: &mut JobPlan) -> PlanningRun {
-    let mut run = plan.run.take().unwrap_or_default();
+    let mut run = std::mem::take(&mut plan.run);
     program.environment.append(&mut run.variables);
     if let Some(arguments) = run.arguments.take() {
         program.args = arguments;

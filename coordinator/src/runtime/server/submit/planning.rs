@@ -88,9 +88,7 @@ async fn choose_host(
     let needed = program_platform(node, program.artifact).await;
     loop {
         let mut able = node.installations.list();
-        able.retain(|(_, it)| {
-            it.plans_new_jobs && needed.as_ref().is_none_or(|needed| platform(it.clone()).runs(needed))
-        });
+        able.retain(|(_, it)| needed.as_ref().is_none_or(|needed| platform(it.clone()).runs(needed)));
         let able: BTreeSet<String> = able.into_iter().map(|(name, _)| name).collect();
         let mut hosts = handle.task_managers().await;
         hosts.retain(|host| able.contains(&host.location.name.0) && !failed.contains(&host.location.id));

@@ -8,6 +8,7 @@ use tidemill_model::execution::{AttemptReport, ExecutionState, TerminalState};
 use tidemill_model::facts::REPEATED_PARTS;
 use tidemill_model::id::{JobId, NodeId};
 use tidemill_model::job::{JobStatus, RuntimeMode};
+use tidemill_model::release::Release;
 use tidemill_model::status::{
     AttemptDetails, AutoscalerStatus, CheckpointActivity, CheckpointOverview, ClusterStatus, ExecutorDetails,
     JobDetails, JobSummary, NodeStatus, Reshape, ReshapePhase, RetainedCheckpoint, Takeover, TaskManagerStatus,
@@ -43,6 +44,19 @@ pub(crate) fn summary(cluster: &ClusterState, job: &JobState) -> JobSummary {
         submitted: job.submitted,
         owner: cluster.security.as_ref().and_then(|security| security.owners.get(&job.spec.id)).cloned(),
     }
+}
+
+/// Warns of a program that the next release will refuse.
+fn release_warning(job: &JobState, release: Release) -> Option<String> {
+    let remedy = if job.spec.is_sql() { "upgrade the job to its script" } else { "rebuild it, and upgrade the job" };
+    (release < Release::CURRENT).then(|| {
+        format!(
+            "the job's program was built with release {}, which the release after {} will refuse; {remedy} with \
+             `tidemill apply` or `tidemill upgrade`",
+            release.or_earlier(),
+            Release::CURRENT
+        )
+    })
 }
 
 impl Replica {
@@ -95,6 +109,9 @@ impl Replica {
         };
         let [records_in, records_out] =
             self.final_totals(job).unwrap_or([observation.records_in, observation.records_out]);
+        let mut warnings = cluster.warnings_of(job);
+        warnings.extend(repeated_parts(job));
+        warnings.extend(observation.release.and_then(|release| release_warning(job, release)));
         let has_moved = cluster.moved_to(id).is_some_and(|path| Some(path) != job.folder().as_deref());
         let attempts = if observation.attempts.is_empty() { recorded(job) } else { observation.attempts };
         JobDetails {
@@ -121,11 +138,12 @@ impl Replica {
                 .reshaping
                 .scaling
                 .map(|policy| AutoscalerStatus { policy, reason: observation.scaling_reason }),
-            warnings: cluster.warnings_of(job).into_iter().chain(repeated_parts(job)).collect(),
+            warnings,
             priority: cluster.priority_of(job),
             zones: observation.zones,
             is_sql: job.spec.is_sql(),
             is_batch: job.spec.settings.runtime_mode == RuntimeMode::Batch,
+            release: observation.release,
             definition: None,
             observed: None,
         }

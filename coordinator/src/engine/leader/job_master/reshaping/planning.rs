@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidemill_model::id::CheckpointId;
+use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::{JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{JobGraph, Partitioning};
 use tidemill_model::protocol::{JobPlan, StateDifference};
@@ -42,19 +43,13 @@ impl JobMaster {
                 unclaimed: request.unclaimed,
             });
         // The job's own task managers are known to reach its files.
-        let is_own = |id| self.job.schedule.iter().any(|schedule| schedule.task_managers.contains_key(id));
-        match self
-            .hosts
-            .registered()
-            .max_by_key(|id| (!self.hosts.standing(**id).is_unfit(), is_own(id), self.hosts.is_usable(**id)))
-            .copied()
-        {
-            Some(host) if self.hosts.hands_over(host) => {
-                self.reshape.current.sample = sample;
-                self.start_standby(&spec, BTreeSet::from([host]), None, actions);
-            }
-            Some(host) => self.reshape.current.obstacle = Some(self.needs_upgrade(host)),
-            None => {}
+        let is_own =
+            |id: &TaskManagerId| self.job.schedule.iter().any(|schedule| schedule.task_managers.contains_key(id));
+        let rank =
+            |id: &&TaskManagerId| (!self.hosts.standing(**id).is_unfit(), is_own(*id), self.hosts.is_usable(**id));
+        if let Some(host) = self.hosts.registered().max_by_key(rank).copied() {
+            self.reshape.current.sample = sample;
+            self.start_standby(&spec, BTreeSet::from([host]), None, actions);
         }
         false
     }
@@ -152,7 +147,7 @@ fn successor(
     }
     let settings = JobSettings { savepoint: job.spec.settings.savepoint.clone(), ..settings };
     let mut program = target_program(job, request);
-    if let (Program::Artifact(program), Some(run)) = (&mut program, run) {
+    if let Program::Artifact(program) = &mut program {
         Priority::Normal.record(&mut program.environment);
         program.environment.extend(run.variables);
     }

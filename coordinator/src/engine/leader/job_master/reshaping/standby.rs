@@ -61,13 +61,7 @@ impl JobMaster {
             self.decide_reshape(ReshapeCommand::Abandon { number: self.reshape.current.number, reason }, actions);
             return false;
         }
-        let old = self.job.schedule.iter().chain([&schedule]).find_map(|schedule| self.old_host(schedule));
-        match old {
-            Some(host) => self.reshape.current.obstacle = Some(self.needs_upgrade(host)),
-            None => {
-                self.start_standby(&spec, schedule.task_managers.keys().copied().collect(), Some(schedule), actions)
-            }
-        }
+        self.start_standby(&spec, schedule.task_managers.keys().copied().collect(), Some(schedule), actions);
         false
     }
 
@@ -104,16 +98,6 @@ impl JobMaster {
             .map(|(_, at)| at.slot)
             .collect::<BTreeSet<_>>()
             .len()
-    }
-
-    /// Finds a task manager of a release without hand-overs.
-    pub(in crate::engine::leader::job_master) fn old_host(&self, schedule: &Schedule) -> Option<TaskManagerId> {
-        schedule.task_managers.keys().copied().find(|id| self.hosts.is_registered(*id) && !self.hosts.hands_over(*id))
-    }
-
-    pub(in crate::engine::leader::job_master) fn needs_upgrade(&self, host: TaskManagerId) -> String {
-        let name = self.name_of(host).map_or_else(|| host.to_string(), ToString::to_string);
-        format!("task manager {name} runs a release without hand-overs; upgrade it first")
     }
 
     pub(super) fn start_standby(

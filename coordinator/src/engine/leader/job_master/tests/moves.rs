@@ -125,7 +125,7 @@ pub(super) fn movable() -> Harness {
     let mut harness = Harness::run(spec);
     harness.complete(1);
     for (n, attempts) in [(1, harness.running_reports(0)), (2, harness.running_reports(1)), (3, Vec::new())] {
-        let report = JobReport { attempts, hands_over: true, ..JobReport::default() };
+        let report = JobReport { attempts, ..JobReport::default() };
         harness.step(JobMasterEvent::TaskManagerRegistered { location: task_manager(n), report });
     }
     harness
@@ -165,7 +165,8 @@ fn upgrade_stops_a_hung_job_once_its_successor_is_planned() {
         settings: harness.spec.settings.clone(),
         difference: None,
         implicit_rebalances: Vec::new(),
-        run: None,
+        run: Default::default(),
+        release: None,
     };
     let report = PreparationReport { job, serial: 1, outcome: PreparationOutcome::Planned(Box::new(plan)) };
     let planned = harness.step(JobMasterEvent::Prepared { task_manager: host(1), report });

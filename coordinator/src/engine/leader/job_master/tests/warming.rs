@@ -22,7 +22,7 @@ fn moving() -> Harness {
     harness.stamp = Timestamp(1_000_000);
     harness.complete(1);
     for (n, attempts) in [(1, harness.running_reports(0)), (2, harness.running_reports(1)), (3, Vec::new())] {
-        let report = JobReport { attempts, hands_over: true, ..JobReport::default() };
+        let report = JobReport { attempts, ..JobReport::default() };
         harness.step(JobMasterEvent::TaskManagerRegistered { location: task_manager(n), report });
     }
     harness.step(JobMasterEvent::DrainingChanged { task_manager: task_manager(2).id, draining: true });
