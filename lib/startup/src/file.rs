@@ -1,10 +1,11 @@
 //! Reads a file of options: TOML, or Flink's YAML.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use tidemill_model::config::{self, Configuration, Scope};
-use yaml_rust2::{Yaml, YamlLoader};
+
+use crate::text::decode;
+use crate::yaml::{self, LineError, Section, Value};
 
 type Pairs = Vec<(String, String)>;
 
@@ -18,63 +19,44 @@ pub enum Error {
 
 /// Builds a configuration from a file, if there is one, and `key=value` overrides.
 pub fn configuration(scope: Scope, file: Option<&Path>, overrides: &[String]) -> Result<Configuration, Error> {
-    let mut repeated = Vec::new();
-    let pairs =
-        file.map(|path| read(path, &mut repeated).map_err(|reason| Error::File { path: path.to_owned(), reason }));
-    let pairs = pairs.transpose()?.unwrap_or_default();
-    let mut configuration = Configuration::parse(scope, pairs, overrides).map_err(Error::Options)?;
-    repeated.iter().for_each(|key| configuration.warn_of_repetition(key));
-    Ok(configuration)
+    let pairs = file.map(|path| read(path).map_err(|reason| Error::File { path: path.to_owned(), reason }));
+    Configuration::parse(scope, pairs.transpose()?.unwrap_or_default(), overrides).map_err(Error::Options)
 }
 
-fn read(path: &Path, repeated: &mut Vec<String>) -> Result<Pairs, String> {
+fn read(path: &Path) -> Result<Pairs, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{error}; check --config"))?;
-    let text =
-        String::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or("the file is not UTF-8; convert it")?;
     let is_yaml =
         path.extension().is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"));
-    parse(text.trim_start_matches('\u{feff}'), is_yaml, repeated)
+    parse(&bytes, is_yaml)
 }
 
-/// Adds the keys whose earlier value was replaced to `repeated`.
-fn parse(text: &str, is_yaml: bool, repeated: &mut Vec<String>) -> Result<Pairs, String> {
-    let mut pairs = Vec::new();
+fn parse(bytes: &[u8], is_yaml: bool) -> Result<Pairs, String> {
+    let text = decode(bytes)?;
     if is_yaml {
-        let documents = match YamlLoader::load_from_str(text) {
-            Ok(documents) => documents,
-            Err(error) => return flat_pairs(text, repeated).ok_or_else(|| format!("invalid YAML: {error}")),
-        };
-        for document in documents {
-            if matches!(document, Yaml::String(_)) {
-                return Err("the file has no `key: value` pairs; put a blank after each key's colon".to_owned());
-            }
-            flatten_yaml("", document, &mut pairs)?;
-        }
-    } else {
-        let table = text.parse().map_err(|error| format!("{error}a file in YAML needs the ending .yaml"))?;
-        flatten_toml("", toml::Value::Table(table), &mut pairs)?;
+        return yaml_pairs(&text).map_err(|LineError { line, reason }| format!("line {line}: {reason}"));
     }
+    let table = text.parse().map_err(|error| format!("{error}a file in YAML needs the ending .yaml"))?;
+    let mut pairs = Vec::new();
+    flatten_toml("", toml::Value::Table(table), &mut pairs)?;
     Ok(pairs)
 }
 
-/// Reads the flat lines of Flink's earlier `flink-conf.yaml`, whose values need no quotes. Its container image appends
-/// keys, so the last line of a key counts. Returns `None` if a line has another form.
-fn flat_pairs(text: &str, repeated: &mut Vec<String>) -> Option<Pairs> {
-    let lines = text.lines().map(|line| line.split_once(" #").map_or(line, |(pair, _)| pair).trim());
-    let mut pairs = BTreeMap::new();
-    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let (key, value) = line.split_once(": ").filter(|(key, _)| !key.contains(char::is_whitespace))?;
-        let value = value.trim();
-        let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
-        if value.starts_with(['[', '{']) || (value.starts_with('"') && value.matches('"').count() == 1) {
-            return None;
-        }
-        let value = unquoted.unwrap_or(value);
-        if pairs.insert(key.to_owned(), value.to_owned()).is_some_and(|earlier| earlier != value) {
-            repeated.push(key.to_owned());
+fn yaml_pairs(text: &str) -> Result<Pairs, LineError> {
+    let mut pairs = Vec::new();
+    for document in yaml::documents::<Section>(text)? {
+        for entry in document.entries(text)? {
+            if entry.key.is_empty() {
+                return Err(entry.fault("the file has no `key: value` pairs; put a blank after each key's colon"));
+            }
+            match entry.value {
+                // Flink's template has sections whose keys are all commented out.
+                Value::Empty => {}
+                Value::Text(value) => pairs.push((entry.key, value)),
+                Value::List(values) => pairs.push((entry.key, values.join(","))),
+            }
         }
     }
-    Some(pairs.into_iter().collect())
+    Ok(pairs)
 }
 
 fn child(parent: &str, key: &str) -> String {
@@ -102,60 +84,55 @@ fn flatten_toml(key: &str, value: toml::Value, pairs: &mut Pairs) -> Result<(), 
     Ok(())
 }
 
-fn flatten_yaml(key: &str, value: Yaml, pairs: &mut Pairs) -> Result<(), String> {
-    let scalar = |value: Yaml| match value {
-        Yaml::String(text) | Yaml::Real(text) => Ok(text),
-        Yaml::Integer(number) => Ok(number.to_string()),
-        Yaml::Boolean(flag) => Ok(flag.to_string()),
-        Yaml::Array(_) | Yaml::Hash(_) | Yaml::Alias(_) | Yaml::Null | Yaml::BadValue => Err(nested(key)),
-    };
-    if let Yaml::Hash(table) = value {
-        return table.into_iter().try_for_each(|(name, value)| flatten_yaml(&child(key, &scalar(name)?), value, pairs));
-    }
-    // Flink's template has sections whose keys are all commented out.
-    if !matches!(value, Yaml::Null | Yaml::BadValue) {
-        let values = if let Yaml::Array(values) = value { values } else { vec![value] };
-        pairs.push((key.to_owned(), values.into_iter().map(scalar).collect::<Result<Vec<_>, _>>()?.join(",")));
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(text: &str, is_yaml: bool) -> Result<Pairs, String> {
-        super::parse(text, is_yaml, &mut Vec::new())
+    const TOML: &str = "\"a.b\" = \"1 s\"\n[c]\nd = 3\n[c.e]\nf = [\"x:1\", \"y:2\"]\ng = 1.5\n";
+    const YAML: &str = "# Flink\na.b: 1 s\nc:\n  d: 3\n  e:\n    f: [\"x:1\", \"y:2\"]\n    g: 1.5\nempty:\n";
+
+    fn settings(bytes: &[u8], is_yaml: bool) -> Vec<String> {
+        parse(bytes, is_yaml).unwrap().iter().map(|(key, value)| format!("{key}={value}")).collect()
     }
 
     #[test]
-    fn duplicate_key_with_another_value_is_reported() {
-        let mut repeated = Vec::new();
-        super::parse("a: 1\nb: 2\na: 3\nb: 2\n", true, &mut repeated).unwrap();
-        assert_eq!(repeated, ["a"]);
-    }
-
-    #[test]
-    fn toml_and_yaml_give_the_same_settings() {
-        let toml = "\"a.b\" = \"1 s\"\n[c]\nd = 3\n[c.e]\nf = [\"x:1\", \"y:2\"]\ng = 1.5\n";
-        let yaml =
-            "# Flink\r\na.b: 1 s\r\nc:\r\n  d: 3\r\n  e:\r\n    f: [\"x:1\", \"y:2\"]\r\n    g: 1.5\r\nempty:\r\n";
-        for (text, is_yaml) in [(toml, false), (yaml, true)] {
-            let pairs: Vec<String> =
-                parse(text, is_yaml).unwrap().iter().map(|(key, value)| format!("{key}={value}")).collect();
-            assert_eq!(pairs, ["a.b=1 s", "c.d=3", "c.e.f=x:1,y:2", "c.e.g=1.5"]);
+    fn toml_and_yaml_give_the_same_settings_from_any_editor() {
+        for (text, is_yaml) in [(TOML, false), (YAML, true)] {
+            let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+            for bytes in [
+                text.as_bytes().to_vec(),
+                text.trim_end().as_bytes().to_vec(),
+                text.replace('\n', " \t\n\n").into_bytes(),
+                windows.as_bytes().to_vec(),
+                windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            ] {
+                assert_eq!(settings(&bytes, is_yaml), ["a.b=1 s", "c.d=3", "c.e.f=x:1,y:2", "c.e.g=1.5"]);
+            }
         }
-        assert_eq!(parse("# nothing\n", true), Ok(Vec::new()));
-        assert!(parse(yaml, false).unwrap_err().contains(".yaml"));
-        assert!(parse("a:\n  b: 1\n  b: 2", true).unwrap_err().contains("duplicated key"));
     }
 
     #[test]
-    fn flinks_flat_file_needs_no_quotes_and_may_repeat_keys() {
-        let pairs = parse("# Flink\na: 1\nb: -Dx: y # why\n\na: '2'\n", true).unwrap();
-        assert_eq!(pairs, [("a", "2"), ("b", "-Dx: y")].map(|(key, value)| (key.to_owned(), value.to_owned())));
-        assert_eq!(parse("a: \"x\" y\n b: 1", true).unwrap().len(), 2);
-        assert!(parse("a:2", true).unwrap_err().contains("a blank after"));
-        assert!(parse("a: 1\nb: \"x", true).unwrap_err().contains("invalid YAML"));
+    fn yaml_may_be_empty_or_json() {
+        for text in ["", "# nothing\n", "---\n"] {
+            assert_eq!(parse(text.as_bytes(), true), Ok(Vec::new()));
+        }
+        assert_eq!(settings(br#"{"a.b": "1 s", "c": {"d": 3}}"#, true), ["a.b=1 s", "c.d=3"]);
+    }
+
+    #[test]
+    fn faulty_file_is_refused_with_its_cause() {
+        assert!(parse(YAML.as_bytes(), false).unwrap_err().contains(".yaml"));
+        for (bytes, cause) in [
+            (&b"a:\n  b: 1\n  b: 2"[..], "line 3: b is given twice"),
+            (b"a: 1\nb: 2\na: 3\n", "line 3: a is given twice"),
+            (b"a: 1\nb: -Dx: y\n", "line 2: the YAML is malformed"),
+            (b"a: 1\nb: \"x", "the YAML is malformed"),
+            (b"a:2", "a blank after"),
+            (b"a: b\xfcro", "not UTF-8"),
+        ] {
+            let reason = parse(bytes, true).unwrap_err();
+            assert!(reason.contains(cause), "{reason}");
+        }
     }
 }

@@ -13,7 +13,8 @@ This page is generated from the table of options in `model/src/config/options.rs
 
 The servers, `tidemill run` and `tidemill info` read options from the file given by `--config FILE`. `-D key=value` overrides the file.
 The file is TOML, or YAML if its name ends in `.yaml` or `.yml`. Keys may be dotted or nested. All processes may share one file.
-Unknown keys and invalid values are refused. An option without effect causes a warning.
+Its encoding is UTF-8, or UTF-16 with a byte order mark.
+Unknown keys, repeated keys and invalid values are refused. An option without effect causes a warning.
 
 A job's options come from `-D`, else from `--config`, else from its program, else from the leader's configuration.
 The leader's job options are thus the cluster's defaults; give all coordinators the same. `execution.state-recovery.path` and `client.*` have no such default.

@@ -137,12 +137,6 @@ impl Configuration {
         Ok(Some(*declaration))
     }
 
-    /// Adds a warning that a file gives `key` different values.
-    pub fn warn_of_repetition(&mut self, key: &str) {
-        self.warnings
-            .push(format!("option {key} has several values in the file, and the last counts; remove the others"));
-    }
-
     fn warn(&mut self, key: &str, reason: &str) {
         let warning = format!("option {key} has no effect: {reason}");
         if !self.warnings.contains(&warning) {

@@ -9,6 +9,9 @@ use unicode_width::UnicodeWidthStr;
 
 use crate::table_text::visible;
 
+/// Even in UTF-16, a file of this size is refused for its length.
+const READ_BYTES_MAX: u64 = 2 * SCRIPT_BYTES_MAX as u64 + 8;
+
 pub(crate) struct Script {
     /// The file. `None`: the text was typed.
     name: Option<String>,
@@ -37,26 +40,20 @@ impl Script {
 
     /// Reads a file, or standard input for `-`, in UTF-8, or in UTF-16 with a byte order mark.
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
-        let (mut bytes, name) = (Vec::new(), path.display().to_string());
+        let name = path.display().to_string();
+        let mut bytes = Vec::new();
         let input: std::io::Result<Box<dyn Read>> = if name == "-" {
             Ok(Box::new(std::io::stdin()))
         } else {
             std::fs::File::open(path).map(|file| Box::new(file) as _)
         };
-        // A longer script is refused for its length.
-        let read = input.and_then(|input| input.take(2 * SCRIPT_BYTES_MAX as u64 + 8).read_to_end(&mut bytes));
+        let read = input.and_then(|input| input.take(READ_BYTES_MAX).read_to_end(&mut bytes));
         read.map_err(|error| format!("cannot read {name}: {error}"))?;
-        let units = |convert: fn([u8; 2]) -> u16| {
-            String::from_utf16(&bytes.as_chunks().0.iter().map(|pair| convert(*pair)).collect::<Vec<_>>()).ok()
-        };
-        let text = match bytes[..] {
-            [0xff, 0xfe, ..] => units(u16::from_le_bytes),
-            [0xfe, 0xff, ..] => units(u16::from_be_bytes),
-            _ if bytes.len() > SCRIPT_BYTES_MAX => Some(String::from_utf8_lossy(&bytes).into_owned()),
-            _ => String::from_utf8(bytes).ok(),
-        };
-        let text =
-            text.ok_or_else(|| format!("cannot read {name}: the file is not UTF-8; save the script as UTF-8"))?;
+        let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+        // The limit may have cut a letter of a longer script.
+        if is_malformed && (bytes.len() as u64) < READ_BYTES_MAX {
+            return Err(format!("cannot read {name}: the file is not {}; save the script as UTF-8", encoding.name()));
+        }
         Ok(Self { name: Some(name).filter(|name| name != "-"), text: text.trim_start_matches('\u{feff}').to_owned() })
     }
 
@@ -81,5 +78,28 @@ impl Script {
             Some(format!("\n  {}\n  {}^", visible(&shown.iter().collect::<String>()), " ".repeat(before.width())))
         });
         format!("{name}{}{}", visible(&message), excerpt.unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(bytes: &[u8]) -> Result<String, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        Script::read(file.path()).map(|script| script.text)
+    }
+
+    #[test]
+    fn script_is_decoded_exactly_or_refused() {
+        let marked = "\u{feff}SELECT 'Köln';\r\n";
+        let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [marked.as_bytes(), &little, &big] {
+            assert_eq!(read(bytes).as_deref(), Ok("SELECT 'Köln';\r\n"));
+        }
+        assert!(read(b"SELECT 'K\xf6ln'").unwrap_err().contains("not UTF-8"));
+        assert!(read(&little[..little.len() - 1]).unwrap_err().contains("not UTF-16LE"));
     }
 }
