@@ -71,33 +71,12 @@ fn likeness(written: &str, known: &str) -> usize {
     if !written.is_empty() && (known.ends_with(&format!(".{written}")) || written.ends_with(&format!(".{known}"))) {
         return 1;
     }
-    edit_distance(&written.to_lowercase(), &known.to_lowercase())
-}
-
-/// Returns the Levenshtein distance, in bytes.
-fn edit_distance(left: &str, right: &str) -> usize {
-    let mut previous: Vec<usize> = (0..=right.len()).collect();
-    for (row, left_byte) in left.bytes().enumerate() {
-        let mut current = vec![row + 1];
-        for (column, right_byte) in right.bytes().enumerate() {
-            let replaced = previous[column] + usize::from(left_byte != right_byte);
-            current.push(replaced.min(previous[column + 1] + 1).min(current[column] + 1));
-        }
-        previous = current;
-    }
-    previous[right.len()]
+    strsim::levenshtein(&written.to_lowercase(), &known.to_lowercase())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn edit_distance_counts_character_edits() {
-        assert_eq!(edit_distance("", "abc"), 3);
-        assert_eq!(edit_distance("abc", "abc"), 0);
-        assert_eq!(edit_distance("kitten", "sitting"), 3);
-    }
 
     #[test]
     fn misspelt_key_gets_suggestions() {
