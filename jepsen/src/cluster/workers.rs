@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 
 use super::Cluster;
+use crate::disk::mount_path;
 use crate::host::{DATA_PORTS, HTTP_PORTS, Host};
 use crate::process::{Process, Program};
 
@@ -50,10 +51,10 @@ impl Cluster {
         self.launch(host, &Program { path: PathBuf::from("unshare"), arguments, environment })?;
         let id = self.process(host).context("it was started")?.id;
         self.until_registered(host, id)?;
-        let mounts =
-            std::fs::read_to_string(format!("/proc/{id}/mountinfo")).context("read the mounts of a process")?;
-        let hidden =
-            mounts.lines().any(|line| line.contains(&format!(" {} ", folder.display())) && line.contains("tmpfs"));
+        let process = procfs::process::Process::new(id.cast_signed());
+        let mounts = process.and_then(|process| process.mountinfo()).context("read the mounts of a process")?;
+        let mut temporary = mounts.iter().filter(|mount| mount.fs_type == "tmpfs");
+        let hidden = temporary.any(|mount| mount_path(&mount.mount_point.to_string_lossy()) == folder);
         ensure!(hidden, "hide {} from process {id} on {host}: it sees what others see", folder.display());
         Ok(id)
     }

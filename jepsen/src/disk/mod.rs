@@ -201,11 +201,8 @@ fn attached() -> Vec<(String, String)> {
 
 /// Lists the source and the path of each mount.
 fn mounts() -> Vec<(String, PathBuf)> {
-    let parse = |line: &str| {
-        let mut fields = line.split(' ');
-        Some((fields.next()?.to_owned(), unescaped(fields.next()?).into()))
-    };
-    fs::read_to_string("/proc/self/mounts").unwrap_or_default().lines().filter_map(parse).collect()
+    let mounts = procfs::mounts().unwrap_or_default();
+    mounts.into_iter().map(|mount| (mount.fs_spec, mount_path(&mount.fs_file))).collect()
 }
 
 fn mounted_disks(run_id: &str) -> Vec<PathBuf> {
@@ -254,11 +251,9 @@ pub fn remove_all(run_id: &str) -> anyhow::Result<usize> {
     Ok(own.len())
 }
 
-/// Decodes the octal escapes in a path from `/proc/self/mounts`.
-fn unescaped(field: &str) -> String {
-    [(r"\040", " "), (r"\011", "\t"), (r"\012", "\n"), (r"\134", r"\")]
-        .iter()
-        .fold(field.to_owned(), |text, (escape, character)| text.replace(escape, character))
+/// Decodes the blanks of a mount point, which `procfs` leaves escaped.
+pub(crate) fn mount_path(listed: &str) -> PathBuf {
+    listed.replace(r"\040", " ").into()
 }
 
 /// Probes disk support by power-cycling a small disk.
@@ -313,6 +308,8 @@ mod tests {
 
     #[test]
     fn mount_point_with_spaces_is_parsed() {
-        assert_eq!(unescaped(r"/a\040b\134c"), r"/a b\c");
+        let table = r"tmj-1-a /a\040b\134c tmpfs rw 0 0";
+        let mounts: Vec<procfs::MountEntry> = procfs::FromBufRead::from_buf_read(table.as_bytes()).expect("a table");
+        assert_eq!(mount_path(&mounts[0].fs_file), Path::new(r"/a b\c"));
     }
 }

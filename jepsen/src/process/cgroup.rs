@@ -10,9 +10,7 @@ use crate::clock;
 
 /// Returns the cgroup v2 mount point, or `None` if it is not mounted.
 pub fn mount_point() -> Option<PathBuf> {
-    let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
-    let is_v2 = |line: &&str| line.split_whitespace().nth(2) == Some("cgroup2");
-    mounts.lines().find(is_v2).and_then(|line| line.split_whitespace().nth(1)).map(PathBuf::from)
+    procfs::mounts().ok()?.into_iter().find(|mount| mount.fs_vfstype == "cgroup2").map(|mount| mount.fs_file.into())
 }
 
 /// A cgroup. Dropping it kills its processes and removes it.

@@ -211,13 +211,9 @@ impl Arguments {
             option("--separator", if separator == '\t' { "tab".to_owned() } else { separator.to_string() });
         }
         words.extend((!self.arguments.is_empty()).then(|| "--".to_owned()).into_iter().chain(self.arguments.clone()));
-        let quoted = |word: String| if is_plain(&word) { word } else { format!("'{}'", word.replace('\'', r"'\''")) };
-        format!("tidemill chaos {}", words.into_iter().map(quoted).collect::<Vec<_>>().join(" "))
+        let words = shlex::try_join(words.iter().map(String::as_str)).expect("arguments have no zero byte");
+        format!("tidemill chaos {words}")
     }
-}
-
-fn is_plain(word: &str) -> bool {
-    !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "/.:@%+,_-=".contains(it))
 }
 
 /// Replaces the placeholders in an argument or a command.
@@ -246,7 +242,7 @@ mod tests {
         let arguments =
             parse(&["./job", "--faults", "Rescale", "--time", "2min", "--check", "echo 'a' b", "--", "", "$x"]);
         let expected =
-            r"tidemill chaos ./job --seed 7 -p 3 --time 120s --faults rescale --check 'echo '\''a'\'' b' -- '' '$x'";
+            r#"tidemill chaos ./job --seed 7 -p 3 --time 120s --faults rescale --check "echo 'a' b" -- '' '$x'"#;
         assert_eq!(arguments.command(7), expected);
         assert!(parse(&["./job", "--time", "1500ms"]).command(7).ends_with("--time 1500ms"));
     }
