@@ -4,7 +4,7 @@
 
 use std::process::ExitCode;
 
-use tidemill::{Environment, Error};
+use tidemill::{CsvWriteOptions, Environment, Error};
 
 /// Splits a line into lower-case words: runs of ASCII letters, digits and underscores.
 fn words(line: &str) -> Vec<String> {
@@ -27,7 +27,7 @@ fn count_words(env: &Environment, input: &str, output: &str, overwrite: bool) ->
         .key_by_ref(|pair| &pair.0)
         .sum(|pair| &mut pair.1)
         .uid("counts")
-        .write_as_csv(output, "\n", " ")
+        .write_as_csv_with(output, CsvWriteOptions::default().delimiter(' '))
         .uid("output");
     if overwrite {
         counts.overwrite();

@@ -32,7 +32,7 @@
 //! | use event time and windows | [`WatermarkStrategy`], [`Windows`], [`WindowedStream`] |
 //! | combine streams | [`JoinedStreams`], [`IntervalJoinedStreams`], [`ConnectedStreams`] |
 //! | keep state and set timers | [`state`], [`KeyedProcessFunction`] |
-//! | write results | [`DataStream::write_as_csv`], [`DataStream::collect`], [`SinkFunction`] |
+//! | write results | [`DataStream::write_as_csv_with`], [`DataStream::collect`], [`SinkFunction`] |
 //! | build a chain at run time | [`BoxedStream`] |
 //! | write a connector | [`Source`], [`MarkedSink`], [`BatchSink`] |
 //! | test a job | [`testing`] |

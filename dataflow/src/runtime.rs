@@ -5,7 +5,7 @@ pub use crate::{exchange, executor, network, process, state_check, task};
 
 pub mod sink {
     pub use crate::files::sink::*;
-    pub use crate::format::csv::{CsvFormat, CsvRows, CsvStyle};
+    pub use crate::format::csv::{CsvRows, CsvStyle};
     pub use crate::sink::*;
 }
 

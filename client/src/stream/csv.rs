@@ -1,9 +1,9 @@
-//! `write_as_csv` and `write_as_csv_with`: records as delimited text files.
+//! `write_as_csv_with`: records as delimited text files.
 
 use std::path::Path;
 
 use serde::Serialize;
-use tidemill_dataflow::format::csv::{CsvFormat, CsvRows, CsvStyle};
+use tidemill_dataflow::format::csv::{CsvRows, CsvStyle};
 use tidemill_dataflow::pipe::Pipe;
 
 use super::{DataStream, FileSink};
@@ -74,37 +74,10 @@ impl CsvWriteOptions {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Writes each record's fields, separated by `field_delimiter` and followed by `row_delimiter`.
-    ///
-    /// Each primitive in the record's serde representation is a field. Nested records are flattened, and `None` is an
-    /// empty field. As in Flink's `writeAsCsv`, fields are not quoted. Choose delimiters that do not occur in the
-    /// fields, or use [`write_as_csv_with`](Self::write_as_csv_with).
-    ///
-    /// ```
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let temporary = tempfile::tempdir()?;
-    /// # let folder = temporary.path().join("example");
-    /// # let env = tidemill::Environment::from_args()?;
-    /// let pairs = env.from_collection(vec![("a".to_owned(), 1), ("b".to_owned(), 2)]).set_parallelism(1);
-    /// pairs.write_as_csv(folder.join("pairs"), "\n", ",");
-    /// env.execute("pairs")?;
-    /// assert_eq!(std::fs::read_to_string(folder.join("pairs"))?, "a,1\nb,2\n");
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn write_as_csv(self, path: impl AsRef<Path>, row_delimiter: &str, field_delimiter: &str) -> FileSink
-    where
-        P::Out: Serialize,
-    {
-        let row_delimiter = row_delimiter.to_owned();
-        let field_delimiter = field_delimiter.to_owned();
-        let parameters = vec![format!("delimiters {row_delimiter:?} {field_delimiter:?}")];
-        let format = CsvFormat { row_delimiter, field_delimiter };
-        self.end_in_files("Sink: CSV file", path.as_ref().to_owned(), parameters, format)
-    }
-
     /// Writes each record as a CSV row compatible with spreadsheets, [`read_csv`](crate::Environment::read_csv) and
     /// other programs.
+    ///
+    /// Each primitive in the record's serde representation is a field, so nested records are flattened.
     ///
     /// A field is quoted if it contains the delimiter, a quote, a line break, or leading or trailing whitespace. `None`
     /// is written as an empty field and read back as `None`.

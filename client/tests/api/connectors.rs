@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidemill::{
-    BadRecord, Collector, CsvOptions, Environment, JsonOptions, OutputTag, ProcessContext, ProcessFunction,
-    SocketOptions, UserError,
+    BadRecord, Collector, CsvOptions, CsvWriteOptions, Environment, Files, JsonOptions, OutputTag, ProcessContext,
+    ProcessFunction, SocketOptions, UserError,
 };
 use tidemill_model::execution::{Failure, FailureKind};
 
@@ -55,7 +55,7 @@ fn csv_and_json_files_are_read_in_parallel_as_they_were_written() {
         let csv = folder.path().join("csv");
         let json = folder.path().join("json");
         let env = environment(parallelism);
-        env.from_collection(people.clone()).write_as_csv(&csv, "\r\n", ";");
+        env.from_collection(people.clone()).write_as_csv_with(&csv, CsvWriteOptions::default().delimiter(';'));
         env.from_collection(people.clone()).write_as_json(&json);
         env.execute("write").unwrap();
         let from_csv = env.read_csv_with::<Person>(&csv, CsvOptions::default().delimiter(';')).collect();
@@ -225,7 +225,7 @@ fn files_that_appear_in_a_watched_folder_are_read_once() {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let lines = Arc::clone(&seen);
         let env = environment(parallelism);
-        env.watch_text_files(folder.path(), Duration::from_millis(5))
+        env.read_text_file(Files::new(folder.path()).watch(Duration::from_millis(5)))
             .for_each(move |line| {
                 let mut seen = lines.lock().unwrap();
                 seen.push(line);

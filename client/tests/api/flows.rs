@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use tidemill::{Environment, Error};
+use tidemill::{CsvWriteOptions, Environment, Error};
 use tidemill_model::execution::FailureKind;
 
 use crate::support::{environment_in_mode, failure, names};
@@ -45,7 +45,7 @@ fn count_words(env: &Environment, input: &Path, output: &Path) -> Result<i64, Er
         })
         .key_by(|pair| pair.0.clone())
         .sum(|pair| &mut pair.1)
-        .write_as_csv(output, "\n", " ");
+        .write_as_csv_with(output, CsvWriteOptions::default().delimiter(' '));
     Ok(env.execute("word count")?.counter("words").unwrap())
 }
 

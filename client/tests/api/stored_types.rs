@@ -9,7 +9,7 @@ use expect_test::expect;
 use tempfile::TempDir;
 use tidemill::job_client::savepoint_folder;
 use tidemill::{
-    BadRecord, CustomState, Either, Environment, Evictor, MarkedSink, SmolStr, Stamped, TimeDomain, TimeWindow,
+    BadRecord, CustomState, Either, Environment, Evictor, Files, MarkedSink, SmolStr, Stamped, TimeDomain, TimeWindow,
     TransactionalSink, UserError, WatermarkStrategy, Windows,
 };
 use tidemill_dataflow::engine::snapshot::SnapshotIndex;
@@ -88,7 +88,7 @@ fn run(folder: &Path, checkpoints: PathBuf) {
     let own =
         numbers.stream().map(|_| None::<PublicTypes>).uid("none").key_by(|_| 0_u8).reduce(|_, _| ()).uid("own state");
     let _ = own.collect();
-    let lines = env.watch_text_files(folder.join("input"), minute).uid("files");
+    let lines = env.read_text_file(Files::new(folder.join("input")).watch(minute)).uid("files");
     lines.write_as_text(folder.join("rolling")).rolling(1 << 20, minute).uid("rolling files");
     assert!(env.execute("all").unwrap_err().to_string().contains("the checkpoint is complete"));
 }

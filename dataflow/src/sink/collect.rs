@@ -139,7 +139,7 @@ impl<T: Data> CollectWriter<T> {
         if self.bytes.len() + LENGTH_BYTES + encoded.len() > COLLECTED_BYTES_MAX {
             return Err(self.fail(format!(
                 "cannot collect records: a subtask has more than {COLLECTED_BYTES_MAX} bytes of them; write them to \
-                 a file instead, with write_as_csv() or write_as_text()"
+                 a file instead, with write_as_csv_with() or write_as_text()"
             )));
         }
         self.bytes.put_u32_le(if is_described { length | DESCRIBED_BIT } else { length });

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use tidemill::{Environment, SmolStr};
+use tidemill::{CsvWriteOptions, Environment, SmolStr};
 
 const LINE_DELAY: Duration = Duration::from_millis(8);
 
@@ -37,7 +37,7 @@ fn main() -> Result<()> {
         .key_by_ref(|pair| &pair.0)
         .reduce(|total, next| total.1 += next.1)
         .uid("counts")
-        .write_as_csv(output.as_str(), "\n", " ")
+        .write_as_csv_with(output.as_str(), CsvWriteOptions::default().delimiter(' '))
         .rolling(PART_BYTES, Duration::from_secs(60))
         .uid("output");
     env.execute("word count")?;

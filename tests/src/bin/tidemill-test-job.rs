@@ -39,8 +39,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 use tidemill::{
-    Collector, Environment, JobStatus, KeyedContext, KeyedProcessFunction, Secret, StateRegistry, UserError,
-    ValueState, WatermarkStrategy, Windows,
+    Collector, CsvWriteOptions, Environment, JobStatus, KeyedContext, KeyedProcessFunction, Secret, StateRegistry,
+    UserError, ValueState, WatermarkStrategy, Windows,
 };
 use tidemill_tests::{aligned, counting, marking, on_call, orders, requested, spilling, unencodable, versions};
 
@@ -136,7 +136,7 @@ fn sequence(
         .name("Trap")
         .key_by(|pair: &(u64, u64)| pair.0)
         .sum(|pair: &mut (u64, u64)| &mut pair.1)
-        .write_as_csv(output, "\n", " ");
+        .write_as_csv_with(output, CsvWriteOptions::default().delimiter(' '));
     let result = env.execute("sequence")?;
     println!("numbers={}", result.counter("numbers").unwrap_or_default());
     Ok(())

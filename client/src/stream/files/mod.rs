@@ -88,14 +88,32 @@ impl Files {
         Self { paths, watch: None, ignores_changes: false, skipped: Vec::new(), encoding: None }
     }
 
-    /// Polls for new files every `interval`, which makes the source unbounded. See
-    /// [`watch_text_files`](Environment::watch_text_files) for how to add files safely.
+    /// Polls for new files every `interval`. The source is then unbounded, so the job runs in streaming mode.
+    ///
+    /// Each file is read once, and fails the job if it changes afterwards. Write the file elsewhere or under a name
+    /// starting with `.` or `_`, then rename it when complete. Files are not read again after a rename, or after their
+    /// folder was missing for up to a day. After a failure, a job without checkpoints rereads all existing files.
     ///
     /// ```
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let temporary = tempfile::tempdir()?;
+    /// # let folder = temporary.path().join("example");
+    /// # std::fs::create_dir_all(&folder)?;
+    /// # let env = tidemill::Environment::with_arguments(["-D", "restart-strategy.type=none"])?;
     /// use std::time::Duration;
     ///
-    /// let files = tidemill::Files::new("inbox").watch(Duration::from_secs(1));
-    /// # let _ = files;
+    /// std::fs::write(folder.join("first"), "more to come\n")?;
+    /// let inbox = folder.clone();
+    /// let files = tidemill::Files::new(&folder).watch(Duration::from_millis(10));
+    /// env.read_text_file(files).set_parallelism(1).for_each(move |line| {
+    ///     assert_eq!(line, "more to come", "this fails, and so ends, the job");
+    ///     std::fs::write(inbox.join(".second"), "that was all\n").expect("a writable folder");
+    ///     std::fs::rename(inbox.join(".second"), inbox.join("second")).expect("a writable folder");
+    /// });
+    /// let error = env.execute("watch").err().expect("it ends in no other way");
+    /// assert!(error.to_string().contains("that was all"), "{error}");
+    /// # Ok(())
+    /// # }
     /// ```
     #[must_use]
     pub fn watch(self, interval: Duration) -> Self {

@@ -16,7 +16,7 @@ pub use self::quoting::{QuotingRules, RecordExtent};
 
 pub use self::row::CsvFields;
 pub use self::values::ValueFormat;
-pub use self::write::{CsvFormat, CsvRows, CsvStyle};
+pub use self::write::{CsvRows, CsvStyle};
 use super::shape::{TypeShape, shape};
 use super::{BadLine, LeadingLineKind, LineDecoder, LineFormat, text};
 

@@ -62,11 +62,11 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
-        name: "watch_text_files",
-        tries: &["Environment::watch_text_files"],
+        name: "watched text",
+        tries: &["Environment::read_text_file", "Files::watch"],
         prepare: |folder, setting| write(folder, setting, "", csv),
         run: |job| {
-            let text = job.env.watch_text_files(job.folder.join(INPUT), ms(1)).uid("text");
+            let text = job.env.read_text_file(Files::new(job.folder.join(INPUT)).watch(ms(1))).uid("text");
             job.write_in_parts(job.slowly("text", text))
         },
         expected: written,

@@ -39,16 +39,6 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
-        name: "write_as_csv",
-        tries: &["DataStream::write_as_csv"],
-        run: |job| {
-            job.events("events").write_as_csv(job.output(), "\n", ";").uid("output");
-            job.run().map(drop)
-        },
-        expected: |_| events().iter().map(csv).collect(),
-        ..ROW
-    },
-    Row {
         name: "write_as_csv_with",
         tries: &["DataStream::write_as_csv_with", "CsvWriteOptions::delimiter", "CsvWriteOptions::formulas_as_text"],
         run: |job| {
@@ -79,7 +69,8 @@ pub(super) const ROWS: &[Row] = &[
         name: "rolling files",
         tries: &["FileSink::rolling"],
         run: |job| {
-            job.events("events").write_as_csv(job.output(), "\n", ";").uid("output").rolling(500, ms(60_000));
+            let options = CsvWriteOptions::default().delimiter(';');
+            job.events("events").write_as_csv_with(job.output(), options).uid("output").rolling(500, ms(60_000));
             job.run().map(drop)
         },
         expected: |_| events().iter().map(csv).collect(),

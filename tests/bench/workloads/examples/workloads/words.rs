@@ -1,6 +1,6 @@
 //! W1: the word count of a text file.
 
-use tidemill::{Environment, Error, SmolStr};
+use tidemill::{CsvWriteOptions, Environment, Error, SmolStr};
 use tidemill_workloads::options::Options;
 
 pub(crate) fn count(env: &Environment, options: &Options) -> Result<(), Error> {
@@ -15,7 +15,7 @@ pub(crate) fn count(env: &Environment, options: &Options) -> Result<(), Error> {
         })
         .key_by_ref(|pair| &pair.0)
         .sum(|pair| &mut pair.1)
-        .write_as_csv(output, "\n", " ");
+        .write_as_csv_with(output, CsvWriteOptions::default().delimiter(' '));
     Ok(())
 }
 
