@@ -21,7 +21,10 @@ try_releases() {
   fi
   for archive in "$releases"/*/stored.tar.xz; do
     commit=$(basename "$(dirname "$archive")")
-    step "release $commit" "$releases/try.sh" "$commit" "$programs" &
+    {
+      step "release $commit" "$releases/try.sh" "$commit" "$programs"
+      step "rebuilt job of $commit" scripts/try_stored_job.sh "$commit" "$programs"
+    } &
   done
   wait
 }

@@ -157,6 +157,12 @@ impl JobState {
             && self.terminal.values().all(|state| matches!(state, TerminalState::Finished { .. }))
     }
 
+    /// Returns the job's failure if its program is too old to run; otherwise `None`.
+    pub fn old_program_failure(&self) -> Option<&Failure> {
+        let (JobStatus::Failing(cause) | JobStatus::Failed(cause)) = &self.status else { return None };
+        cause.is_of_old_program().then_some(cause)
+    }
+
     /// Returns true until the job has ended and its garbage is deleted.
     pub fn needs_master(&self) -> bool {
         !self.status.is_terminal() || self.checkpoints.has_garbage()

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use super::context::LeaderContext;
 use super::dispatcher::{self, Dispatcher};
 use super::handle::JobObservation;
+use super::missing_metadata::write_missing_metadata;
 use super::ownership::{FolderClaim, requires_owner_file};
 use super::resource_manager::{self, ResourceManagerActor};
 use super::storage::{self, StorageRequest};
@@ -347,6 +348,11 @@ fn note_deleted(events: &EventLog, job: JobId, garbage: &Garbage) {
 
 #[tracing::instrument(skip_all, fields(leader_epoch = %context.epoch, command = body.name()))]
 async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: InFlightProposalGuard) {
+    if let CommandBody::EndUnpublished { job, cause, .. } = &body
+        && cause.is_of_old_program()
+    {
+        write_missing_metadata(&context, *job).await;
+    }
     // The dispatcher receives the command once it is applied. On failure the leadership ends, and the next one reads
     // the outcome from the state.
     if let Err(error) = context.propose(body).await {

@@ -11,6 +11,7 @@ mod evening;
 mod growth;
 mod handle;
 mod job_master;
+mod missing_metadata;
 mod names;
 mod ownership;
 mod pinger;

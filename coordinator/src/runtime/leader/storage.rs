@@ -183,6 +183,22 @@ impl JobFolder {
         vec![described(Err(reason))]
     }
 
+    /// Writes the metadata of a completed checkpoint, unless it exists or the folder is another cluster's.
+    pub(super) async fn describe_if_missing(&self, checkpoint: &Savepoint) -> Result<(), String> {
+        let described = async {
+            if self.open().await?.0.has(&description(checkpoint.checkpoint)).await? {
+                return Ok(());
+            }
+            self.describe_once(checkpoint, &SharedFolderMarkers::default()).await
+        };
+        match described.await {
+            Ok(()) | Err(DescribeFailure::Foreign(_)) => Ok(()),
+            Err(DescribeFailure::Unmarked(cluster)) => Err(self.unmarked(cluster)),
+            Err(DescribeFailure::Unshared(reason)) => Err(reason),
+            Err(DescribeFailure::Storage(error)) => Err(error.to_string()),
+        }
+    }
+
     /// Tells whether this leadership and the job still go on.
     fn is_awaited(&self) -> bool {
         self.context.log.state().read(|state| {

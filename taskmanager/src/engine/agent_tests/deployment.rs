@@ -92,6 +92,20 @@ fn graph_mismatch_fails_the_attempts_and_kills_the_executor() {
 }
 
 #[test]
+fn too_old_program_is_refused_before_its_deployment() {
+    for (release, named) in [(None, "a release before 0.5.0"), ("0.4.0".parse().ok(), "release 0.4.0")] {
+        let mut bench = AgentFixture::registered();
+        bench.deploy(0, &[0]);
+        bench.step(Event::ArtifactReady { artifact: ARTIFACT });
+        bench.step(Event::ExecutorStarted { executor: ONE, process_id: 1 });
+        let message = ExecutorMessage::Ready { fingerprint: super::spec().fingerprint(), release };
+        let text = bench.step(Event::ExecutorSent { executor: ONE, message });
+        assert!(text.starts_with("tell leader: v0[0]#0 FAILED (invalid artifact: cannot run the job's"), "{text}");
+        assert!(text.contains(named) && text.contains("rebuild it") && text.ends_with("kill executor-1\n"), "{text}");
+    }
+}
+
+#[test]
 fn missing_library_or_cpu_feature_is_reported_as_an_io_failure() {
     for (status, last_words, kind) in [
         (ExitStatus::Code(1), "job: libc.so.6: version `GLIBC_2.38' not found (required by job)", FailureKind::Io),

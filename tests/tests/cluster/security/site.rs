@@ -348,7 +348,7 @@ pub(crate) fn previous_release() -> Result<Option<(TempDir, Programs)>> {
     };
     let dir = TempDir::with_prefix(RELEASE_PREFIX)?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/earlier_releases.sh");
-    let commit = succeeded(Command::new(script).arg("commit").output()?)?;
+    let commit = succeeded(Command::new(script).args(["commits", "newest"]).output()?)?;
     let archive = Path::new(&releases).join(commit.trim()).join("bin.tar.xz");
     succeeded(
         Command::new("tar").args(["--strip-components=1", "-xf"]).arg(archive).arg("-C").arg(dir.path()).output()?,

@@ -97,7 +97,7 @@ impl JobMaster {
     }
 
     fn wanted_finalization(&self) -> Option<FinalizationKind> {
-        if self.folders.foreign.is_some() {
+        if self.folders.foreign.is_some() || self.job.old_program_failure().is_some() {
             return None;
         }
         match self.job.status {
@@ -166,6 +166,12 @@ impl JobMaster {
         } else {
             TerminalJobStatus::Failed
         };
+        // No task manager runs the program that could complete the output. Its rebuilt successor does that instead.
+        if let Some(cause) = self.job.old_program_failure().filter(|_| self.job.checkpoints.latest().is_some()) {
+            let job = self.job.spec.id;
+            let history_size = self.settings.history_size;
+            return self.decide(CommandBody::EndUnpublished { job, cause: cause.clone(), history_size }, actions);
+        }
         if self.job.schedule.is_none() || self.wanted_finalization().is_none() {
             return self.end(ending, actions);
         }

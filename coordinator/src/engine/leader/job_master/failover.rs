@@ -51,9 +51,15 @@ impl JobMaster {
 
     /// Proposes one failover for all unhandled failures.
     pub(super) fn fail_over(&mut self, actions: &mut Vec<JobMasterAction>) {
-        if let Some((failed, cause)) = self.attempts.failing().take() {
-            self.decide(CommandBody::FailOver { job: self.job.spec.id, failed, cause }, actions);
-        }
+        let Some((failed, cause)) = self.attempts.failing().take() else { return };
+        let job = self.job.spec.id;
+        // A rollback would only reach a program that is as old.
+        let body = if cause.is_of_old_program() {
+            CommandBody::FailJob { job, cause }
+        } else {
+            CommandBody::FailOver { job, failed, cause }
+        };
+        self.decide(body, actions);
     }
 
     pub(super) fn failed_over(&mut self, now: Instant, before: &Schedule, actions: &mut Vec<JobMasterAction>) {

@@ -111,6 +111,9 @@ impl ClusterState {
         if !earlier.status.is_terminal() {
             return Err(format!("the job is {}", earlier.status));
         }
+        if let Some(failure) = earlier.old_program_failure() {
+            return Err(failure.message.clone());
+        }
         let path = match self.newest_state(earlier) {
             NewestState::Own(path) => Some(path),
             NewestState::Inherited(path) if self.names.records.contains_key(&job) => path,

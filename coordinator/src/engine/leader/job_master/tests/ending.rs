@@ -256,3 +256,39 @@ fn output_staged_during_cancellation_is_removed_before_cleanup_ends() {
     let released = harness.finalized(1, FinalizationKind::Abort, None);
     assert_eq!(released, "tm-1 <- release\ntm-2 <- release\nrelease slots\nended\n");
 }
+
+#[test]
+fn too_old_program_fails_its_job_once_and_retains_the_checkpoint() {
+    use tidemill_model::checkpoint::{CheckpointKind, CheckpointSettings, ExternalizedRetention, SubtaskState};
+    use tidemill_model::facts::FailureCause;
+    use tidemill_model::id::{AttemptNumber, CheckpointId};
+
+    let mut job = Harness::running_job();
+    let externalized = ExternalizedRetention::DeleteOnEnd;
+    job.spec.settings.checkpointing = Some(CheckpointSettings { externalized, ..CheckpointSettings::default() });
+    let id = CheckpointId(1);
+    let completion = CommandBody::CompleteCheckpoint {
+        job: job.spec.id,
+        id,
+        attempts: job.spec.graph.execution_vertices().map(|subtask| (subtask, AttemptNumber(0))).collect(),
+        states: job.spec.graph.execution_vertices().map(|subtask| (subtask, SubtaskState::default())).collect(),
+        duration: Duration::ZERO,
+        kind: CheckpointKind::Periodic,
+    };
+    job.apply(&CommandBody::ReserveCheckpoints { job: job.spec.id, upto: id }, Timestamp(3));
+    assert_eq!(job.apply(&completion, Timestamp(4)), Response::Done);
+    let mut harness = Harness::inherit(job);
+    harness.register(1, harness.running_reports(0));
+    harness.register(2, harness.running_reports(1));
+
+    let too_old =
+        crate::engine::fixture::failure(FailureKind::InvalidArtifact).with_cause(&FailureCause::ProgramTooOld);
+    let mut actions = String::new();
+    for (vertex, subtask) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        actions += &harness.change(vertex, subtask, ExecutionState::Terminal(TerminalState::Failed(too_old.clone())));
+    }
+    assert!(actions.contains("propose EndUnpublished") && !actions.contains("<- abort"), "{actions}");
+    let job = harness.master.job();
+    assert_eq!((job.status.name(), job.restarts, job.checkpoints.latest()), ("FAILED", 0, Some(id)));
+    assert!(job.old_program_failure().is_some());
+}
