@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tidemill_event_log::EventLog;
 use tidemill_model::id::{JobId, LeaderEpoch};
-use tidemill_model::time::{Instant, Timestamp};
+use tidemill_model::time::Instant;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use super::handle::Error;
 use super::pinger::Pinger;
 use super::quota_gate::QuotaGate;
 use crate::engine::leader::{FailureDetectorSettings, JobMasterSettings, LeaderClock, SlotPlacement};
-use crate::engine::replicated::{ClusterState, Command, CommandBody, JobState, Response};
+use crate::engine::replicated::{Command, CommandBody, JobState, Response};
 use crate::runtime::clock::Clock;
 use crate::runtime::replicated_log::{self, Leadership, ReplicatedLog};
 

@@ -12,7 +12,6 @@ use openraft::errors::{ClientWriteError, ForwardReason, InitializeError, RaftErr
 use prometheus_client::metrics::histogram::Histogram;
 use tidemill_event_log::EventLog;
 use tidemill_model::id::{ClusterId, NodeId};
-use tidemill_model::mutant::{self, Mutant};
 use tidemill_security::ChannelPool;
 use tokio::sync::watch;
 

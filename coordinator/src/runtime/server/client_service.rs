@@ -390,7 +390,7 @@ impl pb::client_server::Client for ClientService {
     }
 
     async fn delete_program(&self, request: Request<pb::BlobId>) -> Result<Response<pb::Empty>, Status> {
-        let (replica, handle) = self.node.leading_for(&request)?;
+        let (_, handle) = self.node.leading_for(&request)?;
         budget::delete(&self.node, &handle, request.into_inner().try_into()?).await?;
         Ok(Response::new(pb::Empty {}))
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidemill_model::checkpoint::{AbortReason, CheckpointReport, SubtaskState};
-use tidemill_model::execution::{AttemptReport, Failure, TaskManagerLocation};
+use tidemill_model::execution::{AttemptReport, TaskManagerLocation};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::{ExecutorProcess, FinalizationReport, PreparationReport, Progress, TaskManagerCommand};
 use tidemill_model::slot::SlotId;

@@ -72,7 +72,7 @@ pub(crate) async fn register(
         let lacking = free_bytes(&node.settings().dir).map_or(0, |free| ENOUGH_BYTES.saturating_sub(free));
         let mut excess = (stored.size_bytes() + size_bytes).saturating_sub(stored.budget_bytes).max(lacking);
         for program in stored.programs {
-            if excess > 0 && is_spare(&program, handle) && delete(node, replica, handle, program.id).await.is_ok() {
+            if excess > 0 && is_spare(&program, handle) && delete(node, handle, program.id).await.is_ok() {
                 tracing::info!(blob = %program.id, name = program.name, "deleted an unused program to make room");
                 excess = excess.saturating_sub(program.size_bytes);
             }

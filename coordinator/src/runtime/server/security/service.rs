@@ -12,7 +12,7 @@ use tidemill_security::{MemberRole, Tls, Token, clock};
 use tonic::{Request, Response, Status};
 
 use super::CallerContext;
-use crate::engine::replicated::{ClusterKeyChange, ClusterState, JobState, SecurityCommand, User};
+use crate::engine::replicated::{ClusterKeyChange, JobState, SecurityCommand, User};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::Node;
 use crate::runtime::server::refusal::{failed, user};

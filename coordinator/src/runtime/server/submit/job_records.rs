@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::name_markers;
 use super::submission;
-use crate::engine::replicated::{ClusterState, RecordCommand};
+use crate::engine::replicated::RecordCommand;
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::node::{Node, Replica};
