@@ -112,7 +112,7 @@ function zoneRow(zone) {
 
 /**
  * @param {string} text
- * @param {Schemas["Alarm"] | undefined} details absent if the leader is of an earlier release
+ * @param {Schemas["Alarm"] | undefined} details
  */
 function alarm(text, details) {
   const hasCode = details !== undefined && details.code !== "unknown";

@@ -57,11 +57,11 @@ function filters(parameters) {
 }
 
 /**
- * Shows a job's labels. A leader of an earlier release sends none.
+ * Shows a job's labels.
  * @param {Pick<Schemas["JobRow"], "labels">} job
  * @param {(label: string) => string} target The list that a label opens.
  */
-export function labelLinks({ labels = {} }, target) {
+export function labelLinks({ labels }, target) {
   const texts = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
   const items = texts.map((text) => h("li", {}, h("a.badge.quiet", { href: target(text) }, text)));
   return items.length > 0 && h("ul.labels", {}, items);

@@ -20,7 +20,7 @@ const RESUME_MS = 60_000;
 let newest;
 
 /**
- * Returns null if the record cannot be read, as from a leader of an earlier release.
+ * Returns null if the record cannot be read.
  * @param {Schemas["Job"]} job
  * @returns {Promise<Schemas["JobRecord"] | null>}
  */

@@ -23,10 +23,10 @@ function upgrade(job, body) {
 }
 
 /**
- * Returns the warnings, or null to close the dialog. A leader of an earlier release sends none.
+ * Returns the warnings, or null to close the dialog.
  * @param {Schemas["BegunUpgrade"]} begun
  */
-function outcome({ warnings = [] }) {
+function outcome({ warnings }) {
   return warnings.length ? ["The upgrade has begun.", ...warnings.map(sentence)].join("\n") : null;
 }
 

@@ -87,7 +87,6 @@ impl StorageComparison {
 
     fn stands_out(&self, delays: CheckDelays) -> bool {
         let Some(usual) = self.usual_wait else { return self.slow_count < 2 };
-        // Releases up to 0.4.0 report no waits.
-        delays.longest.is_zero() || delays.longest >= usual.saturating_mul(SLOWER_FACTOR)
+        delays.longest >= usual.saturating_mul(SLOWER_FACTOR)
     }
 }

@@ -74,11 +74,6 @@ impl From<Result<RequestedJob, RequestRefusal>> for pb::RequestJobResponse {
 }
 
 impl pb::RequestJobResponse {
-    /// Tells whether a leader of an earlier release has accepted the request, and so has ignored its labels.
-    pub fn ignores_labels(&self) -> bool {
-        matches!(self.outcome, Some(Outcome::Job(Job { is_labelled: false, .. })))
-    }
-
     /// Reads an answer that stands for the refusal of another call.
     pub fn into_refusal(self) -> Result<RequestRefusal, Error> {
         required(self.into_answer()?.err(), "RequestJobResponse.outcome")

@@ -67,7 +67,7 @@ struct TaskManager {
     /// Attempts that have not ended. A replaced attempt outlives its slot until it stops.
     live: BTreeSet<ExecutionAttemptId>,
     health: MachineHealth,
-    /// Whether it checks its health, as earlier releases do not; `None` before the session's first heartbeat.
+    /// Whether it checks its health, as an embedded one does not; `None` before the session's first heartbeat.
     has_checks: Option<bool>,
 }
 

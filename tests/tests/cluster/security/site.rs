@@ -23,19 +23,6 @@ use crate::JOB;
 /// Makes a server treat this test like a caller from another machine.
 pub(crate) const REMOTE: &str = "-Dsecurity.trust-own-user=false";
 
-/// Timers for the servers of earlier releases, whose defaults are too short for a busy machine.
-const RELEASE_TIMERS: [&str; 6] = [
-    "-Dcoordinator.raft.heartbeat-interval=200 ms",
-    "-Dcoordinator.raft.election-timeout-min=1 s",
-    "-Dcoordinator.raft.election-timeout-max=2 s",
-    "-Dcoordinator.reconcile-timeout=20 s",
-    "-Dheartbeat.timeout=10 s",
-    "-Dheartbeat.grace=5 s",
-];
-
-/// Begins the name of each folder with an earlier release's programs.
-const RELEASE_PREFIX: &str = "tidemill-earlier-release-";
-
 /// The delay for each line, in microseconds.
 const PACE: u32 = 10_000;
 
@@ -147,9 +134,6 @@ impl TestDeployment {
             command.arg(format!("-D{scope}.{port}.port={number}"));
         }
         let log = File::options().create(true).append(true).open(self.path(&format!("{name}.log")))?;
-        if program.to_string_lossy().contains(RELEASE_PREFIX) {
-            command.args(RELEASE_TIMERS);
-        }
         command.arg("-Dtaskmanager.numberOfTaskSlots=2").args(options).current_dir(&self.dir).stderr(log);
         let (process, ready) = first_line(command).await?;
         ensure!(ready.contains(" ready "), "{name} did not start: {}", self.text(&format!("{name}.log")));
@@ -346,7 +330,7 @@ pub(crate) fn previous_release() -> Result<Option<(TempDir, Programs)>> {
         tidemill_tests::skip::skip("TIDEMILL_RELEASES_DIR is not set");
         return Ok(None);
     };
-    let dir = TempDir::with_prefix(RELEASE_PREFIX)?;
+    let dir = TempDir::new()?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/earlier_releases.sh");
     let commit = succeeded(Command::new(script).args(["commits", "newest"]).output()?)?;
     let archive = Path::new(&releases).join(commit.trim()).join("bin.tar.xz");

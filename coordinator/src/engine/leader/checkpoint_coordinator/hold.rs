@@ -28,8 +28,7 @@ impl CheckpointCoordinator {
         self.notification.as_ref().is_some_and(|it| it.id == checkpoint && it.waiting.is_empty())
     }
 
-    /// Returns whether there were rounds or a hold. The next checkpoint is then due at once: only its trigger releases a program of an
-    /// earlier release.
+    /// Returns whether there were rounds or a hold. The next checkpoint is then due at once.
     pub(in crate::engine::leader) fn end_hold(&mut self) -> bool {
         let had_hold = self.hold.take().is_some() | self.rounds.take().is_some();
         if had_hold {

@@ -35,7 +35,7 @@ pub(super) struct JobMirrors {
 
 impl JobMirrors {
     pub(super) fn observe(&mut self, task_manager: TaskManagerId, progress: &Progress) {
-        // Without figures, no executor may have spoken yet. An earlier release drops the wish.
+        // Without figures, no executor may have spoken yet.
         if progress.wants_mirror || (!progress.figures.is_empty() && self.told.contains(&task_manager)) {
             self.is_wanted = progress.wants_mirror;
         }

@@ -12,8 +12,7 @@ use super::slots::scheduled_slots;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 
-const NO_COPY: &str = "a mirror has no current copy yet; if that lasts, see its progress in `tidemill logs`, and rebuild \
-                       a program of release 0.3.0 or earlier";
+const NO_COPY: &str = "a mirror has no current copy yet; if that lasts, see its progress in `tidemill logs`";
 const NO_HOST: &str = "no other host has a mirror yet; the next checkpoint starts one where slots are free; if none are, \
                        add a host, or set taskmanager.zone";
 const NO_ZONE: &str = "no other zone has a mirror yet; the next checkpoint starts one where slots are free; if none are, \

@@ -199,8 +199,7 @@ async fn fitness_of(
     if let Some(zone) = answer.zone.filter(|zone| zone.node_id == id.0) {
         replica.roster.note_zone(zone);
     }
-    // An earlier release checks nothing, but is a better leader than one without a disk.
-    let health = answer.checks.map_or_else(|| MachineHealth::new([(CheckSubject::Disk, Ok(()))].into()), Into::into);
+    let health = answer.checks?.into();
     (answer.node_id == id.0).then(|| CoordinatorFitness {
         health,
         has_room: disk_room::has_room(answer.free_bytes),
