@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::config::{Configuration, JOB_PRIORITY, PARALLELISM_DEFAULT, Scope};
 use crate::id::BlobId;
+use crate::job::JobSpec;
 use crate::job_request::{ACCEPT_PARTIAL, JobRequest, JobSource, check_job_name};
 use crate::reshape::ScalingPolicy;
 use crate::security::Digest;
@@ -19,6 +20,9 @@ const WORD_BYTES_MAX: usize = 128;
 /// The starts of the options that concern one start of a job. In a declaration, they would override newer state, or
 /// consent to each later loss.
 const START_OPTIONS: [&str; 3] = ["execution.state-recovery.", "execution.savepoint.", ACCEPT_PARTIAL];
+
+/// Tells the SQL program that it plans a declared script, which must set none of [`is_start_option`]'s options.
+pub const DECLARED_VARIABLE: &str = "TIDEMILL_DECLARED";
 
 /// A consent to losing state. Each has a label, and counts once, so that it does no harm while it stays in a file.
 ///
@@ -56,6 +60,14 @@ impl Permission {
     }
 }
 
+/// A program's reason for not running, with the ways around it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProgramRefusal {
+    pub message: String,
+    /// Ordered by the state that each discards, the least first.
+    pub lifted_by: Vec<Permission>,
+}
+
 /// What a declaration says besides the program and its invocation. The default wants a running job.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DeclaredSettings {
@@ -81,15 +93,10 @@ pub struct DeclaredSettings {
 impl DeclaredSettings {
     /// Adds a declaration's own remedies to a program's refusal, which advises the flags of other commands.
     #[must_use]
-    pub fn with_remedies(&self, refusal: &str) -> String {
-        let mut text = refusal.to_owned();
-        // The reset discards the most, so it comes last.
-        for permission in Permission::ALL.into_iter().rev() {
+    pub fn with_remedies(&self, refusal: ProgramRefusal) -> String {
+        let mut text = refusal.message;
+        for permission in refusal.lifted_by {
             let key = permission.name();
-            let advice = if permission == Permission::Reset { "without a savepoint" } else { key };
-            if !refusal.contains(advice) {
-                continue;
-            }
             let purpose = match permission {
                 Permission::Reset => "to start without the state".to_owned(),
                 Permission::AllowNonRestoredState | Permission::AcceptPartial => format!("instead of --{key} or a SET"),
@@ -120,33 +127,19 @@ pub fn is_start_option(option: &str) -> bool {
     START_OPTIONS.iter().any(|start| key_of(option).starts_with(start))
 }
 
-const START_REMEDY: &str =
-    "would count at each start; use initial-savepoint, allow-non-restored-state or accept-partial";
-
 /// Refuses an option for which a declaration has a key of its own.
 pub fn check_option(option: &str) -> Result<(), String> {
     match key_of(option) {
-        key if is_start_option(key) => Err(format!("the option {key} {START_REMEDY}")),
+        key if is_start_option(key) => Err(format!(
+            "the option {key} would count at each start; use initial-savepoint, allow-non-restored-state or \
+             accept-partial"
+        )),
         key if key == PARALLELISM_DEFAULT.key() => {
             Err(format!("the option {key} is declared as the parallelism; move it"))
         }
         "pipeline.name" => Err("the option pipeline.name is declared as the name; leave it out".to_owned()),
         _ => Ok(()),
     }
-}
-
-/// Refuses a script that sets what a declaration permits only once, or a parallelism that the declaration states too.
-pub fn check_script(script: &str, has_parallelism: bool) -> Result<(), String> {
-    for (number, line) in (1..).zip(script.lines()) {
-        let code = line.split("--").next().unwrap_or_default();
-        if START_OPTIONS.iter().any(|start| code.contains(start)) {
-            return Err(format!("the setting in line {number} of the script {START_REMEDY}"));
-        }
-        if has_parallelism && code.contains(PARALLELISM_DEFAULT.key()) {
-            return Err(format!("line {number} of the script sets the parallelism too; remove that setting"));
-        }
-    }
-    Ok(())
 }
 
 /// Refuses a name that could pass for another.
@@ -184,9 +177,6 @@ impl Declaration {
         for option in &invocation.options {
             check_option(option)?;
         }
-        if let JobSource::Script(script) = &self.request.source {
-            check_script(script, invocation.parallelism.is_some() || settings.autoscaling.is_some())?;
-        }
         check_word(&settings.revision).map_err(|reason| format!("revision: {reason}"))?;
         for (permission, label) in &settings.permissions {
             Permission::check_label(label).map_err(|reason| format!("{}: {reason}", permission.name()))?;
@@ -208,6 +198,16 @@ impl Declaration {
             return Err("accept-partial applies only to a script; leave it out".to_owned());
         }
         self.priority().map(drop)
+    }
+
+    /// Refuses a script that sets a parallelism which the declaration states too. `planned` is the script's job.
+    pub fn check_script(&self, planned: &JobSpec) -> Result<(), String> {
+        let has_parallelism = self.request.invocation.parallelism.is_some() || self.settings.autoscaling.is_some();
+        let key = PARALLELISM_DEFAULT.key();
+        if has_parallelism && planned.script_options().iter().any(|option| key_of(option) == key) {
+            return Err(format!("the script sets the parallelism too; remove its SET of {key}"));
+        }
+        Ok(())
     }
 
     /// Returns the option `job.priority`; `None` if the program decides.
@@ -257,7 +257,9 @@ pub(crate) fn digest_of_lists(artifact: BlobId, lists: &[Vec<String>]) -> Digest
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::facts::{SQL_JOB_MARK, with_script};
     use crate::id::JobId;
+    use crate::job::Program;
     use crate::job_request::Invocation;
 
     fn declared(change: impl FnOnce(&mut Invocation, &mut DeclaredSettings)) -> Declaration {
@@ -315,18 +317,38 @@ mod tests {
     }
 
     #[test]
-    fn script_cannot_consent_to_each_later_loss() {
-        for key in ["execution.state-recovery.ignore-unclaimed-state", "execution.savepoint.path", ACCEPT_PARTIAL] {
-            let setting = format!("SET '{key}' = 'true';");
-            assert!(check_script(&format!("USE shop;\n{setting}"), false).unwrap_err().contains("line 2"));
-            assert_eq!(check_script(&format!("USE shop; -- {setting}"), false), Ok(()));
+    fn parallelism_is_stated_only_once() {
+        let plain = declared(|_, _| ());
+        let planned = |option: &str| {
+            let plan = with_script("{}", "", &[]);
+            let mut program = plain.request.program(BlobId([1; 32]));
+            program.args = ["-p", "3", "-D", option, "--", SQL_JOB_MARK, &plan].map(str::to_owned).to_vec();
+            JobSpec {
+                id: plain.request.id,
+                name: "orders".to_owned(),
+                graph: Default::default(),
+                program: Program::Artifact(program),
+                settings: Default::default(),
+            }
+        };
+        assert_eq!(plain.check_script(&planned("parallelism.default=2")), Ok(()));
+        for declaration in [
+            declared(|it, _| it.parallelism = Some(3)),
+            declared(|_, it| it.autoscaling = Some(ScalingPolicy::new(1, 3))),
+        ] {
+            assert!(declaration.check_script(&planned("parallelism.default=2")).is_err());
+            assert_eq!(declaration.check_script(&planned("pipeline.max-parallelism=8")), Ok(()));
         }
     }
 
     #[test]
-    fn parallelism_is_stated_only_once() {
-        let script = "SET 'parallelism.default' = '2';";
-        assert!(check_script(script, true).is_err());
-        assert_eq!(check_script(script, false), Ok(()));
+    fn refusal_gets_the_remedies_of_a_declaration() {
+        let settings = declared(|_, it| drop(it.permissions.insert(Permission::Reset, "monday".to_owned()))).settings;
+        let lifted_by = vec![Permission::AcceptPartial, Permission::Reset];
+        let text = settings.with_remedies(ProgramRefusal { message: "cannot continue".to_owned(), lifted_by });
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines.len(), 3);
+        assert!(lines[1].contains("write `accept-partial: LABEL`") && !lines[1].contains("used up"), "{text}");
+        assert!(lines[2].contains("write `reset: LABEL`") && lines[2].ends_with("has been used up"), "{text}");
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 use tidemill_model::config::{Configuration, JOB_PRIORITY, Scope, parse_duration};
-use tidemill_model::declaration::{Permission, check_name, check_option, check_script, check_word};
+use tidemill_model::declaration::{Permission, check_name, check_option, check_word};
 use tidemill_model::labels::check_labels;
 use tidemill_model::variables::check_variable;
 use tidemill_startup::yaml::{self, Entry, LineError, Section, Value};
@@ -110,8 +110,7 @@ fn parse(source: &str, folder: &Path) -> Result<Declaration, LineError> {
     let name = value("name", &fields.name, |name| check_name(name).map(|()| name))?;
     let name = name.ok_or_else(|| LineError::at(document, unnamed))?;
     let script = value("script", &fields.script, |path| {
-        let script = read_text(&folder.join(path)).map_err(|reason| format!("cannot read {path}: {reason}"))?;
-        check_script(&script, fields.parallelism.is_some()).map(|()| script)
+        read_text(&folder.join(path)).map_err(|reason| format!("cannot read {path}: {reason}"))
     })?;
     let program = value("program", &fields.program, |path| {
         let file = Some(folder.join(path)).filter(|file| file.is_file());

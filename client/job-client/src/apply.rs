@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidemill_model::declaration::{Declaration as UploadedDeclaration, DeclaredSettings};
+use tidemill_model::declaration::{Declaration as UploadedDeclaration, DeclaredSettings, ProgramRefusal};
 use tidemill_model::job_request::{JobRequest, JobSource};
 use tidemill_proto::pb;
 use uuid::Uuid;
@@ -137,7 +137,8 @@ impl JobClient {
         };
         let late = |_| JobError::TimedOut { action, limit };
         *version = started.await.map_err(late)??;
-        version.reason = version.reason.as_deref().map(|reason| declaration.settings.with_remedies(reason));
+        let refusal = version.reason.as_deref().map(ProgramRefusal::read);
+        version.reason = refusal.map(|refusal| declaration.settings.with_remedies(refusal));
         unless_failed(version)
     }
 

@@ -12,10 +12,12 @@
 //! | the names and kinds of steps | a vertex's notes and names | `steps.rs` |
 //! | the guarantees and alignment of sources and sinks | a vertex's notes | `endpoints.rs` |
 //! | priority, request, deployment, defaults, changed options | a program's variables | `recorded.rs` |
-//! | a SQL script and its warnings | a program's arguments | `script.rs` |
+//! | the permissions that lift a program's refusal | its message | `advice.rs` |
+//! | a SQL script, its warnings and its options | a program's arguments | `script.rs` |
 //! | a checkpoint's timeout | messages | `messages.rs` |
 //! | a program's warnings, and the subjects of gauges | standard error, and names of metrics | `messages.rs` |
 
+mod advice;
 mod endpoints;
 mod failure;
 mod fields;
@@ -25,6 +27,7 @@ mod script;
 mod steps;
 mod stored_failure;
 
+pub use advice::START_ANEW;
 pub use endpoints::{Endpoint, REPEATED_PARTS, ROLLING_NOTE, aligned_note};
 pub use failure::{CANNOT_REACH, FailureCause, MEMORY_LIMIT, NOT_RESUMED, QUOTED_OUTPUT, TAKEN_OVER};
 pub use fields::{Fact, Facts};

@@ -1,5 +1,6 @@
 //! A SQL job's script and warnings, which travel in the JSON object among its arguments.
 
+use crate::arguments::Arguments;
 use crate::job::{JobSpec, Program};
 
 /// The first own argument of a SQL job. The others hold a JSON object, whose first field may be the script.
@@ -27,6 +28,13 @@ impl JobSpec {
     #[must_use]
     pub fn is_sql(&self) -> bool {
         self.sql_argument().is_some()
+    }
+
+    /// Returns the options that the planner has reported for a script's job, as `key=value`; none for other jobs.
+    pub(crate) fn script_options(&self) -> Vec<String> {
+        let Program::Artifact(program) = &self.program else { return Vec::new() };
+        let arguments = Arguments::parse(program.args.clone()).ok().filter(|_| self.is_sql());
+        arguments.unwrap_or_default().overrides
     }
 
     fn sql_argument(&self) -> Option<&str> {

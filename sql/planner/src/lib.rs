@@ -40,6 +40,7 @@ pub use disclosure::{visible, without_literals};
 pub use error::{Error, Place, Result};
 pub use planning::{PlannedJob, Planner};
 pub use tidemill_model::config::without_unused_value;
+pub use tidemill_model::declaration::{DECLARED_VARIABLE, check_option as check_declared_option, is_start_option};
 pub use tidemill_model::facts::{ERRORS_UID_START, SQL_JOB_MARK, StepKind, with_script};
 pub use tidemill_model::job_request::UPGRADE_ARGUMENT;
 pub use tidemill_model::security::{mask_option, url_has_credentials};

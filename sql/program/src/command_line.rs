@@ -10,7 +10,7 @@ use clap::Parser;
 use tidemill::job_client::SCRIPT_ARGUMENT;
 use tidemill::submission::ScriptJob;
 use tidemill_sql_planner::settings::ACCEPT_PARTIAL;
-use tidemill_sql_planner::{Planner, UPGRADE_ARGUMENT};
+use tidemill_sql_planner::{DECLARED_VARIABLE, Planner, UPGRADE_ARGUMENT};
 
 use crate::launch::{self, COORDINATORS_VARIABLE, Launcher, Stop};
 use crate::request::ScriptRequest;
@@ -97,7 +97,8 @@ pub fn main() -> ExitCode {
         let Arguments { parallelism, settings, for_upgrade, .. } = Arguments::parse_from(&words[..end]);
         let script = words[end + 2..].iter().map(|piece| piece.to_string_lossy()).collect();
         let parallelism = parallelism.map(|count| count.to_string());
-        let request = ScriptRequest { text: script, parallelism, settings, is_upgrade: for_upgrade };
+        let is_declared = std::env::var_os(DECLARED_VARIABLE).is_some();
+        let request = ScriptRequest { text: script, parallelism, settings, is_upgrade: for_upgrade, is_declared };
         request.plan().map(|()| ExitCode::SUCCESS).map_err(text)
     } else {
         let planning = std::thread::Builder::new().stack_size(Planner::STACK_BYTES).spawn(|| Arguments::parse().run());

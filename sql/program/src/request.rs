@@ -15,6 +15,8 @@ pub(crate) struct ScriptRequest {
     pub(crate) settings: Vec<String>,
     /// Whether the plan is for a running job, which has a state of its own.
     pub(crate) is_upgrade: bool,
+    /// Whether the request comes from `tidemill apply`.
+    pub(crate) is_declared: bool,
 }
 
 impl ScriptRequest {
@@ -50,6 +52,7 @@ impl ScriptRequest {
     fn only_job(self) -> Result<(Box<Job>, Vec<String>), String> {
         let mut session = Session::for_request();
         session.ignores_savepoint = self.is_upgrade;
+        session.is_declared = self.is_declared;
         let mut actions = Vec::new();
         for setting in &self.settings {
             actions.extend(session.set_assignment(setting).map_err(|error| error.to_string())?.map(Action::Warn));
@@ -77,5 +80,37 @@ impl ScriptRequest {
             return Err("cannot run several jobs for one request; put the INSERTs into a STATEMENT SET".to_owned());
         }
         jobs.pop().ok_or_else(|| "cannot find a job in the script; add an INSERT INTO".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns why a declared script yields no job.
+    fn refusal(text: &str, is_upgrade: bool) -> String {
+        let text = text.to_owned();
+        let request = ScriptRequest { text, parallelism: None, settings: Vec::new(), is_upgrade, is_declared: true };
+        request.only_job().unwrap_err()
+    }
+
+    #[test]
+    fn declared_script_cannot_consent_to_each_later_loss() {
+        let keys =
+            ["execution.state-recovery.ignore-unclaimed-state", "execution.savepoint.path", "tidemill.accept-partial"];
+        for key in keys {
+            let setting = format!("SET '{key}' = 'true';");
+            for is_upgrade in [false, true] {
+                let refused = refusal(&format!("SET;\nSET 'pipeline.name' = '--'; {setting}"), is_upgrade);
+                assert!(refused.starts_with("line 2, ") && refused.contains("would count at each start"), "{refused}");
+            }
+            for harmless in [
+                format!("SET; -- {setting}"),
+                format!("SET; /*\n{setting}\n*/"),
+                format!("SET 'pipeline.name' = '{key}';"),
+            ] {
+                assert!(refusal(&harmless, false).starts_with("cannot find a job"), "{harmless}");
+            }
+        }
     }
 }

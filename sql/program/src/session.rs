@@ -9,7 +9,9 @@ use tidemill_sql_planner::explain::{cost_warning, describe_publicly, explain};
 use tidemill_sql_planner::plan::{Operator, Reads};
 use tidemill_sql_planner::settings::{ResultMode, Settings};
 use tidemill_sql_planner::syntax::{self, JobStatement, Options, Statement};
-use tidemill_sql_planner::{Error, PlannedJob, Planner, Result, mask_option, refuse};
+use tidemill_sql_planner::{
+    Error, PlannedJob, Planner, Result, check_declared_option, is_start_option, mask_option, refuse,
+};
 
 use crate::connectors::{Table, time_warnings};
 use crate::job::{Job, Output};
@@ -57,6 +59,8 @@ pub struct Session {
     pub is_json: bool,
     /// Whether the job has a state of its own, or must have none, whatever savepoint the script names.
     pub(crate) ignores_savepoint: bool,
+    /// Whether the script belongs to a declaration, and so runs again at each start.
+    pub(crate) is_declared: bool,
     has_several_inserts: bool,
     /// Whether a task manager plans the script, in a folder that the user does not know.
     is_requested: bool,
@@ -215,6 +219,9 @@ impl Session {
             Statement::Catalog(statement) => {
                 let answer = self.planner.apply(statement)?;
                 actions.extend(answer.map(|answer| Action::Print(listing(&answer.heading, &answer.rows))));
+            }
+            Statement::Set(Some((key, _))) if self.is_declared && is_start_option(&key) => {
+                check_declared_option(&key).map_err(Error::new)?;
             }
             Statement::Set(Some((key, _)))
                 if self.ignores_savepoint

@@ -299,6 +299,16 @@ async fn service_applies_upgrades_and_resumes_a_script() -> Result<()> {
     let warnings = orders.post("apply", &overridden)?["warnings"].to_string();
     ensure!(warnings.contains("execution.checkpointing.interval has no effect"), "{warnings}");
 
+    // The planner finds a setting behind a literal that looks like a comment.
+    let consenting = "SET 'pipeline.name' = '--'; SET 'tidemill.accept-partial' = 'true';";
+    overridden["script"] = format!("{consenting}{}", orders.script("first")).into();
+    let refusal = orders.post("apply", &overridden).err().context("a refusal")?.to_string();
+    ensure!(refusal.contains("would count at each start") && !refusal.contains("LABEL"), "{refusal}");
+    overridden["script"] = format!("SET 'parallelism.default' = '2';{}", orders.script("first")).into();
+    overridden["parallelism"] = 2.into();
+    let refusal = orders.post("apply", &overridden).err().context("a refusal")?.to_string();
+    ensure!(refusal.contains("sets the parallelism too"), "{refusal}");
+
     // Both edits fail on poison, and the rollback skips the first.
     let job = client.job(orders.job().await?);
     job.upgrade_script(Script::new(orders.script("second").replace("10 /", "20 /"))).await?;

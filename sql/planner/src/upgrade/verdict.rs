@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use tidemill_model::facts::START_ANEW;
+
 use super::shape::is_anchor;
 use crate::disclosure::visible;
 use crate::explain::{describe, describe_publicly};
@@ -175,15 +177,15 @@ impl Upgrade {
         }
         match self.plan {
             None if self.may_read_again => {
-                refuse!("cannot continue the state of {reasons}; or start a new job without a savepoint")
+                refuse!("cannot continue the state of {reasons}; or {START_ANEW}")
             }
             None => refuse!(
-                "cannot continue the state of {reasons}; or start a new job without a savepoint, unless SET \
+                "cannot continue the state of {reasons}; or {START_ANEW}, unless SET \
                  '{READ_AGAIN}' = 'true' can rebuild the INSERT"
             ),
             Some(_) if verdict == Verdict::Partial && !accepts_partial => refuse!(
                 "cannot complete the results of {reasons}; accept that with --accept-partial or SET '{ACCEPT_PARTIAL}' \
-                 = 'true', or start a new job without a savepoint"
+                 = 'true', or {START_ANEW}"
             ),
             Some(plan) => Ok(plan),
         }

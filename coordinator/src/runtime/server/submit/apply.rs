@@ -104,6 +104,7 @@ impl PendingApply<'_> {
             if let Some((_, reason)) = refused.take().filter(|(earlier, _)| *earlier == decision) {
                 return Err(self.invalid(&reason));
             }
+            self.check_unchanged(&decision).map_err(|reason| self.invalid(&reason))?;
             if decision.program.is_some() && !planned.as_ref().is_some_and(|planned| planned.serves(&decision)) {
                 planned = Some(self.plan(&decision).await?);
                 continue;

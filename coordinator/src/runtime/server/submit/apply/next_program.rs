@@ -6,7 +6,7 @@ use tidemill_model::config::{
     EXECUTION_CHECKPOINTING_EXTERNALIZED_RETENTION, EXECUTION_STATE_RECOVERY_IGNORE_UNCLAIMED,
     EXECUTION_STATE_RECOVERY_PATH,
 };
-use tidemill_model::declaration::Permission;
+use tidemill_model::declaration::{DECLARED_VARIABLE, Permission, ProgramRefusal};
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::job::{JobSpec, JobStatus, Program};
 use tidemill_model::job_request::{ACCEPT_PARTIAL, RequestRefusal};
@@ -103,9 +103,12 @@ impl PendingApply<'_> {
         let holder = found.and_then(|found| node.secured(|it| it.secret_holders.get(&found.job).cloned())?);
         let user = holder.or(decision.owner.clone()).unwrap_or_else(|| self.call.caller.to_string());
         node.note(&self.handle, "PlanJob", audit_subject(&request)).await?;
-        let mut plan = match planning::plan(node, &self.handle, &program, &user).await {
+        let mut planner = program.clone();
+        planner.environment.insert(DECLARED_VARIABLE.to_owned(), "true".to_owned());
+        let mut plan = match planning::plan(node, &self.handle, &planner, &user).await {
             Err(RequestRefusal::Unplanned(reason)) => {
-                return Err(RequestRefusal::Unplanned(self.wanted.settings.with_remedies(&reason)).into());
+                let reason = self.wanted.settings.with_remedies(ProgramRefusal::read(&reason));
+                return Err(RequestRefusal::Unplanned(reason).into());
             }
             plan => plan?,
         };
@@ -120,10 +123,21 @@ impl PendingApply<'_> {
         Ok(PlannedProgram { spec, warnings: run.warnings, decision: decision.clone() })
     }
 
+    /// Checks a script that stays, and so is not planned again, by the settings of its job.
+    pub(super) fn check_unchanged(&self, decision: &NameDecision) -> Result<(), String> {
+        let request = BlobId(self.wanted.digest().0).to_string();
+        self.read(|state| {
+            let job = decision.found.as_ref().and_then(|found| state.jobs.get(&found.job));
+            let unchanged = job.filter(|job| decision.program.is_none() && job.spec.request() == Some(&request));
+            unchanged.map_or(Ok(()), |job| self.wanted.check_script(&job.spec))
+        })
+    }
+
     /// An error is the reason for the caller.
     fn check_plan(&self, spec: &JobSpec, next: &NextProgram, decision: &NameDecision) -> Result<(), String> {
         let found = decision.found.as_ref().map(|found| found.job);
         spec.graph.validate().map_err(|error| error.to_string())?;
+        self.wanted.check_script(spec)?;
         if spec.settings.checkpointing.is_none() {
             let remedy = "set execution.checkpointing.interval and .dir, and for input that ends also \
                           execution.runtime-mode=streaming; or run it once with a key";
