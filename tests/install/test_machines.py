@@ -242,7 +242,7 @@ class Machines(Walkthrough):
         self.await_checkpoint()
         on("m1", "rm -r /srv/tidemill/savepoint-1; systemctl restart my-job")
         versions = json.loads(self.tidemill("status counting --json"))["record"]["versions"]
-        self.assertEqual([version["action"] for version in versions], ["create", "upgrade", "resume"])
+        self.assertEqual([version["action"] for version in versions], ["resume", "upgrade", "create"])
 
     def end_job(self) -> None:
         checkpoints = self.folder / "shared/checkpoints"

@@ -60,7 +60,7 @@ class Walkthrough(unittest.TestCase):
         """Waits until each zone has its coordinator and task manager, the pings arrive, and any zone may be lost."""
 
         def is_complete() -> bool:
-            zones = json.loads(self.tidemill("cluster status --json"))["zones"] or []
+            zones = json.loads(self.tidemill("cluster status --json"))["zones"]
             sound = [zone for zone in zones if not zone["loses_quorum"] and not zone["unreached"]]
             hosts = {z["name"]: tuple(n.split(":")[0] for n in z["coordinators"] + z["task_managers"]) for z in sound}
             return hosts == expected

@@ -35,13 +35,14 @@ for (const [name, cause] of Object.entries(CAUSES)) {
 
 test("a healthy job has figures and no cause", () =>
   eventually(async () => {
-    const { causes, figures, verdict, definition } = JSON.parse(await cluster.tidemill("status", "healthy", "--json"));
+    const status = JSON.parse(await cluster.tidemill("status", "healthy", "--json"));
+    const { causes, vertices, executors, verdict, definition } = status;
     assert.deepEqual(causes, []);
     assert.equal(verdict, "healthy");
     assert.deepEqual(definition.arguments, ["on-call", "healthy", "healthy"]);
-    const [source, sums] = figures.vertices.map((/** @type {{ figures: object }} */ it) => it.figures);
+    const [source, sums] = vertices.map((/** @type {{ figures: object }} */ it) => it.figures);
     assert.ok(Math.abs(source.records_in_per_second - 200) < 20, source.records_in_per_second);
-    assert.ok(sums.watermark > 0 && sums.total.bytes_in > 0 && figures.executors[0].process.memory_bytes > 0);
+    assert.ok(sums.watermark > 0 && sums.total.bytes_in > 0 && executors[0].memory_bytes > 0);
     assert.match(
       await cluster.tidemill("status", "healthy"),
       /digit +\d+ values, mean 4\.\d+.*\nlevel +3 .*\norders seen +\d+/,

@@ -90,7 +90,7 @@ export class Cluster {
     await eventually(async () => {
       for (const { name, http_address } of (await this.status()).coordinators) {
         if (!http_address) throw new Error(`${name} has not named its admin port`);
-        this.addresses.set(name, http_address);
+        this.addresses.set(String(name), http_address);
       }
     });
   }
@@ -191,7 +191,7 @@ export class Cluster {
   async roles() {
     const { leader } = await eventually(() => this.status());
     const [[, follower]] = [...this.addresses].filter(([name]) => name !== leader);
-    return { leader: String(this.addresses.get(leader)), follower };
+    return { leader: String(this.addresses.get(String(leader))), follower };
   }
 
   /** @param {string} address A coordinator's admin port. */

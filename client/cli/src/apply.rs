@@ -5,14 +5,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 use tidemill_model::config::parse_duration;
+use tidemill_model::status::json::ApplyResponse;
 
 use super::connect::patient_client;
 use super::error::Error;
 use super::output::{print, warn};
 use super::shared_arguments::ClusterArguments;
-use super::{declaration_file, job_record, json, text};
+use super::{declaration_file, json, text};
 use tidemill_job_client::{Applied, ApplyAction, Declaration, JobClient, JobError, JobId, VersionPhase, assess, cli};
 
 /// Interval between looks at why a version is still starting.
@@ -82,7 +82,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: ApplyCommand) -> Re
         applied.version = Some((**version).clone());
     }
     if command.json {
-        print(&value(declaration.name(), &applied, command.dry_run))?;
+        print(&json::line(&ApplyResponse::new(declaration.name().to_owned(), applied, command.dry_run)))?;
     } else if let Some(version) = applied.version.as_ref().filter(|_| outcome.is_ok()) {
         print(&format!("version {} of job {}: {}\n", version.number, version.job, version.phase.name()))?;
     }
@@ -139,17 +139,4 @@ fn plan_text(name: &str, applied: &Applied, is_dry_run: bool) -> String {
         text += &format!("  {}\n", text::visible(line));
     }
     text + &format!("  state: {}\n", applied.state)
-}
-
-fn value(name: &str, applied: &Applied, is_dry_run: bool) -> String {
-    json::line(&json!({
-        "name": name,
-        "action": applied.action.name(),
-        "is_dry_run": is_dry_run,
-        "job": applied.job.map(|job| job.to_string()),
-        "version": applied.version.as_ref().map(job_record::version_value),
-        "differences": applied.differences,
-        "state": applied.state,
-        "warnings": applied.warnings,
-    }))
 }

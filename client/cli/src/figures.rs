@@ -1,6 +1,5 @@
-//! A job's figures as text and as JSON.
+//! A job's figures as text.
 
-use serde_json::{Value, json};
 use tidemill_model::job_graph::JobVertex;
 use tidemill_model::status::{JobDetails, MetricValue, VertexFigures};
 
@@ -112,16 +111,4 @@ fn state_table(vertices: &[(&JobVertex, Option<VertexFigures>, Option<u64>)]) ->
     });
     let (rows, headings): (Vec<_>, _) = (rows.collect(), ["IN MEMORY", "ON DISK", "MISSES/S", "MISSES", "STATE OF"]);
     if rows.is_empty() { String::new() } else { table(&headings, rows.into_iter()) + "\n" }
-}
-
-/// Returns the field `figures` of `status --json`.
-pub(super) fn value(job: &JobDetails) -> Value {
-    let vertices = by_vertex(job)
-        .into_iter()
-        .map(|(vertex, figures, state)| json!({ "vertex": vertex.id.0, "figures": figures, "state_bytes": state }));
-    let executors = job
-        .executors
-        .iter()
-        .map(|it| json!({ "task_manager": it.task_manager.0, "attempt": it.attempt.0, "process": it.process }));
-    json!({ "vertices": vertices.collect::<Vec<_>>(), "executors": executors.collect::<Vec<_>>() })
 }

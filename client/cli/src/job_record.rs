@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tidemill_dataflow::state::decode_described;
 use tidemill_model::labels::labels_text;
 use tidemill_model::security::mask_option;
@@ -15,7 +15,7 @@ use tidemill_job_client::{JobRecord, JobVersion};
 const VALUE_BYTES_MAX: usize = 200;
 
 /// Returns each computed value as JSON, unless it looks like a credential.
-fn values(record: &JobRecord) -> impl Iterator<Item = (&String, String)> {
+pub(super) fn values(record: &JobRecord) -> impl Iterator<Item = (&String, String)> {
     record.values.iter().map(|(name, encoded)| {
         let bytes = BASE64_STANDARD_NO_PAD.decode(encoded).unwrap_or_default();
         let decoded = decode_described::<Value>(&bytes).map(|value| value.to_string());
@@ -56,28 +56,4 @@ pub(super) fn versions(record: &JobRecord) -> String {
     };
     table(&["VERSION", "APPLIED (UTC)", "ACTION", "PHASE", "REVISION", "REASON"], record.versions.iter().map(row))
         + "\n"
-}
-
-pub(super) fn version_value(version: &JobVersion) -> Value {
-    json!({
-        "number": version.number,
-        "action": version.action.name(),
-        "job": version.job.to_string(),
-        "revision": version.revision,
-        "applied_ms": version.applied.0,
-        "applied_by": version.applied_by,
-        "phase": version.phase.name(),
-        "trial_end_ms": version.trial_end.map(|end| end.0),
-        "reason": version.reason,
-    })
-}
-
-pub(super) fn value(record: &JobRecord) -> Value {
-    json!({
-        "labels": record.labels,
-        "stopped_at": record.stopped_at,
-        "computed_values": values(record).collect::<std::collections::BTreeMap<_, _>>(),
-        "versions": record.versions.iter().map(version_value).collect::<Vec<_>>(),
-        "has_drifted": record.has_drifted,
-    })
 }

@@ -89,7 +89,7 @@ pub(super) async fn list(given: Option<Vec<String>>, command: ListCommand) -> Re
     let client = client(cluster.resolve(given)?)?;
     let mut jobs = cli::labelled_jobs(&client, active, labels, read.consistency()).await?;
     jobs.value.sort_by_key(|(job, _)| (job.submitted, job.id));
-    print(&if json { json::jobs(&jobs) } else { text::jobs(&jobs.value) + &text::freshness(&jobs.freshness) })
+    print(&if json { json::jobs(jobs) } else { text::jobs(&jobs.value) + &text::freshness(&jobs.freshness) })
 }
 
 pub(super) async fn status(given: Option<Vec<String>>, command: StatusCommand) -> Result<ExitCode, Error> {
@@ -132,6 +132,6 @@ pub(super) async fn cancel(given: Option<Vec<String>>, command: CancelCommand) -
 
 /// Formats a job's terminal status.
 pub(super) fn ended(job: JobId, end: &JobStatus) -> String {
-    let reason = json::status_failure(end).map_or_else(String::new, |failure| format!(": {failure}"));
+    let reason = text::status_failure(end).map_or_else(String::new, |failure| format!(": {failure}"));
     format!("job {job} has ended: {end}{reason}\n")
 }

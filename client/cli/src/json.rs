@@ -1,127 +1,74 @@
-//! The `--json` output, whose schema is separate from the model so that model changes cannot break scripts.
+//! The `--json` output. Statuses have the forms of the REST API, and only results without such a form are built here.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use serde::Serialize;
 use serde_json::{Value, json};
-use tidemill_model::execution::Failure;
 use tidemill_model::id::{ClusterId, JobId, TaskManagerName};
 use tidemill_model::job::JobStatus;
 use tidemill_model::labels::Labels;
+use tidemill_model::status::json::{self as form, millis};
 
-use super::answers::{Answers, alarms, leading, several_clusters};
+use super::answers::{Answers, leading, several_clusters};
+use super::job_record;
 use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
+use super::text::role;
 use tidemill_job_client::cli::JoinTokens;
 use tidemill_job_client::{
-    Alarm, AttemptDetails, AutoscalerStatus, ClusterStatus, DrainingSet, Freshness, JobDetails, JobRecord, JobSummary,
-    KeptLog, LogText, MemberStatus, MembershipChanged, NodeStatus, Read, Reshape, TakenSavepoint, TaskManagerStatus,
+    AutoscalerStatus, DrainingSet, Freshness, JobDetails, JobRecord, JobSummary, KeptLog, LogText, MemberStatus,
+    MembershipChanged, NodeStatus, Read, Reshape, TakenSavepoint, TaskManagerStatus, clock,
 };
 
-pub(super) fn jobs(jobs: &Read<Vec<(JobSummary, Labels)>>) -> String {
-    let job = |(job, labels): &(JobSummary, Labels)| {
-        json!({
-            "id": job.id.to_string(),
-            "name": job.name,
-            "status": job.status.name(),
-            "submitted_ms": job.submitted.0,
-            "owner": job.owner,
-            "labels": labels,
-        })
-    };
-    line(&json!({ "jobs": jobs.value.iter().map(job).collect::<Vec<_>>(), "read": freshness(&jobs.freshness) }))
+pub(super) fn line(value: &impl Serialize) -> String {
+    format!("{:#}\n", json!(value))
 }
 
+pub(super) fn jobs(jobs: Read<Vec<(JobSummary, Labels)>>) -> String {
+    let headers: Vec<_> = jobs.value.into_iter().map(|(job, labels)| form::JobHeader::new(job, labels)).collect();
+    line(&json!({ "jobs": headers, "read": freshness(&jobs.freshness) }))
+}
+
+/// Formats a job's report, and adds what only a client knows: the origin of the answer, and the decoded values.
 pub(super) fn job(read: &Read<JobDetails>, record: &JobRecord) -> String {
-    let job = &read.value;
-    let health = tidemill_model::status::assess(job);
-    let history = job.history.iter().map(
-        |entry| json!({ "at_ms": entry.at.0, "status": entry.status, "cause": entry.cause.as_ref().map(failure) }),
-    );
-    let edges = job.graph.edges.iter().map(|edge| {
-        json!({
-            "source": edge.source.0,
-            "target": edge.target.0,
-            "partitioning": edge.partitioning.to_string(),
-        })
-    });
-    let vertices = job.graph.vertices.iter().map(|vertex| {
-        json!({
-            "id": vertex.id.0,
-            "name": vertex.name(),
-            "parallelism": vertex.parallelism,
-            "slot_sharing_group": vertex.slot_sharing_group.0,
-            "co_location_group": vertex.co_location_group.as_ref().map(|group| &group.0),
-        })
-    });
-    line(&json!({
-        "record": super::job_record::value(record),
-        "id": job.id.to_string(),
-        "name": job.name,
-        "status": job.status.name(),
-        "failure": status_failure(&job.status).map(failure),
-        "result": result(&job.status),
-        "submitted_ms": job.submitted.0,
-            "owner": job.owner,
-        "waiting_reason": job.waiting_reason,
-        "restarts": job.restarts,
-        "checkpoints_completed": job.checkpoints_completed,
-        "latest_checkpoint": job.latest_checkpoint.map(|id| id.0),
-        "restored_checkpoint": job.restored_checkpoint.map(|id| id.0),
-        "checkpoints": super::checkpoints::value(job, tidemill_job_client::clock::wall()),
-        "records_in": job.records_in,
-        "records_out": job.records_out,
-        "watermarks": job.watermarks.iter().map(|watermark| {
-            json!({ "operator": watermark.operator, "time_ms": watermark.time, "held_by": watermark.held_by })
-        }).collect::<Vec<_>>(),
-        "verdict": health.verdict,
-        "causes": health.causes,
-        "evidence": health.evidence,
-        "definition": job.definition,
-        "figures": super::figures::value(job),
-        "history": history.collect::<Vec<_>>(),
-        "reshapes": job.reshapes.iter().map(reshape).collect::<Vec<_>>(),
-        "autoscaler": job.autoscaler.as_ref().map(autoscaler),
-        "warnings": job.warnings,
-        "priority": job.priority,
-        "zones": job.zones,
-        "attempts": job.attempts.iter().map(attempt).collect::<Vec<_>>(),
-        "vertices": vertices.collect::<Vec<_>>(),
-        "edges": edges.collect::<Vec<_>>(),
-        "read": freshness(&read.freshness),
-    }))
+    let now = read.value.observed.unwrap_or_else(clock::wall);
+    let mut report = json!(form::JobReport::new(&read.value, record.clone(), &|then| now.since(then)));
+    report["read"] = freshness(&read.freshness);
+    report["computed"] = json!(job_record::values(record).collect::<BTreeMap<_, _>>());
+    line(&report)
+}
+
+fn freshness(freshness: &Freshness) -> Value {
+    json!({
+        "consistency": freshness.consistency.to_string(),
+        "node": freshness.node.0,
+        "applied_index": freshness.applied_index,
+        "age_ms": freshness.age.map(millis),
+    })
+}
+
+/// Formats the result of `cluster status`.
+pub(super) fn cluster(answers: &Answers) -> String {
+    let all = answers.iter().map(|(address, answer)| (address.as_str(), answer.as_ref().map_err(ToString::to_string)));
+    let mut cluster = form::Cluster::new(leading(answers), &all.collect::<Vec<_>>());
+    if let Some(alarm) = several_clusters(answers) {
+        cluster.add_alarm(alarm);
+    }
+    line(&cluster)
+}
+
+pub(super) fn task_manager_list(managers: &[TaskManagerStatus]) -> String {
+    line(&json!({ "task_managers": managers.iter().map(form::TaskManager::from).collect::<Vec<_>>() }))
 }
 
 /// Formats the result of `rescale` or `upgrade`.
 pub(super) fn reshaped(job: JobId, last: &Reshape) -> String {
-    line(&json!({ "id": job.to_string(), "reshape": reshape(last) }))
-}
-
-fn reshape(reshape: &Reshape) -> Value {
-    json!({
-        "number": reshape.number,
-        "kind": reshape.kind.name(),
-        "description": reshape.description,
-        "phase": reshape.phase.name(),
-        "began_ms": reshape.began.0,
-        "ended_ms": reshape.ended.map(|ended| ended.0),
-        "pause_ms": reshape.pause.map(millis),
-        "cold_reason": reshape.cold_reason,
-        "reason": reshape.reason,
-    })
+    line(&json!({ "id": job.to_string(), "reshape": form::Reshape::from(last) }))
 }
 
 pub(super) fn autoscaled(job: JobId, status: Option<&AutoscalerStatus>) -> String {
-    line(&json!({ "id": job.to_string(), "autoscaler": status.map(autoscaler) }))
-}
-
-fn autoscaler(AutoscalerStatus { policy, reason }: &AutoscalerStatus) -> Value {
-    json!({
-        "parallelism_min": policy.parallelism_min,
-        "parallelism_max": policy.parallelism_max,
-        "grow_after_ms": millis(policy.grow_after),
-        "shrink_after_ms": millis(policy.shrink_after),
-        "reason": reason,
-    })
+    line(&json!({ "id": job.to_string(), "autoscaler": status.cloned().map(form::Autoscaler::from) }))
 }
 
 pub(super) fn cancelling(job: JobId) -> String {
@@ -129,7 +76,9 @@ pub(super) fn cancelling(job: JobId) -> String {
 }
 
 pub(super) fn ended(job: JobId, end: &JobStatus) -> String {
-    line(&json!({ "id": job.to_string(), "status": end.name(), "failure": status_failure(end).map(failure) }))
+    let mut ended = json!(form::StatusAndFailure::from(end));
+    ended["id"] = job.to_string().into();
+    line(&ended)
 }
 
 pub(super) fn savepoint(job: JobId, taken: &TakenSavepoint) -> String {
@@ -155,15 +104,6 @@ pub(super) fn logs(job: JobId, read: &[(KeptLog, LogText)], unavailable: &[(Task
     }))
 }
 
-fn freshness(freshness: &Freshness) -> Value {
-    json!({
-        "consistency": freshness.consistency.to_string(),
-        "node": freshness.node.0,
-        "applied_index": freshness.applied_index,
-        "age_ms": freshness.age.map(millis),
-    })
-}
-
 pub(super) fn members(roster: &ClusterProcesses) -> String {
     let members = &roster.members;
     let member = |member: &MemberStatus| {
@@ -181,7 +121,7 @@ pub(super) fn members(roster: &ClusterProcesses) -> String {
             "release": roster.member_release(member),
             "answered_ms": member.node.answered.map(millis),
             "alarms": own.map(|own| own.alarms.clone()).unwrap_or_default(),
-            "alarm_details": alarm_details(own.iter().flat_map(|own| &own.alarm_details)),
+            "alarm_details": own.map(|own| own.alarm_details.clone()).unwrap_or_default(),
             "error": own.err().map(ToString::to_string),
         })
     };
@@ -199,18 +139,6 @@ pub(super) fn membership(changed: &MembershipChanged) -> String {
         "name": changed.name,
         "members": changed.nodes.iter().map(node).collect::<Vec<_>>(),
     }))
-}
-
-pub(super) fn role(node: &NodeStatus) -> &'static str {
-    match (node.leader, node.voter) {
-        (true, _) => "leader",
-        (false, true) => "voter",
-        (false, false) => "learner",
-    }
-}
-
-fn millis(duration: std::time::Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Formats the result of `cluster start`.
@@ -234,157 +162,7 @@ pub(super) fn initialized(cluster: ClusterId, existed: bool, tokens: Option<&Joi
     line(&json!({ "cluster": cluster.to_string(), "existed": existed, "join_tokens": tokens }))
 }
 
-/// Formats the result of `cluster status`.
-pub(super) fn cluster(answers: &Answers) -> String {
-    let leader = leading(answers);
-    let mixture = several_clusters(answers);
-    let coordinators = answers.iter().map(|(address, answer)| match answer {
-        Ok(status) => coordinator(address, status),
-        Err(error) => json!({ "address": address, "error": error.to_string() }),
-    });
-    line(&json!({
-        "cluster": leader.map(|status| status.cluster.to_string()),
-        "epoch": leader.and_then(|status| status.epoch).map(|epoch| epoch.0),
-        "leader": leader.and_then(|status| status.leader()).map(|node| node.client_address.clone()),
-        "coordinators": coordinators.collect::<Vec<_>>(),
-        "tolerated_failures": leader.and_then(ClusterStatus::tolerated_failures),
-        "alarms": mixture.iter().map(|alarm| &alarm.reason).collect::<Vec<_>>(),
-        "alarm_details": alarm_details(alarms(answers).into_iter().map(|(_, alarm)| alarm).chain(&mixture)),
-        "task_managers": leader.map(|status| task_managers(&status.task_managers)),
-        "takeovers": leader.map(takeovers),
-        "zones": leader.map(|status| status.zones.iter().map(super::zones::value).collect::<Vec<_>>()),
-    }))
-}
-
-fn alarm_details<'a>(alarms: impl Iterator<Item = &'a Alarm>) -> Value {
-    alarms.map(|it| json!({ "code": it.code.to_string(), "machine": it.machine, "reason": it.reason })).collect()
-}
-
-fn coordinator(address: &str, status: &ClusterStatus) -> Value {
-    let own = status.nodes.iter().find(|node| node.id == status.node);
-    let round_trips = status.timings.round_trips.iter();
-    json!({
-        "address": address,
-        "node_id": status.node.0,
-        "name": own.map(|node| node.name.clone()),
-        "raft_address": own.map(|node| node.raft_address.clone()),
-        "leader": status.from_leader(),
-        "epoch": status.epoch.map(|epoch| epoch.0),
-        "applied_index": status.applied_index,
-        // Some JSON parsers lose precision on 64-bit integers.
-        "state_checksum": format!("{:016x}", status.state_checksum),
-        "alarms": status.alarms,
-        "alarm_details": alarm_details(status.alarm_details.iter()),
-        "stalled_ms": status.timings.stalled_for.as_millis(),
-        "sync_ms": status.timings.sync_time.map(|time| time.as_millis()),
-        "round_trips_ms": round_trips.map(|(name, time)| (name, json!(time.map(|it| it.as_millis())))).collect::<Value>(),
-    })
-}
-
-pub(super) fn task_manager_list(managers: &[TaskManagerStatus]) -> String {
-    line(&json!({ "task_managers": task_managers(managers) }))
-}
-
 /// Formats the result of `taskmanager drain` or `undrain`.
 pub(super) fn draining(set: &DrainingSet) -> String {
     line(&json!({ "id": set.id.to_string(), "name": set.name.0 }))
-}
-
-/// Formats the result of `taskmanager even-out`.
-pub(super) fn evened_out(moves: &[(JobId, Reshape)], declined: &[JobId]) -> String {
-    let moves: Vec<Value> =
-        moves.iter().map(|(job, ended)| json!({ "job": job.to_string(), "reshape": reshape(ended) })).collect();
-    let declined: Vec<String> = declined.iter().map(ToString::to_string).collect();
-    line(&json!({ "moves": moves, "declined": declined }))
-}
-
-fn task_managers(managers: &[TaskManagerStatus]) -> Value {
-    let manager = |manager: &TaskManagerStatus| {
-        json!({
-            "id": manager.id.to_string(),
-            "name": manager.name.0,
-            "data_address": manager.data_address,
-            "slots": manager.slots,
-            "free_slots": manager.free_slots,
-            "slot_memory_bytes": manager.slot_memory_bytes,
-            "heartbeat_age_ms": u64::try_from(manager.heartbeat_age.as_millis()).unwrap_or(u64::MAX),
-            "pid": manager.process_id,
-            "draining": manager.draining,
-            "jobs": manager.jobs.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        })
-    };
-    managers.iter().map(manager).collect()
-}
-
-fn takeovers(status: &ClusterStatus) -> Value {
-    let takeover = |takeover: &tidemill_job_client::Takeover| {
-        json!({
-            "epoch": takeover.epoch.0,
-            "job": takeover.job.to_string(),
-            "tasks_adopted": takeover.tasks_adopted,
-            "tasks_restarted": takeover.tasks_restarted,
-        })
-    };
-    status.takeovers.iter().map(takeover).collect()
-}
-
-fn attempt(attempt: &AttemptDetails) -> Value {
-    let id = attempt.report.attempt;
-    json!({
-        "vertex": id.vertex.vertex.0,
-        "subtask": id.vertex.subtask.0,
-        "attempt": id.attempt.0,
-        "state": attempt.report.state.name(),
-        "task_manager": attempt.task_manager.as_ref().map(|name| name.0.clone()),
-        "slot": attempt.slot,
-        "pid": attempt.process_id,
-        "figures": attempt.figures,
-        "state_bytes": attempt.state_bytes,
-    })
-}
-
-fn failure(failure: &Failure) -> Value {
-    json!({
-        "kind": failure.kind.to_string(),
-        "cause": failure.cause().map(|cause| cause.code()),
-        "operator": failure.operator,
-        "vertex": failure.vertex.map(|vertex| vertex.vertex.0),
-        "subtask": failure.vertex.map(|vertex| vertex.subtask.0),
-        "message": failure.message,
-    })
-}
-
-/// Returns the failure of a failing or failed job.
-pub(super) fn status_failure(status: &JobStatus) -> Option<&Failure> {
-    match status {
-        JobStatus::Failing(failure) | JobStatus::Failed(failure) => Some(failure),
-        JobStatus::Created
-        | JobStatus::Running
-        | JobStatus::Restarting
-        | JobStatus::Cancelling
-        | JobStatus::Committing
-        | JobStatus::Finished(_)
-        | JobStatus::Canceled => None,
-    }
-}
-
-fn result(status: &JobStatus) -> Option<Value> {
-    match status {
-        JobStatus::Finished(result) => Some(json!({
-            "net_runtime_ms": u64::try_from(result.net_runtime.as_millis()).unwrap_or(u64::MAX),
-            "accumulators": result.accumulators,
-        })),
-        JobStatus::Created
-        | JobStatus::Running
-        | JobStatus::Restarting
-        | JobStatus::Cancelling
-        | JobStatus::Failing(_)
-        | JobStatus::Committing
-        | JobStatus::Canceled
-        | JobStatus::Failed(_) => None,
-    }
-}
-
-pub(super) fn line(value: &Value) -> String {
-    format!("{value:#}\n")
 }

@@ -9,6 +9,7 @@ use serde_json::json;
 use tidemill_model::config::bare_host;
 use tidemill_model::execution::ExecutionState;
 use tidemill_model::id::JobId;
+use tidemill_model::status::json::Zone;
 
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
@@ -76,7 +77,7 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: MayStopCom
         tokio::time::sleep(POLL).await;
     };
     let loss = zone.as_ref().map(zones::loss).unwrap_or_default();
-    let zone = zone.as_ref().map(zones::value);
+    let zone = zone.map(Zone::from);
     print(&match (json, reasons.is_empty()) {
         (true, may_stop) => format!("{}\n", json!({ "may_stop": may_stop, "reasons": reasons, "zone": zone })),
         (false, true) => format!("{name} may stop\n{loss}"),

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::builder::BoolishValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
+use tidemill_model::status::json::Quotas;
 
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
@@ -87,19 +88,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: QuotaCommand) -> Re
             show_changed(&client, holder.user).await
         }
         QuotaCommand::List { target, json: true } => {
-            let usages = client(target)?.quota_details().await?.into_iter().map(|details| {
-                let QuotaUsage { user, quota, slots, jobs } = details.usage;
-                json!({
-                    "user": user,
-                    "slots": slots,
-                    "slots_max": quota.slots,
-                    "jobs": jobs,
-                    "jobs_max": quota.jobs,
-                    "priority_max": quota.priority.unwrap_or(Priority::High),
-                    "keeps_slots": details.keeps_slots != Some(false),
-                })
-            });
-            print(&format!("{}\n", json!({ "quotas": usages.collect::<Vec<_>>() })))
+            print(&format!("{}\n", json!(Quotas::from(client(target)?.quota_details().await?))))
         }
         QuotaCommand::List { target, json: false } => print(&table(&client(target)?.quota_details().await?)),
     }

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use serde_json::{Value, json};
+use tidemill_model::status::json::Programs;
 
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
@@ -41,7 +41,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: StoredProgramComman
     print(&match command {
         StoredProgramCommand::List { target, json } => {
             let stored = client(target)?.programs().await?;
-            if json { as_json(&stored) } else { as_text(&stored) }
+            if json { super::json::line(&Programs::from(stored)) } else { as_text(&stored) }
         }
         StoredProgramCommand::Delete { target, id, unused: _ } => delete(&client(target)?, id).await?,
     })
@@ -88,18 +88,4 @@ fn as_text(stored: &StoredPrograms) -> String {
     };
     let rows = table(&["PROGRAM", "NAME", "SIZE", "LAST USED (UTC)", "NEEDED BY"], stored.programs.iter().map(row));
     format!("{rows}\n{} of a budget of {} (blob.total-size)\n", size(stored.size_bytes()), size(stored.budget_bytes))
-}
-
-fn as_json(stored: &StoredPrograms) -> String {
-    let program = |program: &StoredProgram| {
-        json!({
-            "sha256": program.id.to_string(),
-            "name": program.name,
-            "size_bytes": program.size_bytes,
-            "last_used_ms": program.last_used.0,
-            "needed_by": jobs(program),
-        })
-    };
-    let programs: Vec<Value> = stored.programs.iter().map(program).collect();
-    format!("{:#}\n", json!({ "programs": programs, "budget_bytes": stored.budget_bytes }))
 }

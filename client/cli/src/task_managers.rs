@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use tidemill_model::status::json::EveningRound;
+
 use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::{Error, FAILED};
 use super::output::print;
@@ -60,7 +62,8 @@ async fn even_out(client: &JobClient, as_json: bool) -> Result<ExitCode, Error> 
         _ => "moving other jobs does not help",
     };
     let summary = format!("moved {moved} {jobs}; {rest}\n");
-    let code = print(&if as_json { json::evened_out(&outcome.moves, &outcome.declined) } else { summary })?;
+    let code =
+        print(&if as_json { json::line(&EveningRound::new(&outcome.moves, &outcome.declined)) } else { summary })?;
     Ok(if outcome.is_complete() { code } else { ExitCode::from(FAILED) })
 }
 

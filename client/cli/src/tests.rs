@@ -57,6 +57,7 @@ pub(super) fn details(status: JobStatus) -> JobDetails {
         zones: None,
         is_sql: false,
         is_batch: false,
+        release: None,
         definition: None,
         observed: None,
         status,
@@ -281,11 +282,26 @@ fn cluster_status_text_is_stable() {
         12                01900000000070008000000000000001  4        0
     "#]].assert_eq(&text::cluster(&answers(Some(2)), None));
     let value: serde_json::Value = serde_json::from_str(&json::cluster(&answers(Some(2)))).unwrap();
-    assert_eq!(value["leader"], "127.0.0.1:1002");
+    assert_eq!(value["leader"], "coordinator-2");
+    assert_eq!(value["coordinators"][0]["role"], "voter");
+    assert_eq!(value["coordinators"][1]["role"], "leader");
+    assert_eq!(value["coordinators"][1]["state_checksum"], "0000000000000abc");
+    assert_eq!(value["coordinators"][2]["is_missing"], true);
     assert_eq!(value["coordinators"][1]["applied_index"], 99);
     assert_eq!(value["coordinators"][2]["address"], "127.0.0.1:1003");
     assert_eq!(value["task_managers"][0]["heartbeat_age_ms"], 120);
     assert_eq!(value["takeovers"][0]["tasks_adopted"], 4);
+}
+
+#[test]
+fn cluster_json_names_the_coordinators_without_a_leader() {
+    let mut answers = answers(None);
+    answers[1].1 = Err(job_client::Error::NotInitialized);
+    let value: serde_json::Value = serde_json::from_str(&json::cluster(&answers)).unwrap();
+    assert!(value["leader"].is_null() && value["task_managers"] == serde_json::json!([]), "{value}");
+    let names: Vec<_> = value["coordinators"].as_array().unwrap().iter().map(|it| it["name"].as_str()).collect();
+    assert_eq!(names, [Some("coordinator-1"), Some("coordinator-2"), None]);
+    assert!(value["coordinators"][1]["error"].as_str().unwrap().contains("not initialized"), "{value}");
 }
 
 #[test]
@@ -301,7 +317,7 @@ fn task_manager_list_shows_draining_and_absent_members() {
     .assert_eq(&text::task_managers(&managers));
     let value: serde_json::Value = serde_json::from_str(&json::task_manager_list(&managers)).unwrap();
     let first = &value["task_managers"][0];
-    assert_eq!((&first["draining"], &first["jobs"][0]), (&true.into(), &job_id().to_string().into()));
+    assert_eq!((&first["is_draining"], &first["job_ids"][0]), (&true.into(), &job_id().to_string().into()));
     for line in ["list", "drain tm-1 --wait", "undrain tm-1 --json", "drain --dir d tm-1"] {
         let parsed = parse(&format!("tidemill taskmanager {line}"));
         assert!(matches!(parsed.unwrap().command, Command::Taskmanager(_)), "{line}");
@@ -339,7 +355,8 @@ fn job_status_text_is_stable() {
     .assert_eq(&text::job(&job, &JobRecord::default(), Timestamp(1_700_000_075_000)));
     let value: serde_json::Value = serde_json::from_str(&json::job(&read(job.clone()), &JobRecord::default())).unwrap();
     assert_eq!(value["status"], "FAILED");
-    assert_eq!(value["failure"]["operator"], "Sum");
+    assert!(value["failure"].as_str().unwrap().ends_with("attempt to divide by zero"));
+    assert_eq!(value["failure_details"]["operator"], "Sum");
     assert_eq!(value["attempts"][0]["attempt"], 2);
     assert_eq!(value["attempts"][0]["slot"], 3);
     assert_eq!(value["vertices"][0]["slot_sharing_group"], "wide");
@@ -375,7 +392,7 @@ fn stale_answer_shows_its_age() {
     .assert_eq(&text::freshness(&stale.freshness));
     let linearizable = Freshness { consistency: Consistency::Linearizable, ..stale.freshness };
     assert_eq!(text::freshness(&linearizable), "");
-    let value: serde_json::Value = serde_json::from_str(&json::jobs(&read(Vec::new()))).unwrap();
+    let value: serde_json::Value = serde_json::from_str(&json::jobs(read(Vec::new()))).unwrap();
     assert_eq!(value["read"]["age_ms"], 120);
     assert_eq!(value["read"]["consistency"], "stale");
 }

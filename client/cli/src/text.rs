@@ -6,6 +6,7 @@ use std::path::Path;
 use chrono::DateTime;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
+use tidemill_model::execution::Failure;
 use tidemill_model::id::AttemptNumber;
 use tidemill_model::job::JobStatus;
 use tidemill_model::labels::{Labels, labels_text};
@@ -13,14 +14,13 @@ use tidemill_model::sharing::Priority;
 use tidemill_model::time::Timestamp;
 
 use super::answers::{Answers, alarms, leading, several_clusters};
-use super::json::{role, status_failure};
 use super::local_cluster::{Layout, ProcessName};
 use super::roster::ClusterProcesses;
 use super::{checkpoints, job_record, job_summary};
 use tidemill_job_client::recovery_hints;
 use tidemill_job_client::{
     Alarm, AlarmCode, AutoscalerStatus, ClusterStatus, Consistency, Error, Freshness, JobDetails, JobRecord,
-    JobSummary, KeptLog, LogText, MemberStatus, Reshape, TaskManagerStatus,
+    JobSummary, KeptLog, LogText, MemberStatus, NodeStatus, Reshape, TaskManagerStatus,
 };
 
 pub(super) use tidemill_model::time::duration_text as duration;
@@ -94,6 +94,28 @@ pub(super) fn members(roster: &ClusterProcesses) -> String {
     text
 }
 
+pub(super) fn role(node: &NodeStatus) -> &'static str {
+    match (node.leader, node.voter) {
+        (true, _) => "leader",
+        (false, true) => "voter",
+        (false, false) => "learner",
+    }
+}
+
+/// Returns the failure of a failing or failed job.
+pub(super) fn status_failure(status: &JobStatus) -> Option<&Failure> {
+    match status {
+        JobStatus::Failing(failure) | JobStatus::Failed(failure) => Some(failure),
+        JobStatus::Created
+        | JobStatus::Running
+        | JobStatus::Restarting
+        | JobStatus::Cancelling
+        | JobStatus::Committing
+        | JobStatus::Finished(_)
+        | JobStatus::Canceled => None,
+    }
+}
+
 pub(super) fn job(job: &JobDetails, record: &JobRecord, now: Timestamp) -> String {
     let mut text = format!("Job {} {:?}\n", job.id, job.name);
     // Further lines of a value are indented, so that a panic message cannot imitate a field.
@@ -141,7 +163,7 @@ pub(super) fn job(job: &JobDetails, record: &JobRecord, now: Timestamp) -> Strin
     if let Some(latest) = job.latest_checkpoint {
         field("Checkpoints", format!("{} completed, the newest is {latest}", job.checkpoints_completed));
     }
-    if let Some(recovery) = checkpoints::recovery(job, now).filter(|_| !job.status.is_terminal()) {
+    if let Some(recovery) = checkpoints::recovery(job).filter(|_| !job.status.is_terminal()) {
         field("Recovery", recovery);
     }
     if let Some(zones) = &job.zones {

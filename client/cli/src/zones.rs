@@ -1,7 +1,5 @@
 //! Shows what the loss of each zone would stop, for `cluster status` and `cluster may-stop`.
 
-use serde_json::{Value, json};
-
 use super::text::{table, visible_lines};
 use tidemill_job_client::ZoneStatus;
 
@@ -27,18 +25,4 @@ pub(super) fn text(zones: &[ZoneStatus]) -> String {
 
 pub(super) fn loss(zone: &ZoneStatus) -> String {
     visible_lines(&format!("If zone {} is lost: {}\n", zone.name, zone.consequences().join("; ")))
-}
-
-pub(super) fn value(zone: &ZoneStatus) -> Value {
-    let jobs =
-        zone.jobs.iter().map(|job| json!({ "id": job.id.to_string(), "name": job.name, "effect": job.effect.name() }));
-    json!({
-        "name": zone.name,
-        "coordinators": zone.coordinators,
-        "task_managers": zone.task_managers,
-        "slots": zone.slots,
-        "loses_quorum": zone.loses_quorum,
-        "jobs": jobs.collect::<Vec<_>>(),
-        "unreached": zone.unreached,
-    })
 }

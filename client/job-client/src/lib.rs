@@ -25,7 +25,7 @@
 //! | `s3` | savepoints in S3, Azure and Google Cloud Storage |
 //! | `dataflow` | the records of a job's `collect()`, and the open transactions of its sinks |
 //!
-//! Hidden items serve the crate `tidemill`, and may change in any release.
+//! Hidden items serve the crate `tidemill` and the command line, and may change in any release.
 //!
 //! Architecture invariant: this crate is the only part of the client that uses the network.
 

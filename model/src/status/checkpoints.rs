@@ -16,11 +16,18 @@ pub struct CheckpointOverview {
     pub directory: String,
     /// Checkpoints available for recovery, oldest first.
     pub retained: Vec<RetainedCheckpoint>,
-    /// Time since the newest checkpoint completed, independent of wall clocks. `None` without a completed checkpoint,
-    /// or from a coordinator of an earlier release.
+    /// Time since the newest checkpoint completed, independent of wall clocks. `None` without a completed checkpoint.
     pub newest_age: Option<Duration>,
     /// Activity observed by the leader; `None` if the leader did not respond or the job has ended.
     pub activity: Option<CheckpointActivity>,
+}
+
+impl CheckpointOverview {
+    /// Tells whether no retained checkpoint has completed within the last three intervals.
+    #[must_use]
+    pub fn is_overdue(&self) -> bool {
+        self.retained.last().and(self.newest_age).is_none_or(|age| age > self.interval.saturating_mul(3))
+    }
 }
 
 /// A completed checkpoint available for recovery.

@@ -8,6 +8,8 @@ mod diagnosis;
 mod differences;
 mod figures;
 mod job;
+#[cfg(feature = "json")]
+pub mod json;
 mod programs;
 mod raft_timings;
 mod reshape;

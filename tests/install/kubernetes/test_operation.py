@@ -196,7 +196,7 @@ class Operation(ReleaseTest):
         follow("Scale the task managers")
         workers = ask("taskmanager list")["task_managers"]
         self.assertEqual(len(workers), 3)
-        busy = next(worker["name"] for worker in workers if worker["jobs"])
+        busy = next(worker["name"] for worker in workers if worker["job_ids"])
         shell(f"kubectl annotate pod {busy} controller.kubernetes.io/pod-deletion-cost=-1")
         shell(f"{UPGRADE} --wait --set taskmanager.replicas=2")
         await_servers(5)

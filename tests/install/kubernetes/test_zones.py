@@ -34,7 +34,7 @@ def await_true_zones() -> None:
     """Waits until the leader reports each server in its node's zone, reaches it, and can do without any zone."""
 
     def agrees() -> bool:
-        zones = [zone for zone in ask("cluster status")["zones"] or [] if not zone["loses_quorum"]]
+        zones = [zone for zone in ask("cluster status")["zones"] if not zone["loses_quorum"]]
         reported = {name: z["name"] for z in zones for name in z["coordinators"] + z["task_managers"]}
         real = {pod["metadata"]["name"]: zone_of(pod) for pod in pods()}
         return reported == real and not any(zone["unreached"] for zone in zones)

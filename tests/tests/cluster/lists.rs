@@ -1,4 +1,4 @@
-//! Lists and lookups in a cluster with more jobs than one page holds.
+//! Jobs' statuses in REST and in `--json`, and lists with more jobs than one page holds.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,7 +10,7 @@ use tidemill::job_client::{JobId, Uuid};
 use tidemill_cli::local_cluster::{ProcessName, Programs};
 use tidemill_model::job::{JobSettings, JobSpec, Program};
 use tidemill_test_servers::{http, poll};
-use tidemill_tests::cluster::TestCluster;
+use tidemill_tests::cluster::{GatedJobInput, TestCluster};
 
 use crate::JOB;
 
@@ -32,6 +32,41 @@ fn tidemill(cluster: &TestCluster, arguments: &[&str]) -> Result<Value> {
 
 fn texts<'a>(list: &'a Value, field: &str) -> Vec<&'a str> {
     list.as_array().into_iter().flatten().filter_map(|item| item[field].as_str()).collect()
+}
+
+#[tokio::test]
+async fn the_command_line_and_rest_give_one_status_of_a_job() -> Result<()> {
+    let cluster = TestCluster::shared().await?;
+    let input = GatedJobInput { count: 2_000, rate: 20_000, parallelism: 1 };
+    let held = cluster.submit_held(Path::new(JOB), "numbers", input).await?;
+    let job = held.job.to_string();
+    cluster.client().label_job(held.job, [("team".to_owned(), "a".to_owned())].into(), Vec::new()).await?;
+    ensure!(held.release().await?.code == Some(0));
+
+    // The leader drops its observations soon after the job's end. From then on, only the age changes.
+    let both = async || -> Result<(Value, Value)> {
+        let mut printed = tidemill(&cluster, &["status", &job])?;
+        let mut answered = get(&cluster, &format!("/v1/tidemill/jobs/{job}/status")).await?;
+        let fields = printed.as_object_mut().context("an object")?;
+        ensure!(fields.remove("read").is_some() && fields.remove("computed").is_some());
+        ensure!(printed["status_age_ms"].take().is_u64() && answered["status_age_ms"].take().is_u64());
+        Ok((printed, answered))
+    };
+    let agree = async || both().await.ok().filter(|(printed, answered)| printed == answered);
+    let (printed, answered) = match poll("the documents agree", agree).await {
+        Ok(documents) => documents,
+        Err(_) => both().await?,
+    };
+    assert_eq!(printed, answered);
+    ensure!(printed["status"] == "FINISHED" && printed["labels"]["team"] == "a", "{printed}");
+    ensure!(printed["attempts"][0]["state"] == "FINISHED", "{printed}");
+
+    let page = get(&cluster, &format!("/v1/tidemill/jobs/{job}")).await?;
+    for (name, value) in page.as_object().context("an object")? {
+        let is_own = ["may_control", "has_previous_program", "status_age_ms"].contains(&name.as_str());
+        ensure!(is_own || printed.get(name) == Some(value), "{name}: {value} in {printed}");
+    }
+    Ok(())
 }
 
 #[tokio::test]

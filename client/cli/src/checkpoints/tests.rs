@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use expect_test::expect;
+use serde_json::json;
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, JobVertexId, SubtaskIndex};
 use tidemill_model::job::JobStatus;
+use tidemill_model::status::json::Checkpoints;
 use tidemill_model::time::Timestamp;
 
 use super::super::tests::details;
-use super::{recovery, text, value};
+use super::{recovery, text};
 use tidemill_job_client::{
     CheckpointActivity, CheckpointFailure, CheckpointOverview, JobDetails, PendingCheckpoint, RetainedCheckpoint,
     SubtaskSnapshot,
 };
-
-const NOW: Timestamp = Timestamp(1_700_000_010_000);
 
 fn job() -> JobDetails {
     let vertex = ExecutionVertexId { vertex: JobVertexId(1), subtask: SubtaskIndex(0) };
@@ -46,7 +46,7 @@ fn job() -> JobDetails {
         interval: Duration::from_secs(1),
         directory: "file:///checkpoints".to_owned(),
         retained: vec![retained],
-        newest_age: None,
+        newest_age: Some(Duration::from_secs(2)),
         activity: Some(activity),
     };
     JobDetails { checkpoints: Some(checkpoints), ..details(JobStatus::Running) }
@@ -70,7 +70,7 @@ fn text_shows_retained_pending_and_failed_checkpoints() {
         OPERATORS  SUBTASK  ACKNOWLEDGED AFTER  SIZE
         Sum        0        80ms                3 MiB
     "#]]
-    .assert_eq(&text(&job(), NOW));
+    .assert_eq(&text(&job()));
 }
 
 #[test]
@@ -78,31 +78,29 @@ fn disabled_checkpoints_text_lists_each_possible_cause() {
     expect![[r#"
         job 01900000000070008000000000000001 takes no checkpoints: the job has no execution.checkpointing.interval, or runs in batch mode without execution.runtime-mode=streaming
     "#]]
-    .assert_eq(&text(&details(JobStatus::Running), NOW));
+    .assert_eq(&text(&details(JobStatus::Running)));
 }
 
 #[test]
 fn json_shows_retained_pending_and_failed_checkpoints() {
-    expect![[r#"{"activity":{"failed":2,"last_failure":{"held_up_by":[{"subtask":0,"vertex":1},{"subtask":0,"vertex":1}],"id":8,"reason":"the checkpoint timed out; not acknowledged by v1[0]"},"newest":9,"newest_subtasks":[{"duration_ms":80,"size_bytes":3145728,"subtask":0,"vertex":1}],"pending":[{"age_ms":70,"id":10,"missing":[{"subtask":0,"vertex":1}]}]},"checkpointing":true,"completed":7,"directory":"file:///checkpoints","interval_ms":1000,"job":"01900000000070008000000000000001","newest_age_ms":2000,"overdue":false,"recoverable":true,"retained":[{"completed_ms":1700000008000,"id":9,"notified":true,"size_bytes":3145728,"triggered_ms":1700000007900}]}"#]].assert_eq(&value(&job(), NOW).to_string());
-    let without = value(&details(JobStatus::Running), NOW);
+    expect![[r#"{"activity":{"failed":2,"last_failure":{"held_up_by":[{"subtask":0,"vertex":1},{"subtask":0,"vertex":1}],"id":8,"reason":"the checkpoint timed out; not acknowledged by v1[0]"},"newest":9,"newest_subtasks":[{"duration_ms":80,"size_bytes":3145728,"subtask":0,"vertex":1}],"pending":[{"age_ms":70,"id":10,"missing":[{"subtask":0,"vertex":1}]}]},"checkpointing":true,"completed":7,"directory":"file:///checkpoints","interval_ms":1000,"job":"01900000000070008000000000000001","newest_age_ms":2000,"overdue":false,"recoverable":true,"retained":[{"completed_ms":1700000008000,"id":9,"notified":true,"size_bytes":3145728,"triggered_ms":1700000007900}]}"#]].assert_eq(&json!(Checkpoints::from(&job())).to_string());
+    let without = json!(Checkpoints::from(&details(JobStatus::Running)));
     assert_eq!(without["checkpointing"], false);
 }
 
 #[test]
 fn status_shows_latest_checkpoint_and_flags_overdue() {
     let mut job = job();
-    assert_eq!(recovery(&job, NOW).as_deref(), Some("from checkpoint 9, 2s old, 3 MiB"));
-    let late = recovery(&job, Timestamp(NOW.0 + 2000)).unwrap_or_default();
-    assert!(late.ends_with("4s old, 3 MiB; OVERDUE, the interval is 1s"), "{late}");
+    assert_eq!(recovery(&job).as_deref(), Some("from checkpoint 9, 2s old, 3 MiB"));
     if let Some(details) = &mut job.checkpoints {
         details.newest_age = Some(Duration::from_secs(6));
     }
-    let late = recovery(&job, Timestamp(0)).unwrap_or_default();
-    assert!(late.contains("6s old") && late.contains("OVERDUE"), "whatever the clock here says: {late}");
+    let late = recovery(&job).unwrap_or_default();
+    assert!(late.ends_with("6s old, 3 MiB; OVERDUE, the interval is 1s"), "{late}");
     if let Some(details) = &mut job.checkpoints {
         details.retained.clear();
     }
-    let none = recovery(&job, NOW).unwrap_or_default();
+    let none = recovery(&job).unwrap_or_default();
     assert!(none.contains("no checkpoint has completed"), "{none}");
-    assert_eq!(recovery(&details(JobStatus::Running), NOW), None);
+    assert_eq!(recovery(&details(JobStatus::Running)), None);
 }

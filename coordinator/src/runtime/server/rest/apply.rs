@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tidemill_model::declaration::{Declaration, DeclaredSettings, Permission};
 use tidemill_model::id::JobId;
 use tidemill_model::job_request::{Invocation, JobRequest};
 use tidemill_model::reshape::ScalingPolicy;
-use tidemill_model::status::Applied;
+use tidemill_model::status::json::ApplyResponse;
 
 use super::context::{Answer, Context, ok, segments};
-use super::job_records::Version;
 use super::programs::ProgramReference;
 use super::submissions::{check_parameters, planned_answer, source};
 use crate::runtime::server::submit::apply;
@@ -75,21 +74,6 @@ enum WantedState {
     Suspended,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct ApplyResponse {
-    /// `nothing`, `create`, `resume`, `reset`, `upgrade`, `rescale`, `adjust` or `suspend`.
-    action: &'static str,
-    /// The name's job; `None` if it has none yet.
-    job: Option<String>,
-    /// The version to follow in the job's record; `None` in a dry run, and if the name has none.
-    version: Option<Version>,
-    /// The differences from what ran before.
-    differences: Vec<String>,
-    /// What becomes of the state.
-    state: String,
-    warnings: Vec<String>,
-}
-
 /// Tells whether a call that is no submission may hold a script, and wait until that is planned.
 pub(super) fn plans(method: &str, target: &str) -> bool {
     let path = segments(target);
@@ -112,7 +96,7 @@ pub(super) async fn apply(context: &Context<'_>) -> Answer {
     let body: ApplyRequest = context.body()?;
     let invocation = Invocation {
         key: None,
-        name: Some(body.name),
+        name: Some(body.name.clone()),
         arguments: body.arguments.unwrap_or_default(),
         parallelism: body.parallelism,
         options: body.options.unwrap_or_default(),
@@ -138,16 +122,6 @@ pub(super) async fn apply(context: &Context<'_>) -> Answer {
     };
     let request =
         JobRequest { id: JobId(context.request_id(None)?), source: source(body.program, body.script)?, invocation };
-    let answer = |Applied { action, job, version, differences, state, warnings, .. }| {
-        let job = job.map(|job: JobId| job.to_string());
-        ok(ApplyResponse {
-            action: action.name(),
-            job,
-            version: version.map(Version::from),
-            differences,
-            state,
-            warnings,
-        })
-    };
+    let answer = |applied| ok(ApplyResponse::new(body.name, applied, body.dry_run == Some(true)));
     planned_answer(apply::serve(context.node, context.call, Declaration { request, settings }).await, answer)
 }

@@ -7,32 +7,10 @@ use serde::{Deserialize, Serialize};
 use tidemill_model::id::JobId;
 use tidemill_model::reshape::ScalingPolicy;
 use tidemill_model::status::AutoscalerStatus;
+use tidemill_model::status::json::Autoscaler;
 
-use super::context::{Answer, Context, millis, ok};
+use super::context::{Answer, Context, ok};
 use crate::runtime::server::refusal::user;
-
-/// The policy by which the leader rescales a job.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Autoscaler {
-    parallelism_min: u32,
-    parallelism_max: u32,
-    grow_after_ms: u64,
-    shrink_after_ms: u64,
-    /// Why the parallelism stays, or is about to change.
-    reason: Option<String>,
-}
-
-impl From<AutoscalerStatus> for Autoscaler {
-    fn from(AutoscalerStatus { policy, reason }: AutoscalerStatus) -> Self {
-        Self {
-            parallelism_min: policy.parallelism_min,
-            parallelism_max: policy.parallelism_max,
-            grow_after_ms: millis(policy.grow_after),
-            shrink_after_ms: millis(policy.shrink_after),
-            reason,
-        }
-    }
-}
 
 /// Has either both bounds, or only `fixed`.
 #[derive(Debug, Deserialize, JsonSchema)]

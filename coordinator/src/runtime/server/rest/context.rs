@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tidemill_model::id::JobId;
 use tidemill_model::status::JobDetails;
+pub(super) use tidemill_model::status::json::millis;
 use tidemill_proto::convert;
 use tidemill_proto::pb::{self, ErrorKind};
 use tidemill_security::access::AccessLevel;
@@ -161,10 +162,6 @@ pub(super) fn parse<T: FromStr>(what: &str, text: &str) -> Result<T, Status> {
 pub(super) fn job_id(text: &str) -> Result<JobId, Status> {
     text.parse()
         .map_err(|_| refusal::user(format!("cannot read a job id from {text:?}; give its 32 hexadecimal digits")))
-}
-
-pub(super) fn millis(duration: std::time::Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 pub(super) fn not_found(message: String) -> Status {

@@ -4,6 +4,7 @@ use futures::StreamExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tidemill_model::id::BlobId;
+use tidemill_model::status::json::Programs;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_security::access::AccessLevel;
 use tonic::Status;
@@ -39,34 +40,8 @@ impl ProgramReference {
     }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Programs {
-    /// The least recently used first.
-    programs: Vec<Program>,
-    budget_bytes: u64,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct Program {
-    sha256: String,
-    /// The executable's file name; empty if no known job has run it.
-    name: String,
-    size_bytes: u64,
-    last_used_ms: u64,
-    /// The ids of the active jobs that need the program.
-    needed_by: Vec<String>,
-}
-
 pub(super) fn list(context: &Context<'_>) -> Programs {
-    let stored = budget::list(context.node, &context.replica);
-    let programs = stored.programs.into_iter().map(|it| Program {
-        sha256: it.id.to_string(),
-        name: it.name,
-        size_bytes: it.size_bytes,
-        last_used_ms: it.last_used.0,
-        needed_by: it.needed_by.iter().map(ToString::to_string).collect(),
-    });
-    Programs { programs: programs.collect(), budget_bytes: stored.budget_bytes }
+    budget::list(context.node, &context.replica).into()
 }
 
 /// Answers with the remaining programs.
@@ -74,7 +49,7 @@ pub(super) async fn delete(context: &Context<'_>, id: &str) -> Answer {
     if !AccessLevel::Admin.admits(&context.call.caller) {
         return Err(context.node.forbid(context.call, "deleting a program needs the role admin; ask an administrator"));
     }
-    budget::delete(context.node, &context.replica, &context.handle, parse("a program's SHA-256", id)?).await?;
+    budget::delete(context.node, &context.handle, parse("a program's SHA-256", id)?).await?;
     ok(list(context))
 }
 

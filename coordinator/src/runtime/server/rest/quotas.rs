@@ -1,35 +1,13 @@
 //! Tidemill's calls that list, change and remove quotas. The access table limits the changes to administrators.
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize};
-use tidemill_model::sharing::{Priority, Quota, QuotaChange, QuotaUsage};
+use serde::{Deserialize, Deserializer};
+use tidemill_model::sharing::{Quota, QuotaChange};
+use tidemill_model::status::json::Quotas;
 
 use super::context::{Answer, Context, ok};
 use crate::runtime::server::refusal;
 use crate::runtime::server::submit::sharing;
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Quotas {
-    /// The default quota and then each user's; for a submitter, only the own. An unsecured cluster has none.
-    quotas: Vec<QuotaInForce>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct QuotaInForce {
-    /// Null for the default quota.
-    user: Option<String>,
-    /// The slots that the user's active jobs need.
-    slots: u32,
-    /// Null for no limit.
-    slots_max: Option<u32>,
-    /// The number of the user's active jobs.
-    jobs: u32,
-    /// Null for no limit.
-    jobs_max: Option<u32>,
-    priority_max: String,
-    /// Whether a job with the restart strategy `none` keeps its slots against higher priorities.
-    keeps_slots: bool,
-}
 
 /// Limits that are not given stay as they are.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -52,19 +30,7 @@ fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::E
 }
 
 pub(super) fn list(context: &Context<'_>) -> Quotas {
-    let quotas = sharing::visible_quotas(&context.replica, context.call).into_iter().map(|details| {
-        let QuotaUsage { user, quota, slots, jobs } = details.usage;
-        QuotaInForce {
-            user,
-            slots,
-            slots_max: quota.slots,
-            jobs,
-            jobs_max: quota.jobs,
-            priority_max: quota.priority.unwrap_or(Priority::High).to_string(),
-            keeps_slots: details.keeps_slots != Some(false),
-        }
-    });
-    Quotas { quotas: quotas.collect() }
+    sharing::visible_quotas(&context.replica, context.call).into()
 }
 
 /// Answers with all quotas. A `user` of `None` names the default quota.

@@ -12,39 +12,17 @@ use tidemill_model::job::Program;
 use tidemill_model::job_request::{ACCEPT_PARTIAL, check_program_name};
 use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget};
 use tidemill_model::savepoint::UnclaimedStatePolicy;
-use tidemill_model::status::{self, JobDetails};
+use tidemill_model::status::JobDetails;
+use tidemill_model::status::json::Reshape;
 use tidemill_model::variables::check_variable;
 use tonic::Status;
 
-use super::context::{Answer, Context, millis, not_found, parse, with_status};
+use super::context::{Answer, Context, not_found, parse, with_status};
 use super::programs::ProgramReference;
 use super::submissions::planned_answer;
 use crate::runtime::server::refusal::user;
 use crate::runtime::server::submit::reshape;
 use crate::runtime::server::submit::script_upgrades;
-
-/// One change to a running job.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Reshape {
-    /// Counts the job's reshapes, from 1.
-    number: u32,
-    /// `None` if the leader began the reshape.
-    request_id: Option<String>,
-    /// `rescale`, `upgrade`, `drain` or `spread`.
-    kind: &'static str,
-    description: String,
-    /// As in `tidemill status`. The last phase is `COMPLETED`, `ABANDONED` or `ROLLED_BACK`.
-    phase: &'static str,
-    began_ms: u64,
-    /// `None` while the reshape is under way.
-    ended_ms: Option<u64>,
-    /// Time from the last barrier until all new subtasks ran; `None` if it was not measured.
-    pause_ms: Option<u64>,
-    /// Why the state was loaded during the pause; `None` for a warm hand-over, and before the hand-over.
-    cold_reason: Option<String>,
-    /// The reason for a wait, an abandonment or a rollback.
-    reason: Option<String>,
-}
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct BegunUpgrade {
@@ -52,23 +30,6 @@ pub(super) struct BegunUpgrade {
     reshape: Reshape,
     /// What the upgrade leaves as it is, although the request may suggest otherwise.
     warnings: Vec<String>,
-}
-
-impl From<&status::Reshape> for Reshape {
-    fn from(reshape: &status::Reshape) -> Self {
-        Self {
-            number: reshape.number,
-            request_id: reshape.request.map(|id| id.simple().to_string()),
-            kind: reshape.kind.name(),
-            description: reshape.description.clone(),
-            phase: reshape.phase.name(),
-            began_ms: reshape.began.0,
-            ended_ms: reshape.ended.map(|ended| ended.0),
-            pause_ms: reshape.pause.map(millis),
-            cold_reason: reshape.cold_reason.clone(),
-            reason: reshape.reason.clone(),
-        }
-    }
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

@@ -1,40 +1,26 @@
-//! The cluster: its coordinators with their alarms, and its task managers.
+//! The cluster: the statuses of all its coordinators, and what the dashboard needs besides.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tidemill_model::status::{AffectedJob, Alarm, ClusterStatus, NodeStatus, ZoneStatus};
+use tidemill_model::status::{ClusterStatus, NodeStatus, json};
 use tidemill_proto::pb::{self, client_client::ClientClient};
 use tidemill_security::access::Caller;
 
 use crate::runtime::replicated_log::ReplicatedLog;
-use crate::runtime::server::rest::context::{Context, millis};
+use crate::runtime::server::rest::context::Context;
 
 /// Time for another coordinator's own status, beside the round trips of a new connection. A silent member must not hold the page up.
 const MEMBER_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Silence towards the leader from which a member counts as missing.
-const MISSING_AFTER: Duration = Duration::from_secs(2);
-
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Cluster {
-    id: String,
-    /// The leader's name.
-    leader: String,
+    #[serde(flatten)]
+    status: json::Cluster,
     /// The caller's name and role; `None` for a caller without a token.
     user: Option<User>,
-    /// What needs a person's attention.
-    alarms: Vec<String>,
-    /// The same alarms in the same order, with their codes.
-    alarm_details: Vec<Alarm>,
-    coordinators: Vec<Coordinator>,
-    /// The number of further voters that may fail without the loss of the quorum.
-    tolerated_failures: usize,
-    task_managers: Vec<TaskManager>,
-    /// Empty on one machine without named zones.
-    zones: Vec<Zone>,
     /// The number of jobs that have not ended.
     active_jobs: usize,
     /// The default folder for savepoints, if there is one.
@@ -45,70 +31,6 @@ pub(super) struct Cluster {
 struct User {
     name: String,
     role: String,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct Coordinator {
-    name: String,
-    /// `leader`, `voter` or `learner`.
-    role: &'static str,
-    client_address: String,
-    /// `None` unless the coordinator has answered.
-    http_address: Option<String>,
-    is_missing: bool,
-    /// Entries of the leader's log that the coordinator lacks, if known.
-    lag: Option<u64>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct TaskManager {
-    name: String,
-    data_address: String,
-    slots: u32,
-    free_slots: u32,
-    slot_memory_bytes: u64,
-    heartbeat_age_ms: u64,
-    is_draining: bool,
-    /// The number of jobs that hold slots.
-    jobs: usize,
-}
-
-/// A zone's servers, and the effects of losing them all at once.
-#[derive(Debug, Serialize, JsonSchema)]
-struct Zone {
-    name: String,
-    coordinators: Vec<String>,
-    task_managers: Vec<String>,
-    slots: u32,
-    /// Whether the other zones lack a quorum.
-    loses_quorum: bool,
-    /// The jobs that the loss would disturb, the worst effect first.
-    jobs: Vec<ZoneJob>,
-    /// The effects in sentences.
-    consequences: Vec<String>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct ZoneJob {
-    id: String,
-    name: String,
-    /// `fails`, `waits`, `starts-over`, `shrinks`, `restarts` or `moves`.
-    effect: &'static str,
-}
-
-impl From<ZoneStatus> for Zone {
-    fn from(zone: ZoneStatus) -> Self {
-        let job = |job: AffectedJob| ZoneJob { id: job.id.to_string(), name: job.name, effect: job.effect.name() };
-        Self {
-            consequences: zone.consequences(),
-            name: zone.name,
-            coordinators: zone.coordinators,
-            task_managers: zone.task_managers,
-            slots: zone.slots,
-            loses_quorum: zone.loses_quorum,
-            jobs: zone.jobs.into_iter().map(job).collect(),
-        }
-    }
 }
 
 async fn status_of(context: &Context<'_>, own: &ClusterStatus, node: &NodeStatus) -> Option<ClusterStatus> {
@@ -126,37 +48,8 @@ async fn status_of(context: &Context<'_>, own: &ClusterStatus, node: &NodeStatus
 pub(super) async fn cluster(context: &Context<'_>) -> Cluster {
     let own = context.replica.cluster_status(context.node).await;
     let answers = join_all(own.nodes.iter().map(|node| status_of(context, &own, node))).await;
-    let reports = own.nodes.iter().zip(&answers);
-    let alarms = Alarm::distinct(
-        reports.clone().filter_map(|(node, answer)| Some((&node.name, &answer.as_ref()?.alarm_details[..]))),
-    );
-    let mut coordinators = Vec::new();
-    for (node, answer) in reports {
-        coordinators.push(Coordinator {
-            name: node.name.clone(),
-            role: if node.id == own.node {
-                "leader"
-            } else if node.voter {
-                "voter"
-            } else {
-                "learner"
-            },
-            client_address: node.client_address.clone(),
-            http_address: answer.as_ref().and_then(|status| status.http_address.clone()),
-            is_missing: answer.is_none() && node.answered.is_none_or(|silence| silence >= MISSING_AFTER),
-            lag: node.matched_index.map(|matched| own.last_log_index.saturating_sub(matched)),
-        });
-    }
-    let tolerated_failures = own.tolerated_failures().unwrap_or_default();
-    let task_managers = own.task_managers.into_iter().map(|it| TaskManager {
-        name: it.name.0,
-        data_address: it.data_address,
-        slots: it.slots,
-        free_slots: it.free_slots,
-        slot_memory_bytes: it.slot_memory_bytes,
-        heartbeat_age_ms: millis(it.heartbeat_age),
-        is_draining: it.draining,
-        jobs: it.jobs.len(),
+    let answers = own.nodes.iter().zip(&answers).map(|(node, answer)| {
+        (node.client_address.as_str(), answer.as_ref().ok_or_else(|| "the leader has got no answer".to_owned()))
     });
     let user = if let Caller::User { name, role } = &context.call.caller {
         Some(User { name: name.clone(), role: role.to_string() })
@@ -164,15 +57,8 @@ pub(super) async fn cluster(context: &Context<'_>) -> Cluster {
         None
     };
     Cluster {
-        id: own.cluster.to_string(),
-        leader: context.replica.log.name(),
+        status: json::Cluster::new(Some(&own), &answers.collect::<Vec<_>>()),
         user,
-        alarms: alarms.iter().map(|(reporter, alarm)| alarm.attributed_to(reporter)).collect(),
-        alarm_details: alarms.into_iter().map(|(_, alarm)| alarm.clone()).collect(),
-        coordinators,
-        tolerated_failures,
-        task_managers: task_managers.collect(),
-        zones: own.zones.into_iter().map(Zone::from).collect(),
         active_jobs: context.replica.log.state().read(|state| state.jobs.len() - state.ended.len()),
         savepoint_dir: context.node.settings().savepoint_dir.clone(),
     }

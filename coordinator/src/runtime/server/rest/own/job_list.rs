@@ -12,10 +12,11 @@ use std::collections::BTreeMap;
 use tidemill_model::id::JobId;
 use tidemill_model::labels::{has_label, labels_text};
 use tidemill_model::status::Verdict;
+use tidemill_model::status::json::{JobRow, needs_attention};
 use tidemill_model::time::Timestamp;
 use tonic::Status;
 
-use super::jobs::{JobRow, needs_attention, row};
+use super::jobs::row;
 use super::{LIMIT, Page, page};
 use crate::engine::replicated::{ClusterState, JobState};
 use crate::runtime::replicated_log::ReplicatedLog;

@@ -1,4 +1,6 @@
 //! Tidemill's own calls, which the dashboard uses. Their answers' types also yield the OpenAPI document.
+//!
+//! The answers that `--json` prints too are defined in [`tidemill_model::status::json`].
 
 mod cluster;
 mod history;
@@ -45,6 +47,7 @@ pub(super) async fn route(context: &Context<'_>, path: &[&str]) -> Answer {
         ["quotas"] => ok(super::quotas::list(context)),
         ["jobs"] => ok(job_list::list(context).await?),
         ["jobs", job] => ok(jobs::job(context, &context.job(job).await?)),
+        ["jobs", job, "status"] => ok(jobs::report(context, &context.job(job).await?)?),
         ["jobs", job, "history"] => ok(history::history(context, &context.job(job).await?)?),
         ["jobs", job, "record"] => ok(job_records::read(context, job_id(job)?)?),
         ["jobs", job, "trend"] => ok(trend::trend(context, job_id(job)?)?),

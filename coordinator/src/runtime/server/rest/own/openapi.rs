@@ -3,10 +3,13 @@
 use schemars::generate::SchemaSettings;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
+use tidemill_model::status::json::{
+    ApplyResponse, EveningRound, JobReport, JobRow, Programs, Quotas, Reshape, Subtask,
+};
 
-use super::{Page, cluster, history, job_list, jobs, subtasks, trend};
+use super::{Page, cluster, history, job_list, jobs, trend};
 use crate::runtime::server::rest::{
-    apply, autoscaler, evening, job_records, logs, priority, programs, quotas, reshapes, submissions,
+    apply, autoscaler, job_records, logs, priority, programs, quotas, reshapes, submissions,
 };
 
 fn query(name: &str, schema: &Value, description: &str) -> Value {
@@ -58,8 +61,8 @@ fn readings(types: &mut SchemaGenerator) -> Map<String, Value> {
         query("after", &json!({ "type": "string" }), "With sort=id, the last id of the previous page."),
     ];
     let from = vec![query("offset", &count, "The first byte; by default the last 64 KiB are read.")];
-    let reshape = types.subschema_for::<reshapes::Reshape>();
-    let stored = types.subschema_for::<programs::Programs>();
+    let reshape = types.subschema_for::<Reshape>();
+    let stored = types.subschema_for::<Programs>();
     let calls = [
         (
             "/cluster",
@@ -71,7 +74,7 @@ fn readings(types: &mut SchemaGenerator) -> Map<String, Value> {
         (
             "/jobs",
             "The jobs, those with trouble first.",
-            types.subschema_for::<Page<jobs::JobRow>>(),
+            types.subschema_for::<Page<JobRow>>(),
             [paging.clone(), search].concat(),
         ),
         (
@@ -81,6 +84,7 @@ fn readings(types: &mut SchemaGenerator) -> Map<String, Value> {
             Vec::new(),
         ),
         ("/jobs/{job}", "A job's graph, figures and causes.", types.subschema_for::<jobs::Job>(), Vec::new()),
+        ("/jobs/{job}/status", "A job's whole status.", types.subschema_for::<JobReport>(), Vec::new()),
         (
             "/jobs/{job}/history",
             "A job's statuses, checkpoints and takeovers.",
@@ -90,14 +94,14 @@ fn readings(types: &mut SchemaGenerator) -> Map<String, Value> {
         (
             "/jobs/{job}/reshapes",
             "A job's last 16 changes, the newest first.",
-            types.subschema_for::<Page<reshapes::Reshape>>(),
+            types.subschema_for::<Page<Reshape>>(),
             paging.clone(),
         ),
         ("/jobs/{job}/reshapes/{number}", "A change's progress or outcome.", reshape, Vec::new()),
         (
             "/jobs/{job}/subtasks",
             "A job's subtasks.",
-            types.subschema_for::<Page<subtasks::Subtask>>(),
+            types.subschema_for::<Page<Subtask>>(),
             [paging, choice].concat(),
         ),
         ("/jobs/{job}/logs", "A job's logs, for its owner.", types.subschema_for::<logs::LogList>(), Vec::new()),
@@ -123,7 +127,7 @@ fn name_calls(types: &mut SchemaGenerator, bodies: &mut SchemaGenerator) -> Map<
     let get = operation(path, "A job's labels and savepoint, and its name's versions.", ("200", &record), Vec::new());
     let mut paths = Map::from_iter([(format!("/v1/tidemill{path}"), json!({ "get": get }))]);
     let declaration = bodies.subschema_for::<apply::ApplyRequest>();
-    let applied = types.subschema_for::<apply::ApplyResponse>();
+    let applied = types.subschema_for::<ApplyResponse>();
     let labels = bodies.subschema_for::<job_records::LabelRequest>();
     let resumed = types.subschema_for::<job_records::ResumedJob>();
     for (path, summary, body, answer) in [
@@ -143,7 +147,7 @@ fn name_calls(types: &mut SchemaGenerator, bodies: &mut SchemaGenerator) -> Map<
 
 /// Returns the paths that list, change and remove quotas.
 fn quota_calls(types: &mut SchemaGenerator, bodies: &mut SchemaGenerator) -> Map<String, Value> {
-    let all = types.subschema_for::<quotas::Quotas>();
+    let all = types.subschema_for::<Quotas>();
     let content = json!({ "application/json": { "schema": bodies.subschema_for::<quotas::QuotaRequest>() } });
     let get = operation("/quotas", "The quotas in force, and their use.", ("200", &all), Vec::new());
     let mut paths = Map::from_iter([("/v1/tidemill/quotas".to_owned(), json!({ "get": get }))]);
@@ -165,12 +169,12 @@ pub(super) fn document() -> Value {
     paths.extend(quota_calls(&mut types, &mut bodies));
     paths.extend(name_calls(&mut types, &mut bodies));
     let begun = types.subschema_for::<reshapes::BegunUpgrade>();
-    let reshape = types.subschema_for::<reshapes::Reshape>();
-    let stored = types.subschema_for::<programs::Programs>();
+    let reshape = types.subschema_for::<Reshape>();
+    let stored = types.subschema_for::<Programs>();
     let delete =
         operation("/programs/{sha256}", "Deletes a program that no active job needs.", ("200", &stored), Vec::new());
     paths.insert("/v1/tidemill/programs/{sha256}".to_owned(), json!({ "delete": delete }));
-    let round = types.subschema_for::<evening::EveningRound>();
+    let round = types.subschema_for::<EveningRound>();
     let except = query("except", &json!({ "type": "string" }), "The ids of jobs that must stay, with commas.");
     let even_out =
         operation("/even-out", "Begins the next moves that even out the task managers.", ("200", &round), vec![except]);

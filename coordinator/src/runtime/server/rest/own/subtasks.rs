@@ -1,25 +1,11 @@
 //! A job's subtasks, the worst first.
 
-use schemars::JsonSchema;
-use serde::Serialize;
+use tidemill_model::status::json::Subtask;
 use tidemill_model::status::{JobDetails, SubtaskFigures};
 use tonic::Status;
 
 use crate::runtime::server::refusal::user;
 use crate::runtime::server::rest::context::Context;
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(super) struct Subtask {
-    vertex: u32,
-    subtask: u32,
-    attempt: u32,
-    state: &'static str,
-    task_manager: Option<String>,
-    /// The size in the newest checkpoint; `None` without one.
-    state_bytes: Option<u64>,
-    /// `None` if the attempt has sent none.
-    figures: Option<SubtaskFigures>,
-}
 
 fn rate(subtask: &Subtask, amount: fn(&SubtaskFigures) -> u64) -> f64 {
     subtask.figures.as_ref().map_or(-1.0, |figures| figures.recent.per_second(amount(figures)))
@@ -41,17 +27,7 @@ pub(super) fn list(context: &Context<'_>, job: &JobDetails) -> Result<Vec<Subtas
     let vertex: Option<u32> = context.parameter("vertex")?;
     let wanted =
         job.attempts.iter().filter(|it| vertex.is_none_or(|vertex| vertex == it.report.attempt.vertex.vertex.0));
-    let mut subtasks: Vec<Subtask> = wanted
-        .map(|it| Subtask {
-            vertex: it.report.attempt.vertex.vertex.0,
-            subtask: it.subtask(),
-            attempt: it.report.attempt.attempt.0,
-            state: it.report.state.name(),
-            task_manager: it.task_manager.as_ref().map(ToString::to_string),
-            state_bytes: it.state_bytes,
-            figures: it.figures.clone(),
-        })
-        .collect();
+    let mut subtasks: Vec<Subtask> = wanted.map(Subtask::from).collect();
     subtasks.sort_by(|one, other| badness(other).total_cmp(&badness(one)));
     Ok(subtasks)
 }
