@@ -227,7 +227,7 @@ impl Declaration {
     }
 
     /// Returns a digest of all that only an upgrade can change. The order of different options does not count, and
-    /// neither do an executable's name and the release of the SQL program.
+    /// neither do an executable's name and the SQL program, which the leader compares by itself.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let mut request = self.planned_request(None);

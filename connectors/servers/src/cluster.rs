@@ -34,15 +34,23 @@ impl LocalCluster {
 
     /// Starts the servers with further variables, which a server loses when it is killed.
     pub fn start_with(coordinators: u32, variables: &[(&str, String)]) -> Self {
+        Self::launch(coordinators, |command| command.envs(variables.iter().cloned()))
+    }
+
+    /// Starts the servers with an option, as `key=value`.
+    pub fn start_with_option(coordinators: u32, option: &str) -> Self {
+        Self::launch(coordinators, |command| command.args(["-D", option]))
+    }
+
+    fn launch(coordinators: u32, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Self {
         await_cluster_turn();
         let folder = Folder::default();
         let dir = folder.path("cluster");
         let stop = Process::finally(&[&command_line(), "cluster", "stop", "--dir", &dir]);
         let words = format!("cluster start --json --coordinators {coordinators} --taskmanagers 2 --slots 2 --dir");
         let mut command = Command::new(command_line());
-        command.envs(variables.iter().cloned());
         command.args(words.split(' ')).arg(dir);
-        let started: Value = serde_json::from_str(&output(&mut command)).unwrap();
+        let started: Value = serde_json::from_str(&output(adjust(&mut command))).unwrap();
         Self {
             job: String::new(),
             coordinators: serde_json::from_value(started["coordinators"].clone()).unwrap(),

@@ -1,10 +1,11 @@
 //! Scripts that a service submits, and that the cluster plans with its installed SQL program.
 
 use std::fs;
+use std::io::Write;
 use std::time::Duration;
 
-use tidemill::job_client::{JobClient, JobError, Script, blocking};
-use tidemill_test_servers::{LocalCluster, until};
+use tidemill::job_client::{ApplyAction, Declaration, JobClient, JobError, Script, blocking};
+use tidemill_test_servers::{Folder, LocalCluster, until};
 
 const NUMBERS: &str = "CREATE TABLE numbers (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '100')";
 
@@ -66,5 +67,40 @@ fn submitted_scripts_run_resume_or_are_refused_with_their_place() {
     let resumed = client.submit(script.restore(&savepoint)).unwrap();
     until("the new row is written", || resumed.details().unwrap().records_out >= 1);
     resumed.drain().unwrap();
+    assert_eq!(sorted_numbers(&output), [2, 4, 6]);
+}
+
+#[test]
+fn declared_script_gets_a_newly_installed_sql_program() {
+    let installation = Folder::default();
+    let installed = installation.path("tidemill-sql");
+    fs::copy(env!("CARGO_BIN_EXE_tidemill-sql"), &installed).unwrap();
+    let cluster = LocalCluster::start_with_option(1, &format!("coordinator.sql-program={installed}"));
+    let client = client(&cluster);
+    let [input, output, checkpoints] = ["in", "out", "cp"].map(|name| cluster.folder.path(name));
+    fs::create_dir(&input).unwrap();
+    let add =
+        |name: &str, text: &str| fs::rename(cluster.folder.write("new", text), format!("{input}/{name}")).unwrap();
+    let source = table("source", &input).replace("'csv'", "'csv', 'source.monitor-interval' = '100 ms'");
+    let text = format!("{source}; {}; INSERT INTO sink SELECT 2 * n FROM source", table("sink", &output));
+    let declaration =
+        Declaration::new("doubles", Script::new(text).checkpoints(Duration::from_millis(200), &checkpoints));
+
+    add("1.csv", "1\n2\n");
+    let job = client.job(client.apply(&declaration).unwrap().job.unwrap());
+    until("the first rows are read", || job.details().unwrap().records_out >= 2);
+    assert_eq!(job.details().unwrap().release.unwrap().to_string(), env!("CARGO_PKG_VERSION"));
+    assert_eq!(client.apply(&declaration).unwrap().action, ApplyAction::Nothing);
+
+    // A further byte makes another program.
+    fs::File::options().append(true).open(&installed).unwrap().write_all(&[0]).unwrap();
+    let upgraded = client.apply(&declaration).unwrap();
+    assert_eq!(upgraded.action, ApplyAction::Upgrade);
+    assert!(upgraded.differences.concat().starts_with("program: "), "{:?}", upgraded.differences);
+    assert_eq!(client.apply(&declaration).unwrap().action, ApplyAction::Nothing);
+
+    add("2.csv", "3\n");
+    until("the new row is written", || job.details().unwrap().records_out % 2 == 1);
+    job.drain().unwrap();
     assert_eq!(sorted_numbers(&output), [2, 4, 6]);
 }

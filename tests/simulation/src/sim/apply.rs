@@ -109,7 +109,7 @@ impl World {
         // Runs are too short for a change to become overdue.
         let is_impatient = self.nemesis.active && self.declarers.random.chance(50);
         let now = state.now + Duration::from_secs(if is_impatient { 3600 } else { 0 });
-        let decision = match state.decide_name(&call.wanted, None, now) {
+        let decision = match state.decide_name(&call.wanted, None, None, now) {
             Ok(decision) => decision,
             Err(reason) => {
                 let kind = REFUSALS.iter().find(|(words, _)| reason.contains(words));

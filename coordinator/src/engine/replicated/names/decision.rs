@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidemill_model::declaration::{Declaration, Permission};
-use tidemill_model::id::JobId;
+use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::job::{JobStatus, Program, StopMode};
 use tidemill_model::labels::labels_text;
 use tidemill_model::mutant::{self, Mutant};
@@ -79,6 +79,8 @@ struct Comparison<'a> {
     state: &'a ClusterState,
     wanted: &'a Declaration,
     digest: Digest,
+    /// Whether the job runs a script with another SQL program than the cluster's.
+    has_other_sql_program: bool,
     job: &'a JobState,
     /// Empty unless the name is declared.
     record: &'a NameRecord,
@@ -92,10 +94,12 @@ struct Comparison<'a> {
 type Choice = (ApplyAction, NameStep, Option<NextProgram>);
 
 impl ClusterState {
-    /// An error is the reason for the caller, who is `None` in an unsecured cluster.
+    /// An error is the reason for the caller, who is `None` in an unsecured cluster. `sql_program` would plan the
+    /// declared script, and is `None` if no script is to run.
     pub fn decide_name(
         &self,
         wanted: &Declaration,
+        sql_program: Option<BlobId>,
         caller: Option<&str>,
         now: Timestamp,
     ) -> Result<NameDecision, String> {
@@ -168,8 +172,18 @@ impl ClusterState {
         let mut idle_permissions = decision.permissions.clone();
         idle_permissions.retain(|permission, label| !record.is_using(*permission, label));
         let needs_adjusting = !decision.differences.is_empty() || !idle_permissions.is_empty();
-        let comparison =
-            Comparison { state: self, wanted, digest: wanted.digest(), job, record, resets, needs_adjusting, now };
+        let has_other_sql_program = sql_program.is_some() && job.spec.artifact() != sql_program;
+        let comparison = Comparison {
+            state: self,
+            wanted,
+            digest: wanted.digest(),
+            has_other_sql_program,
+            job,
+            record,
+            resets,
+            needs_adjusting,
+            now,
+        };
         decision.differences.extend(comparison.plain_differences(decision.parallelism));
         (decision.action, decision.step, decision.program) =
             if job.status.is_terminal() { comparison.after_end()? } else { comparison.while_live()? };
@@ -297,6 +311,12 @@ impl Comparison<'_> {
         self.running().is_some_and(|version| version.declared == Some(self.digest))
     }
 
+    /// Tells whether a live job needs no upgrade. A new SQL program brings a release's fixes, so it needs one. It
+    /// restarts no job that has finished or was cancelled.
+    fn has_current_program(&self) -> bool {
+        self.has_program() && !self.has_other_sql_program
+    }
+
     fn has_parallelism(&self) -> bool {
         self.wanted.settings.autoscaling.is_some()
             || self.wanted.request.invocation.parallelism == given_parallelism(self.job)
@@ -379,7 +399,10 @@ impl Comparison<'_> {
                 ));
             }
         };
-        self.check_unfailed()?;
+        // The same script does not fail again for the age of a program that has been replaced.
+        if !(self.has_other_sql_program && self.job.old_program_failure().is_some()) {
+            self.check_unfailed()?;
+        }
         Ok((action, Some(NextProgram::Start(from))))
     }
 
@@ -451,7 +474,8 @@ impl Comparison<'_> {
         }
         let own_change = last.filter(|version| !version.starts_job());
         let is_under_way = own_change.is_some_and(|version| self.is_wanted(version));
-        let is_true = own_change.is_none() && !self.is_changing() && self.has_program() && self.has_parallelism();
+        let is_true =
+            own_change.is_none() && !self.is_changing() && self.has_current_program() && self.has_parallelism();
         if is_under_way || is_true && !(rescaling && job.status == JobStatus::Created) {
             let adjust = (ApplyAction::Adjust, NameStep::Adjust, None);
             return Ok(if self.needs_adjusting { adjust } else { self.done(own_change.or(self.running())) });
@@ -461,8 +485,10 @@ impl Comparison<'_> {
         }
 
         let (action, step, program) = match self.wanted.request.invocation.parallelism {
-            _ if self.has_program() && self.has_parallelism() => (ApplyAction::Nothing, NameStep::Done(None), None),
-            Some(count) if self.has_program() => (ApplyAction::Rescale, NameStep::Rescale(count), None),
+            _ if self.has_current_program() && self.has_parallelism() => {
+                (ApplyAction::Nothing, NameStep::Done(None), None)
+            }
+            Some(count) if self.has_current_program() => (ApplyAction::Rescale, NameStep::Rescale(count), None),
             Some(_) | None => (ApplyAction::Upgrade, NameStep::Upgrade, Some(NextProgram::Upgrade)),
         };
         if action != ApplyAction::Nothing {

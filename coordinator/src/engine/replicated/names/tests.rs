@@ -1,5 +1,7 @@
 //! Tests of declared names: the action for each thing that a declaration may find, and steps that come too late.
 
+mod sql_programs;
+
 use std::time::Duration;
 
 use tidemill_model::checkpoint::{CheckpointKind, CheckpointSettings, ExternalizedRetention, SubtaskState};
@@ -47,6 +49,8 @@ struct Cluster {
     counter: u64,
     /// The time since the last command.
     delay: Duration,
+    /// The installed SQL program; `None` in the tests of executables.
+    sql_program: Option<BlobId>,
 }
 
 impl Cluster {
@@ -54,7 +58,7 @@ impl Cluster {
         let mut log = Log::led();
         log.apply(CommandBody::RegisterBlob { blob: PROGRAM, size_bytes: 3, holders: [NodeId(1)].into() });
         log.state.raise_format(crate::engine::replicated::NAMES_FORMAT);
-        Self { log, counter: 1, delay: Duration::ZERO }
+        Self { log, counter: 1, delay: Duration::ZERO, sql_program: None }
     }
 
     fn running(wanted: &Declaration) -> Self {
@@ -100,8 +104,9 @@ impl Cluster {
 
     /// Returns the command of a call's next step.
     fn step(&mut self, call: &Declaration) -> CommandBody {
-        let decision = self.log.state.decide_name(call, None, self.log.state.now + self.delay).unwrap();
-        let mut program = call.planned_request(decision.parallelism).program(PROGRAM);
+        let decision =
+            self.log.state.decide_name(call, self.sql_program, None, self.log.state.now + self.delay).unwrap();
+        let mut program = call.planned_request(decision.parallelism).program(self.sql_program.unwrap_or(PROGRAM));
         program.set_request(BlobId(call.digest().0).to_string());
         let mut planned = JobSpec { id: self.next_id(), program: Program::Artifact(program), ..spec(1) };
         let retains = call.request.invocation.options.is_empty();
@@ -120,7 +125,8 @@ impl Cluster {
         let call = self.call(wanted);
         let mut action = ApplyAction::Nothing;
         for _ in 0..10 {
-            let decision = self.log.state.decide_name(&call, None, self.log.state.now + self.delay)?;
+            let decision =
+                self.log.state.decide_name(&call, self.sql_program, None, self.log.state.now + self.delay)?;
             if action == ApplyAction::Nothing {
                 action = decision.action;
             }
@@ -359,7 +365,7 @@ fn hung_successor_gives_way_and_may_be_applied_again() {
     cluster.apply(&file("b", 2)).unwrap();
     cluster.hand_over();
     let call = cluster.call(&file("c", 2));
-    let step = cluster.log.state.decide_name(&call, None, cluster.log.state.now).unwrap().step;
+    let step = cluster.log.state.decide_name(&call, None, None, cluster.log.state.now).unwrap().step;
     assert!(matches!(step, NameStep::Wait(_)), "{step:?}");
     cluster.delay = Duration::from_secs(60);
     assert_eq!(cluster.deploy(&file("c", 2)), Ok(ApplyAction::Upgrade));

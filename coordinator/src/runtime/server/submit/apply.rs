@@ -11,7 +11,7 @@ use std::time::Duration;
 use tidemill_model::declaration::{Declaration, Permission};
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobSpec;
-use tidemill_model::job_request::RequestRefusal;
+use tidemill_model::job_request::{JobSource, RequestRefusal};
 use tidemill_model::status::{Applied, ApplyAction};
 use tidemill_storage::CheckpointStorage;
 use tokio::time::sleep;
@@ -26,6 +26,7 @@ use crate::runtime::leader::LeaderHandle;
 use crate::runtime::raft::ReadIndexPolicy;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::node::{Node, Replica};
+use crate::runtime::server::programs::sql_program;
 use crate::runtime::server::refusal;
 use crate::runtime::server::security::CallerContext;
 
@@ -93,14 +94,19 @@ impl PendingApply<'_> {
         let caller = self.caller();
         let _turn = name_markers::turn(node, self.wanted.name()).await;
 
+        let runs_script =
+            matches!(self.wanted.request.source, JobSource::Script(_)) && !self.wanted.settings.is_suspended;
+        let sql_program = if runs_script { Some(sql_program::stored(node).await?) } else { None };
+
         let mut planned: Option<PlannedProgram> = None;
         let mut report: Option<Applied> = None;
         let mut refused: Option<(NameDecision, String)> = None;
         let mut obstacle = "the name keeps changing".to_owned();
         for _ in 0..DECISIONS_MAX {
             let now = self.handle.time();
-            let decision =
-                self.read(|state| state.decide_name(&self.wanted, caller, now)).map_err(|it| self.conflict(&it))?;
+            let decision = self
+                .read(|state| state.decide_name(&self.wanted, sql_program, caller, now))
+                .map_err(|it| self.conflict(&it))?;
             if let Some((_, reason)) = refused.take().filter(|(earlier, _)| *earlier == decision) {
                 return Err(self.invalid(&reason));
             }
