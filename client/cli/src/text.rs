@@ -125,6 +125,9 @@ pub(super) fn job(job: &JobDetails, record: &JobRecord, now: Timestamp) -> Strin
     };
     field("Status", job.status.to_string());
     job.owner.iter().for_each(|owner| field("Owner", owner.clone()));
+    if let Some(release) = job.release {
+        field("Release", release.or_earlier());
+    }
     if job.priority != Priority::Normal {
         field("Priority", job.priority.to_string());
     }

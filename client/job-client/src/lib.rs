@@ -108,6 +108,7 @@ pub use tidemill_model::job_graph::{
 pub use tidemill_model::job_request::SCRIPT_ARGUMENT;
 pub use tidemill_model::log::{JobLog, LogStream};
 pub use tidemill_model::protocol::InputWatermark;
+pub use tidemill_model::release::Release;
 pub use tidemill_model::reshape::{ProgramChange, ReshapeRequest, ReshapeTarget, ScalingPolicy};
 pub use tidemill_model::restart::RestartStrategy;
 pub use tidemill_model::savepoint::{Savepoint, SavepointRestore, SavepointVertex, UnclaimedStatePolicy};

@@ -176,6 +176,8 @@ pub struct JobOverview {
     #[serde(flatten)]
     row: JobRow,
     is_sql: bool,
+    /// The release that the job's program was built with; `None` unless it runs. Older programs count as 0.5.0.
+    release: Option<String>,
     /// What the job runs; `None` unless the caller may control it.
     definition: Option<JobDefinition>,
     /// `None` if the autoscaler is off.
@@ -271,6 +273,7 @@ impl JobOverview {
         Self {
             row,
             is_sql: job.is_sql,
+            release: job.release.map(|release| release.to_string()),
             definition: job.definition.clone(),
             autoscaler: job.autoscaler.clone().map(Autoscaler::from),
             warnings: job.warnings.clone(),

@@ -28,7 +28,7 @@ enum EventKind {
     Status {
         status: String,
         cause: Option<String>,
-        /// `out_of_memory`, `unreachable_peer`, `taken_over` or `not_resumed`; null for any other cause.
+        /// `out_of_memory`, `unreachable_peer`, `taken_over`, `not_resumed` or `program_too_old`; null for any other cause.
         cause_code: Option<&'static str>,
     },
     Checkpoint {
