@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tidemill_model::security::{SecretValue, read_secret};
+use tidemill_model::security::{SecretValue, read_secret, secret_text};
 
 use crate::role::ProgramRole;
 
@@ -61,7 +61,7 @@ impl Secret {
     pub fn reveal(&self) -> Result<String, SecretError> {
         let (name, value) = match &self.0 {
             SecretSource::Stored { name, value } => {
-                (name.clone(), value.clone().map_err(str::to_owned).and_then(|value| text(value.0)))
+                (name.clone(), value.clone().map_err(str::to_owned).and_then(|value| secret_text(value.0)))
             }
             SecretSource::Variable(name) => {
                 let unset = |_| "without a cluster, secrets come from the environment; set this variable".to_owned();

@@ -190,7 +190,11 @@ pub fn read_secret(input: impl Read) -> Result<String, String> {
     }
 }
 
-fn secret_text(bytes: Vec<u8>) -> Result<String, String> {
+/// Converts a secret to text.
+///
+/// # Errors
+/// The bytes are not UTF-8, or include a zero.
+pub fn secret_text(bytes: Vec<u8>) -> Result<String, String> {
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
     text.ok_or_else(|| "the secret is not UTF-8 text; save it as UTF-8, or encode binary data as Base64".to_owned())
 }
