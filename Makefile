@@ -51,9 +51,11 @@ docs: ## Build the manual as a book with search.
 PREFIX ?= /usr/local
 BIN = "$(DESTDIR)$(PREFIX)/bin"
 
+# Huge pages speed up the compiler, whose allocator reads MALLOC_CONF.
 define build_for_users
 $(ENVIRONMENT)
 scripts/requirements.sh connectors
+export MALLOC_CONF="$${MALLOC_CONF:-thp:always}"
 cargo build --release $(addprefix -p tidemill-,coordinator taskmanager cli jepsen sql) --bins --features tidemill-coordinator/raft
 cargo build --release -p tidemill-chaos
 endef

@@ -98,7 +98,8 @@ case $name in
     exec scripts/contain.sh "$release/tidemill-bench-scale" --dir "$CARGO_TARGET_DIR/bench-scale" --bin-dir "$release" "$@"
     ;;
   slow) ## Give Tidemill and etcd the same slow disks, links and processors, and compare their elections; needs root; SEED=n.
-    build --bin=tidemill{,-{coordinator,taskmanager,jepsen,jepsen-job}}
+    # The harness's clients measure latencies here.
+    build --bin=tidemill{,-{coordinator,taskmanager,jepsen,jepsen-job}} --config profile.release.package.tidemill-jepsen.opt-level=3
     cargo build --release -p tidemill-chaos
     report=$CARGO_TARGET_DIR/chaos/bench-slow
     rm -rf "$report"
