@@ -1,20 +1,25 @@
-//! The only place that spawns tasks.
+//! The only place that spawns tasks. It boxes their work, because tokio compiles a task's code for each type.
 
 use std::future::Future;
 use std::sync::LazyLock;
 
+use futures::future::BoxFuture;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::Instrument;
 
 /// Spawns a task in a named tracing span. Aborting the handle cancels the task.
-#[expect(clippy::disallowed_methods, reason = "this is the one place")]
 pub fn spawn<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    spawn_boxed(name, Box::pin(future))
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the one place")]
+fn spawn_boxed<T: Send + 'static>(name: &'static str, future: BoxFuture<'static, T>) -> JoinHandle<T> {
     tokio::spawn(future.instrument(tracing::info_span!("task", name)))
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::LazyLock;
 
 use tokio::sync::watch;
@@ -48,14 +49,22 @@ pub(crate) async fn failure() -> String {
 }
 
 /// Spawns `future` in a tracing span with its kind and name.
-#[expect(clippy::disallowed_methods, reason = "this is the function that the others must use")]
 pub(crate) fn spawn<F>(kind: TaskKind, name: impl Display, future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    spawn_boxed(kind, name.to_string(), Box::pin(future))
+}
+
+/// Takes a boxed future, because tokio compiles a task's code for each type.
+#[expect(clippy::disallowed_methods, reason = "this is the function that the others must use")]
+fn spawn_boxed<T: Send + 'static>(
+    kind: TaskKind,
+    name: String,
+    future: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> JoinHandle<T> {
     let span = info_span!("task", ?kind, %name);
-    let name = name.to_string();
     let watched = async move {
         let _vital = (kind != TaskKind::Connection).then(|| PanicGuard(name.clone()));
         let output = future.await;
