@@ -1,6 +1,7 @@
 //! A loopback port through which one user's programs reach a secured cluster. It adds TLS and the user's token.
 
 use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -33,8 +34,13 @@ impl Proxy {
         Self { coordinators, turn: AtomicUsize::new(0), empty: Mutex::default(), guard, bearer: token.bearer() }
     }
 
-    /// Serves until the future is dropped.
-    pub async fn serve(self, listener: TcpListener) {
+    /// Serves until the future is dropped. The box keeps the proxy's code out of the command line's crate, which is not
+    /// optimised.
+    pub fn serve(self, listener: TcpListener) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(self.accept_all(listener))
+    }
+
+    async fn accept_all(self, listener: TcpListener) {
         tidemill_proto::names::prefetch(&self.coordinators);
         let proxy = Arc::new(self);
         let connection = |accepted| {
