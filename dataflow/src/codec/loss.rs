@@ -150,7 +150,7 @@ impl AnyType {
             let again = serialize(&*(self.from_position)(stored).ok()?)?;
             // Counting is slow, and mostly nothing but the order of a hash set has changed.
             let is_same = again == stored || named::has_same_bytes(&again, stored);
-            Some(!is_same && (self.count_elements)(&again)? < (self.count_elements)(stored)?)
+            Some(!is_same && self.count_elements(&again)? < self.count_elements(stored)?)
         };
         self.may_merge() && is_shortened() == Some(true)
     }

@@ -13,6 +13,7 @@
 
 mod census;
 mod columns;
+mod element_count;
 mod heap_bytes;
 mod inventor;
 mod kind;

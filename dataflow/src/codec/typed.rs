@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
 use super::named::Writer;
-use crate::erased::{self, ElementCount, ErasedDeserializer, Error, HasLayout, TypeLayout};
+use crate::erased::{self, ErasedDeserializer, Error, HasLayout, TypeLayout};
 use crate::record::Data;
 
 /// A value that can be encoded.
@@ -38,8 +38,6 @@ pub(crate) struct AnyType {
     pub(crate) name: &'static str,
     pub(super) layout: TypeLayout,
     pub(super) from_position: fn(&[u8]) -> DecodedValue,
-    /// Counts the elements in a value's encoding by position.
-    pub(super) count_elements: fn(&[u8]) -> Option<usize>,
     pub(super) from_format: fn(&mut dyn ErasedDeserializer<'_>) -> DecodedValue,
 }
 
@@ -49,7 +47,6 @@ impl AnyType {
             id: TypeId::of::<T>(),
             name: type_name::<T>(),
             layout: T::LAYOUT,
-            count_elements: count_elements::<T>,
             from_position: |bytes| Ok(Box::new(decode_value::<T>(bytes)?)),
             from_format: |from| Ok(Box::new(erased::read::<T>(from)?)),
         }
@@ -61,17 +58,9 @@ impl AnyType {
             id: TypeId::of::<Vec<(K, V)>>(),
             name: type_name::<Vec<(K, V)>>(),
             layout: Vec::<(K, V)>::LAYOUT,
-            count_elements: count_elements::<Vec<(K, V)>>,
             from_position: |bytes| Ok(Box::new(EntryList::<K, V>(decode_value(bytes)?))),
             from_format: |from| Ok(Box::new(EntryList::<K, V>(erased::read(from)?))),
         }
-    }
-}
-
-fn count_elements<T: DeserializeOwned>(bytes: &[u8]) -> Option<usize> {
-    match bitcode::deserialize::<ElementCount<T>>(bytes) {
-        Ok(count) => Some(count.0),
-        Err(_) => None,
     }
 }
 

@@ -4,25 +4,19 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::marker::PhantomData;
 
-use serde::de::{Deserialize, DeserializeOwned, DeserializeSeed, Deserializer};
+use serde::de::{DeserializeSeed, Deserializer};
 
 use super::{
     ErasedDeserializer, ErasedEnumAccess, ErasedMapAccess, ErasedSeed, ErasedSeqAccess, ErasedVisitor, Error,
     FieldNameRequest, Item, RequestedKind, SeedAdapter, VisitedType,
 };
 
-/// The number of stored elements in a `T`.
-pub(crate) struct ElementCount<T>(pub(crate) usize, PhantomData<T>);
-
-impl<'de, T: DeserializeOwned> Deserialize<'de> for ElementCount<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Ok(Self(count(from, &mut None::<T>)?, PhantomData))
-    }
-}
-
-fn count<'de, D: Deserializer<'de>>(from: D, value: &mut dyn ErasedSeed<'de>) -> Result<usize, D::Error> {
+/// Reads a value, and returns the number of its stored elements.
+pub(crate) fn count_elements<'de, D: Deserializer<'de>>(
+    from: D,
+    value: &mut dyn ErasedSeed<'de>,
+) -> Result<usize, D::Error> {
     let elements = Cell::new(0);
     let mut seed = Counter { inner: value, elements: &elements, wanted: RequestedKind::Any };
     SeedAdapter(&mut seed, FieldNameRequest::Own).deserialize(from)?;

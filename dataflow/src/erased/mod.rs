@@ -20,7 +20,7 @@ mod reader;
 use std::cell::Cell;
 use std::fmt::{self, Display};
 
-pub(crate) use self::counting::ElementCount;
+pub(crate) use self::counting::count_elements;
 pub(crate) use self::format::{FieldNameRequest, SeedAdapter};
 pub(crate) use self::lossless::{LosslessSeed, ReadReport, StructRead};
 pub(crate) use self::numbers::rounding;

@@ -97,9 +97,9 @@ pub(super) fn rewrite(bytes: &[u8], is_human_readable: bool, of: AnyType) -> Res
     Ok((encode_within(&*filled(value.value)?, is_human_readable, usize::MAX)?, report))
 }
 
-struct AnyTypeSeed {
-    of: AnyType,
-    value: Option<Box<dyn AnyValue>>,
+pub(super) struct AnyTypeSeed {
+    pub(super) of: AnyType,
+    pub(super) value: Option<Box<dyn AnyValue>>,
 }
 
 impl<'de> ErasedSeed<'de> for AnyTypeSeed {
