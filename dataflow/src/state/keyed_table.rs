@@ -272,6 +272,11 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         Box::new(self.groups.freeze(self.scope.get()))
     }
 
+    /// Works like [`freeze`](Self::freeze) for a table that exists only on disk, and compiles no snapshot of the heap.
+    pub(super) fn freeze_on_disk(&mut self) -> Box<dyn KeyedStateSnapshot> {
+        self.cache.as_mut().expect("the table is on disk").freeze(&mut self.groups)
+    }
+
     pub(crate) fn restore_section(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
         self.remove_changed(section);
         self.take_in(entries_of(section)?);

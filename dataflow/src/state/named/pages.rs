@@ -204,7 +204,7 @@ impl<K: Key, U: Ord + Data, V: Data> PagedEntries<K, U, V> {
         whole: Box<dyn KeyedStateSnapshot>,
         join: fn(BTreeMap<U, V>) -> C,
     ) -> Box<dyn KeyedStateSnapshot> {
-        Box::new(PagesSnapshot::<K, U, V, C>::new(whole, self.table.freeze(), join))
+        Box::new(PagesSnapshot::<K, U, V, C>::new(whole, self.table.freeze_on_disk(), join))
     }
 
     fn page_entries(&self) -> usize {
