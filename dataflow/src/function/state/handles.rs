@@ -139,17 +139,21 @@ impl<T: Data> ListState<T> {
 impl<U: Ord + Data, V: Data> MapState<U, V> {
     /// Looks up `entry` in the current key's map.
     pub fn get<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>, entry: &U) -> Option<&'a V> {
-        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.get(context.hash, context.key, entry)
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).maps.get(context.hash, context.key, entry)
     }
 
     /// Looks up `entry` in the current key's map for modification. Counts as a write.
     pub fn get_mut<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>, entry: &U) -> Option<&'a mut V> {
-        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.get_mut(context.hash, context.key, entry)
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).maps.get_mut(
+            context.hash,
+            context.key,
+            entry,
+        )
     }
 
     /// Inserts or replaces `entry` in the current key's map.
     pub fn put<K: Key>(self, context: &mut KeyedContext<'_, K>, entry: U, value: V) {
-        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.put(
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).maps.put(
             context.hash,
             context.key,
             entry,
@@ -159,7 +163,11 @@ impl<U: Ord + Data, V: Data> MapState<U, V> {
 
     /// Removes `entry` from the current key's map and returns its value.
     pub fn remove<K: Key>(self, context: &mut KeyedContext<'_, K>, entry: &U) -> Option<V> {
-        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.remove(context.hash, context.key, entry)
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).maps.remove(
+            context.hash,
+            context.key,
+            entry,
+        )
     }
 
     /// Returns whether the current key's map contains `entry`.
@@ -169,7 +177,7 @@ impl<U: Ord + Data, V: Data> MapState<U, V> {
 
     /// Iterates over the current key's map, ordered by map key.
     pub fn iter<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>) -> impl Iterator<Item = (&'a U, &'a V)> {
-        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.iter(context.hash, context.key, None)
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).maps.iter(context.hash, context.key, None)
     }
 
     /// Iterates like [`iter`](Self::iter), and skips the entries before `first`. Without a time to live, it reads
@@ -180,12 +188,12 @@ impl<U: Ord + Data, V: Data> MapState<U, V> {
         first: U,
     ) -> impl Iterator<Item = (&'a U, &'a V)> {
         let entries = context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index);
-        entries.0.iter(context.hash, context.key, Some(first))
+        entries.maps.iter(context.hash, context.key, Some(first))
     }
 
     /// Removes all entries of the current key.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) {
-        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).0.clear(context.hash, context.key);
+        context.runtime.states.state::<MapStateEntries<K, U, V>>(self.index).maps.clear(context.hash, context.key);
     }
 }
 

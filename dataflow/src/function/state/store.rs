@@ -141,14 +141,13 @@ impl<K: Key> StateStore<K> {
     pub(crate) fn declare_table<V: Data>(&mut self, name: &str, shape: StateShape) -> Result<TableHandle<V>, Error> {
         self.admit::<V>()?;
         let types = (shape.kind, vec![type_name::<V>()], digest::<V>());
-        let index = self.register(name.into(), types, ValueTable::<K, V>::new)?;
+        let index = self.register(name.into(), types, |tables, _| ValueTable::<K, V>::plain(tables))?;
         self.states[index].table_shape = Some(shape);
         Ok(TableHandle { index, values: PhantomData })
     }
 
     pub(crate) fn table<V: Data>(&mut self, handle: &TableHandle<V>) -> &mut KeyedTable<K, V> {
-        let ValueTable::Plain(table) = self.state(handle.index) else { unreachable!("a table has no time to live") };
-        table
+        self.state::<ValueTable<K, V>>(handle.index).as_plain().expect("a table has no time to live")
     }
 
     fn register<S: AnyState<K>>(
@@ -310,6 +309,8 @@ impl<K: Key> NamedState<K> {
     }
 }
 
+type MakeState<S> = fn(&StateTableFactory<'_>, Option<ExpiryChecker>) -> S;
+
 /// Registers a function's states during `open`.
 pub struct StateRegistry<'a, K> {
     store: &'a mut StateStore<K>,
@@ -333,9 +334,24 @@ impl<'a, K: Key> StateRegistry<'a, K> {
     /// # Errors
     /// The operator already has a state with this name, or a type cannot be decoded after encoding.
     pub fn value<V: Data>(&mut self, descriptor: impl Into<StateDescriptor>) -> Result<ValueState<V>, Error> {
+        self.register_value(descriptor.into(), ValueTable::new)
+    }
+
+    /// Works like [`value`](Self::value) for a state that no version of the program gives a time to live. The job then
+    /// compiles half as much for the type, which matters to a program with as many types as SQL's.
+    #[doc(hidden)]
+    pub fn never_timed_value<V: Data>(&mut self, name: &str) -> Result<ValueState<V>, Error> {
+        self.register_value(name.into(), |tables, _| ValueTable::never_timed(tables))
+    }
+
+    fn register_value<V: Data>(
+        &mut self,
+        descriptor: StateDescriptor,
+        make: MakeState<ValueTable<K, V>>,
+    ) -> Result<ValueState<V>, Error> {
         self.store.admit::<V>()?;
         let shape = (StateKind::Value, vec![type_name::<V>()], digest::<V>());
-        self.store.register(descriptor.into(), shape, ValueTable::<K, V>::new).map(ValueState::new)
+        self.store.register(descriptor, shape, make).map(ValueState::new)
     }
 
     /// Registers a state with one list per key.
@@ -356,11 +372,25 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         &mut self,
         descriptor: impl Into<StateDescriptor>,
     ) -> Result<MapState<U, V>, Error> {
+        self.register_map(descriptor.into(), MapStateEntries::new)
+    }
+
+    /// Works like [`never_timed_value`](Self::never_timed_value) for a map.
+    #[doc(hidden)]
+    pub fn never_timed_map<U: Ord + Data, V: Data>(&mut self, name: &str) -> Result<MapState<U, V>, Error> {
+        self.register_map(name.into(), |tables, _| MapStateEntries::never_timed(tables))
+    }
+
+    fn register_map<U: Ord + Data, V: Data>(
+        &mut self,
+        descriptor: StateDescriptor,
+        make: MakeState<MapStateEntries<K, U, V>>,
+    ) -> Result<MapState<U, V>, Error> {
         self.store.admit::<U>()?;
         self.store.admit::<V>()?;
         let digest = StructureDigest::of_parts([digest::<U>(), digest::<V>()]);
         let shape = (StateKind::Map, vec![type_name::<U>(), type_name::<V>()], digest);
-        self.store.register(descriptor.into(), shape, MapStateEntries::<K, U, V>::new).map(MapState::new)
+        self.store.register(descriptor, shape, make).map(MapState::new)
     }
 
     /// Registers a state with one value per key. `reduce` folds each added value into the stored value.

@@ -9,21 +9,42 @@ use tidemill_model::key::{Key, KeyHash};
 use super::any_state::{AnyState, StateTableFactory};
 use super::paged_map::PagedMaps;
 use super::state_table::MapTable;
-use super::time_to_live::{ExpiryChecker, TimestampedValue};
+use super::time_to_live::{ExpiryChecker, TimestampedValue, UntimedEntries, WithoutTimes, refuse_times};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
 use crate::state::keyed_table::HAS_STORE;
 use crate::state::snapshot::frozen::entries_of;
 use crate::state::{EncodedKeyGroup, KeyedStateSnapshot};
 
-pub(crate) struct MapStateEntries<K, U, V>(pub(crate) Box<dyn MapTable<K, U, V>>);
+/// The maps of one state.
+///
+/// The constructor chooses the functions, so that a job compiles the code for a time to live only if it can have one.
+pub(crate) struct MapStateEntries<K, U, V> {
+    pub(crate) maps: Box<dyn MapTable<K, U, V>>,
+    open: OpenMaps<K, U, V>,
+    without_times: WithoutTimes<K, BTreeMap<U, V>>,
+}
+
+type OpenMaps<K, U, V> = fn(&StateTableFactory<'_>, Option<ExpiryChecker>) -> Box<dyn MapTable<K, U, V>>;
 
 impl<K: Key, U: Ord + Data, V: Data> MapStateEntries<K, U, V> {
     pub(crate) fn new(tables: &StateTableFactory<'_>, expiry: Option<ExpiryChecker>) -> Self {
-        match expiry {
-            None => Self(open(tables)),
-            Some(expiry) => Self(Box::new(TtlMap { entries: open(tables), expiry })),
-        }
+        Self { maps: open_any(tables, expiry), open: open_any, without_times }
+    }
+
+    /// Opens a state that has no time to live, and refuses to restore entries that had one.
+    pub(crate) fn never_timed(tables: &StateTableFactory<'_>) -> Self {
+        Self { maps: open(tables), open: |tables, _| open(tables), without_times: refuse_times }
+    }
+}
+
+fn open_any<K: Key, U: Ord + Data, V: Data>(
+    tables: &StateTableFactory<'_>,
+    expiry: Option<ExpiryChecker>,
+) -> Box<dyn MapTable<K, U, V>> {
+    match expiry {
+        None => open(tables),
+        Some(expiry) => Box::new(TtlMap { entries: open(tables), expiry }),
     }
 }
 
@@ -36,54 +57,59 @@ fn open<K: Key, U: Ord + Data, V: Data>(tables: &StateTableFactory<'_>) -> Box<d
     }
 }
 
+fn without_times<K: Key, U: Ord + Data, V: Data>(
+    section: &EncodedKeyGroup,
+    was: StoredTimeToLive,
+) -> UntimedEntries<K, BTreeMap<U, V>> {
+    let mut maps = Vec::new();
+    for (hash, key, timed) in entries_of::<K, BTreeMap<U, TimestampedValue<V>>>(section)? {
+        let mut left = BTreeMap::new();
+        for (entry, timed) in timed {
+            if let Some(value) = timed.for_ever(was) {
+                left.insert(entry, value);
+            }
+        }
+        if !left.is_empty() {
+            maps.push((hash, key, left));
+        }
+    }
+    Ok(maps)
+}
+
 impl<K: Key, U: Ord + Data, V: Data> AnyState<K> for MapStateEntries<K, U, V> {
     fn prepare(&mut self, keys: &[(KeyHash, K)]) {
-        self.0.prepare(keys);
+        self.maps.prepare(keys);
     }
 
     fn sweep(&mut self, budget: usize) {
-        self.0.sweep(budget);
+        self.maps.sweep(budget);
     }
 
     fn settle(&mut self) {
-        self.0.settle();
+        self.maps.settle();
     }
 
     fn slot_count(&self) -> usize {
-        self.0.slot_count()
+        self.maps.slot_count()
     }
 
     fn estimate_bytes(&self) -> usize {
-        self.0.estimate_bytes()
+        self.maps.estimate_bytes()
     }
 
     fn reopen(&mut self, tables: &StateTableFactory<'_>, expiry: Option<ExpiryChecker>) {
-        *self = Self::new(tables, expiry);
+        self.maps = (self.open)(tables, expiry);
     }
 
     fn freeze(&mut self) -> Box<dyn KeyedStateSnapshot> {
-        self.0.freeze()
+        self.maps.freeze()
     }
 
     fn restore(&mut self, section: &EncodedKeyGroup, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
-        match (self.0.is_timed(), was) {
-            (false, None) | (true, Some(_)) => return self.0.restore(section),
-            (true, None) => self.0.take_in(entries_of(section)?),
-            (false, Some(was)) => {
-                let mut maps = Vec::new();
-                for (hash, key, timed) in entries_of::<K, BTreeMap<U, TimestampedValue<V>>>(section)? {
-                    let mut left = BTreeMap::new();
-                    for (entry, timed) in timed {
-                        if let Some(value) = timed.for_ever(was) {
-                            left.insert(entry, value);
-                        }
-                    }
-                    if !left.is_empty() {
-                        maps.push((hash, key, left));
-                    }
-                }
-                self.0.take_in(maps);
-            }
+        match (self.maps.is_timed(), was) {
+            (false, None) | (true, Some(_)) => return self.maps.restore(section),
+            (true, None) => self.maps.take_in(entries_of(section)?),
+            (false, Some(was)) => self.maps.take_in((self.without_times)(section, was)?),
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Time to live for state: the expiry rules, and a table wrapper that applies them.
 
+use std::any::type_name;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -99,6 +100,16 @@ impl<V> TimestampedValue<V> {
     pub(crate) fn for_ever(self, was: StoredTimeToLive) -> Option<V> {
         (self.time > was.ended).then_some(self.value)
     }
+}
+
+pub(super) type UntimedEntries<K, V> = Result<Vec<(KeyHash, K, V)>, record::Error>;
+
+/// Decodes a section that was written with a time to live, and returns what had not expired.
+pub(super) type WithoutTimes<K, V> = fn(&EncodedKeyGroup, StoredTimeToLive) -> UntimedEntries<K, V>;
+
+pub(super) fn refuse_times<K, V>(_: &EncodedKeyGroup, _: StoredTimeToLive) -> UntimedEntries<K, V> {
+    let reason = "the stored state has a time to live, which this state cannot have; start without the snapshot";
+    Err(record::Error::Decode { record_type: type_name::<V>(), reason: reason.to_owned() })
 }
 
 /// A table with expiring values. `B` stores the values with their times.

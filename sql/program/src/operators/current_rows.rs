@@ -96,7 +96,7 @@ impl KeyedProcessFunction<Cells, Row> for CurrentRows {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        self.row = states.value("row")?;
+        self.row = states.never_timed_value("row")?;
         Ok(())
     }
 

@@ -202,8 +202,8 @@ impl KeyedCoProcessFunction<Cells, Row, Row> for FinalJoin {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        self.packs = [states.map("left packs")?, states.map("right packs")?];
-        self.pack_counts = states.value("pack counts")?;
+        self.packs = [states.never_timed_map("left packs")?, states.never_timed_map("right packs")?];
+        self.pack_counts = states.never_timed_value("pack counts")?;
         Ok(())
     }
 

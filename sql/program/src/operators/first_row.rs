@@ -50,7 +50,8 @@ impl KeyedProcessFunction<Cells, Row> for FirstRow {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        (self.candidate, self.is_emitted) = (states.value("candidate")?, states.value(self.descriptor.clone())?);
+        self.candidate = states.never_timed_value("candidate")?;
+        self.is_emitted = states.value(self.descriptor.clone())?;
         Ok(())
     }
 

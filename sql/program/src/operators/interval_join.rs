@@ -126,7 +126,7 @@ impl KeyedCoProcessFunction<Cells, Row, Row> for IntervalJoin {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        self.sides = [states.map("left")?, states.map("right")?];
+        self.sides = [states.never_timed_map("left")?, states.never_timed_map("right")?];
         Ok(())
     }
 

@@ -95,7 +95,7 @@ impl KeyedProcessFunction<Cells, Row> for OrderedRows {
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
         self.partition = states.value(self.descriptor.clone())?;
-        self.waiting = states.map("waiting")?;
+        self.waiting = states.never_timed_map("waiting")?;
         Ok(())
     }
 

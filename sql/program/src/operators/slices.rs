@@ -154,8 +154,8 @@ impl KeyedProcessFunction<Cells, Row> for SlicedAggregate {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        self.slices = states.map("slices")?;
-        self.next = states.value("next")?;
+        self.slices = states.never_timed_map("slices")?;
+        self.next = states.never_timed_value("next")?;
         Ok(())
     }
 

@@ -127,7 +127,7 @@ impl KeyedProcessFunction<u16, TableMessage> for StoredRows {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u16>) -> Result<(), UserError> {
-        self.rows = states.map("rows")?;
+        self.rows = states.never_timed_map("rows")?;
         Ok(())
     }
 

@@ -213,9 +213,9 @@ impl KeyedCoProcessFunction<Cells, Row, Row> for TemporalJoin {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        self.waiting = states.map("waiting")?;
-        self.versions = states.map("versions")?;
-        self.results = states.map("results")?;
+        self.waiting = states.never_timed_map("waiting")?;
+        self.versions = states.never_timed_map("versions")?;
+        self.results = states.never_timed_map("results")?;
         if self.retracts {
             self.replaced = states.map(self.replaced_descriptor.clone())?;
         }

@@ -33,7 +33,7 @@ impl KeyedProcessFunction<Cells, Row> for Normalize {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        self.row = states.value("row")?;
+        self.row = states.never_timed_value("row")?;
         Ok(())
     }
 

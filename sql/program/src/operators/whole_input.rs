@@ -42,7 +42,7 @@ impl KeyedProcessFunction<Cells, Row> for FirstValues {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        self.taken = states.value("taken")?;
+        self.taken = states.never_timed_value("taken")?;
         Ok(())
     }
 

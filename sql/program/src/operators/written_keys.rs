@@ -121,8 +121,8 @@ impl KeyedProcessFunction<u16, SinkMessage> for WrittenKeys {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u16>) -> Result<(), UserError> {
-        self.keys = states.map("keys")?;
-        self.settled = states.value("settled")?;
+        self.keys = states.never_timed_map("keys")?;
+        self.settled = states.never_timed_value("settled")?;
         Ok(())
     }
 

@@ -204,7 +204,7 @@ fn read_refreshes_a_whole_lists_ttl_if_configured() {
 #[test]
 fn map_entries_expire_individually() {
     for (mut store, clock) in stores() {
-        let MapStateEntries(table) = maps(&mut store, Some(ten()));
+        let table = &mut maps(&mut store, Some(ten())).maps;
         let hash = 7u64.key_hash();
         table.put(hash, &7, 1, 'a');
         clock.store(1_005, Ordering::Relaxed);
@@ -226,7 +226,7 @@ fn map_entries_expire_individually() {
 #[test]
 fn maps_agree_with_an_oracle_and_empty_ones_take_no_room() {
     for (mut store, _) in stores() {
-        let MapStateEntries(table) = maps(&mut store, None);
+        let table = &mut maps(&mut store, None).maps;
         let mut oracle = BTreeMap::new();
         for step in 0..20_000u64 {
             let random = step.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;
@@ -251,6 +251,42 @@ fn maps_agree_with_an_oracle_and_empty_ones_take_no_room() {
         let mut keys: Vec<_> = oracle.keys().map(|(key, _)| *key).collect();
         keys.dedup();
         assert_eq!(held(&mut store), keys.len());
+    }
+}
+
+/// Registers a value state and a map state, with a time to live or in the form that cannot have one.
+fn register_both(store: &mut StateStore<u64>, is_timed: bool) {
+    let mut states = StateRegistry::new(store);
+    if is_timed {
+        states.value::<String>(StateDescriptor::new("value").with_time_to_live(ten())).unwrap();
+        states.map::<u8, char>(StateDescriptor::new("map").with_time_to_live(ten())).unwrap();
+    } else {
+        states.never_timed_value::<String>("value").unwrap();
+        states.never_timed_map::<u8, char>("map").unwrap();
+    }
+}
+
+#[test]
+fn never_timed_states_restore_only_entries_without_times() {
+    let hash = 7u64.key_hash();
+    for is_timed in [false, true] {
+        let (mut before, _) = store();
+        register_both(&mut before, is_timed);
+        before.state::<ValueTable<u64, String>>(0).put(hash, &7, "seven".to_owned());
+        before.state::<MapStateEntries<u64, u8, char>>(1).maps.put(hash, &7, 1, 'a');
+        let (mut after, _) = store();
+        register_both(&mut after, false);
+        for (old, new) in before.states.iter_mut().zip(&mut after.states) {
+            let was = old.expiry.as_ref().map(ExpiryChecker::stored);
+            for (section, _) in sections(&*old.state.freeze(), ValueEncoding::Wire, GROUPS) {
+                let refusal = new.state.restore(&section, was).err().map(|error| error.to_string());
+                assert_eq!(refusal.map(|text| text.contains("has a time to live")), is_timed.then_some(true));
+            }
+        }
+        let value = after.state::<ValueTable<u64, String>>(0).get(hash, &7).cloned();
+        assert_eq!(value.as_deref(), (!is_timed).then_some("seven"));
+        let entry = after.state::<MapStateEntries<u64, u8, char>>(1).maps.get(hash, &7, &1).copied();
+        assert_eq!(entry, (!is_timed).then_some('a'));
     }
 }
 

@@ -89,7 +89,7 @@ fn paged_map_state_behaves_like_heap_map_state() {
             let hash = key.key_hash();
             let entry = random.i32(-100..100);
             let action = random.u32(..1_000);
-            let [heap, disk] = both.each_mut().map(|MapStateEntries(maps)| -> Vec<String> {
+            let [heap, disk] = both.each_mut().map(|MapStateEntries { maps, .. }| -> Vec<String> {
                 match action {
                     0 => maps.clear(hash, &key),
                     1..4 => maps.retain(hash, &key, &mut |other, _| other.abs_diff(entry) > 40),

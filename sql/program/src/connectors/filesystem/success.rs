@@ -113,7 +113,7 @@ impl KeyedProcessFunction<Cells, Row> for SuccessFiles {
     type Out = Row;
 
     fn open(&mut self, states: &mut StateRegistry<'_, Cells>) -> Result<(), UserError> {
-        self.is_open = states.value("open")?;
+        self.is_open = states.never_timed_value("open")?;
         Ok(())
     }
 
