@@ -216,6 +216,11 @@ impl Arguments {
     }
 }
 
+/// Tells whether a word means the same to a shell wherever it stands in a user's command.
+fn is_plain(word: &str) -> bool {
+    !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "/.:@%+,_-=".contains(it))
+}
+
 /// Replaces the placeholders in an argument or a command.
 pub(super) fn filled(text: &str, output: &Path, run: &str) -> String {
     text.replace(RUN, run).replace(OUTPUT, &output.to_string_lossy())
