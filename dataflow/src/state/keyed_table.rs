@@ -274,7 +274,10 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 
     /// Works like [`freeze`](Self::freeze) for a table that exists only on disk, and compiles no snapshot of the heap.
     pub(super) fn freeze_on_disk(&mut self) -> Box<dyn KeyedStateSnapshot> {
-        self.cache.as_mut().expect("the table is on disk").freeze(&mut self.groups)
+        if HAS_STORE && let Some(cache) = &mut self.cache {
+            return cache.freeze(&mut self.groups);
+        }
+        unreachable!("the table is on disk")
     }
 
     pub(crate) fn restore_section(&mut self, section: &EncodedKeyGroup) -> Result<(), record::Error> {
