@@ -5,8 +5,7 @@ use std::fs;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
-use tidemill::job_client::{Alarm, AlarmCode, CheckpointSettings, ClusterStatus};
-use tidemill_proto::pb;
+use tidemill::job_client::CheckpointSettings;
 use tidemill_test_servers::{http, poll};
 use tidemill_tests::load::waiting_job;
 

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tidemill_cli::local_cluster::{ProcessName, Programs};
+use tidemill_cli::local_cluster::ProcessName;
 use tidemill_model::id::JobId;
 use tidemill_test_servers::{KillOnDrop, poll};
 use tidemill_tests::aligned::{DRIFT_MS, STEP_MS, time_in};
 use tidemill_tests::cluster::TestCluster;
 
 use crate::JOB;
-use crate::security::site::{TestDeployment, is_stored, release};
+use crate::security::site::is_stored;
 
 /// A time that the fast split reaches only if the slow split does not hold it back.
 const FAR: i64 = 50_000;

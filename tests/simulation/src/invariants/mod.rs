@@ -179,7 +179,7 @@ impl Invariants {
         self.output.observe(&self.truth, fact)?;
         self.no_zombie.observe(fact);
         if news {
-            self.no_zombie.decided(&self.truth, fact)?;
+            self.no_zombie.decided(fact)?;
             self.one_job_a_name.decided(fact)?;
             self.one_writer.decided(fact)?;
             self.checkpoint_ids.decided(fact)?;

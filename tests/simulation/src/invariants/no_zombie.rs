@@ -7,7 +7,6 @@ use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 use tidemill_model::id::{ExecutionAttemptId, JobId};
 use tidemill_model::job::JobStatus;
 
-use super::NewestReplicaState;
 use crate::sim::fact::ObservedEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +33,7 @@ impl NoZombieInvariant {
     }
 
     /// Called once per entry, when the first replica applies it.
-    pub(super) fn decided(&self, truth: &NewestReplicaState, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
+    pub(super) fn decided(&self, fact: &ObservedEvent<'_>) -> Result<(), Violation> {
         let ObservedEvent::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
         let (CommandBody::FailOver { job, cause, .. } | CommandBody::FailJob { job, cause }) = &command.body else {
             return Ok(());

@@ -1,9 +1,9 @@
 //! The committed state, taken from the first replica to apply each entry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tidemill_coordinator::engine::replicated::{ClusterState, JobState};
-use tidemill_model::id::{CheckpointId, JobId, TaskManagerId};
+use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::job::JobSpec;
 
 use crate::sim::fact::ObservedEvent;

@@ -10,7 +10,7 @@ use tidemill_coordinator::engine::leader::{
     FailureDetectorSettings, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, LeaderClock,
     ResourceManager, ResourceManagerEvent, SessionId, calls_for_master,
 };
-use tidemill_coordinator::engine::replicated::{CommandBody, JobState, ReshapeCommand};
+use tidemill_coordinator::engine::replicated::{CommandBody, JobState};
 use tidemill_model::id::{JobId, LeaderEpoch};
 use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;

@@ -5,13 +5,10 @@
 
 use tidemill_coordinator::engine::replicated::CommandBody;
 use tidemill_model::id::TaskManagerId;
-use tidemill_model::job::JobStatus;
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::Proposer;
 use super::event::Event;
-use super::fact::ObservedEvent;
-use super::network::Process;
 use super::random::SplitMix64;
 use super::world::World;
 

@@ -7,7 +7,7 @@ use tidemill_model::checkpoint::CheckpointKind;
 use tidemill_model::execution::Schedule;
 use tidemill_model::status::{Reshape, ReshapeKind, ReshapePhase};
 
-use super::program::{Flaw, Version};
+use super::program::Version;
 use crate::invariants::undisturbed::SUSPICION;
 
 /// Words in the reason of an abandonment, and the path's name. The first match counts.

@@ -4,9 +4,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use tidemill::job_client::{JobDetails, Priority};
 use tidemill_model::execution::FailureKind;
-use tidemill_proto::{convert, pb};
 use tidemill_test_servers::poll;
-use tonic::Code;
 
 use super::probes::CallerCredentials;
 use super::site::{TestDeployment, causes};

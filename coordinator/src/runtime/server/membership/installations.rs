@@ -21,12 +21,6 @@ impl TaskManagerInstallations {
         entry
     }
 
-    /// Returns the newest session's installation; `None` if the task manager is not connected.
-    pub(crate) fn of(&self, name: &str) -> Option<pb::Installation> {
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        entries.iter().rev().filter_map(Weak::upgrade).find(|entry| entry.0 == name).map(|entry| entry.1.clone())
-    }
-
     /// Returns the oldest session first.
     pub(crate) fn list(&self) -> Vec<Entry> {
         let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -61,7 +61,7 @@ pub(crate) async fn plan(
 ) -> Result<JobPlan, RequestRefusal> {
     let _permit = node.planners.permit(user, program.artifact).await;
     let mut failed = BTreeSet::new();
-    let mut reason = "no task manager of this release is connected; start or upgrade one".to_owned();
+    let mut reason = "no task manager that can run the program is connected; start one".to_owned();
     while failed.len() < HOSTS_MAX {
         let Some(host) = choose_host(node, handle, program, &failed).await else { break };
         failed.insert(host.id);
