@@ -268,7 +268,7 @@ fn times_assigned_behind_the_source_wait_for_a_split_with_a_backlog() -> Result<
     let source = SkewedSource { splits: vec![SLOW, FAST], boundedness: Boundedness::Unbounded, race };
     let strategy = WatermarkStrategy::monotonous(|time: &i64| *time).with_early_watermarks();
     let timed = env.from_source(source).map(|time| time).assign_timestamps_and_watermarks(strategy);
-    let counts = timed.key_by(|_| 0_u8).window(Windows::tumbling(Duration::from_millis(100))).count().collect();
+    let counts = timed.key_by(|_| 0_u64).window(Windows::tumbling(Duration::from_millis(100))).count().collect();
     let counted: u64 = env.execute("skewed")?.collected(&counts)?.iter().map(|(_, count)| count).sum();
     assert_eq!(counted.cast_signed(), FAST_END + SLOW_END / 20);
     Ok(())

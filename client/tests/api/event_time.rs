@@ -113,10 +113,10 @@ fn files_with_overlapping_times_have_no_late_records() {
         let env = environment(parallelism, mode);
         let strategy = WatermarkStrategy::new(|time: &i64| *time, PunctuatedWatermarks);
         let times = times(&env, &folder).assign_timestamps_and_watermarks(strategy);
-        let counts = times.key_by(|_| ()).window(Windows::tumbling(Duration::from_secs(60))).count().collect();
+        let counts = times.key_by(|_| 0_u64).window(Windows::tumbling(Duration::from_secs(60))).count().collect();
         let result = env.execute("logs").unwrap();
         let counts = result.collected(&counts).unwrap();
-        assert_eq!(counts, vec![((), 240); 100], "{mode:?}, {parallelism} subtasks");
+        assert_eq!(counts, vec![(0, 240); 100], "{mode:?}, {parallelism} subtasks");
         assert_eq!(result.counter("late-records-dropped"), None);
     }
 }

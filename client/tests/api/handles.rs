@@ -13,7 +13,7 @@ fn job_resumes_from_its_savepoint() {
     for stage in ["first", "second"] {
         let env = builder.clone().with_arguments([""; 0]).unwrap();
         let numbers = env.generate_sequence(0.., Some(1000)).uid("numbers");
-        let received = numbers.key_by(|_| ()).count().uid("counts").map(|pair| pair.1).receiver();
+        let received = numbers.key_by(|_| 0_u64).count().uid("counts").map(|pair| pair.1).receiver();
         let mut job = env.execute_async(stage).unwrap();
         counts.extend(received.iter().take(10));
         assert!(job.stop_at_savepoint("relative").is_err() && job.status().unwrap() == JobStatus::Running);

@@ -50,6 +50,10 @@ impl<T: Data> ProcessFunction<T> for FailOnceFunction {
     }
 }
 
+fn key_of(number: &u64) -> u64 {
+    number % KEYS
+}
+
 /// Generates the numbers below [`COUNT`] at a limited rate. Each number is its own event time.
 fn numbers(env: &Environment, uid: &str) -> DataStream<impl Pipe<Out = u64> + use<>> {
     let times = WatermarkStrategy::monotonous(|number: &u64| i64::try_from(*number).unwrap());
@@ -114,7 +118,7 @@ fn connected_streams_recover() {
 fn keyed_connected_streams_recover() {
     check(
         |env, fail_once| {
-            let left = numbers(env, "left").key_by(|number| number % KEYS);
+            let left = numbers(env, "left").key_by(key_of);
             let right = numbers(env, "right").key_by(|number| *number);
             let both = left.connect(right).map(|number| (0, number), |number| (1, number));
             both.uid("both").process(fail_once).uid("fails").collect()
@@ -127,8 +131,8 @@ fn keyed_connected_streams_recover() {
 fn interval_joins_recover() {
     check(
         |env, fail_once| {
-            let left = numbers(env, "left").key_by(|number| number % KEYS);
-            let right = numbers(env, "right").key_by(|number| number % KEYS);
+            let left = numbers(env, "left").key_by(key_of);
+            let right = numbers(env, "right").key_by(key_of);
             let pairs = left.interval_join(right, 0, KEYS as i64).process(|left, right| (*left, *right));
             pairs.uid("pairs").process(fail_once).uid("fails").collect()
         },
@@ -139,7 +143,7 @@ fn interval_joins_recover() {
 #[test]
 fn window_joins_and_co_groups_recover() {
     let window = || Windows::tumbling(Duration::from_millis(KEYS * 10));
-    let keyed = |env: &Environment, uid: &str| numbers(env, uid).key_by(|number| number % KEYS);
+    let keyed = |env: &Environment, uid: &str| numbers(env, uid).key_by(key_of);
     check(
         |env, fail_once| {
             let pairs =
@@ -206,7 +210,7 @@ fn tagged_enum_state_recovers() {
 fn counts_recover() {
     check(
         |env, fail_once| {
-            let counts = numbers(env, "numbers").key_by(|number| number % KEYS).count();
+            let counts = numbers(env, "numbers").key_by(key_of).count();
             counts.uid("counts").process(fail_once).uid("fails").collect()
         },
         (0..COUNT).map(|number| (number % KEYS, number / KEYS + 1)),
@@ -293,7 +297,7 @@ fn broadcast_state_recovers() {
     );
     check(
         |env, fail_once| {
-            let keyed = numbers(env, "left").key_by(|number| number % KEYS);
+            let keyed = numbers(env, "left").key_by(key_of);
             let seen = keyed.connect_broadcast(numbers(env, "right")).process(RejectDuplicateBroadcasts);
             seen.uid("seen").process(fail_once).uid("fails").collect()
         },

@@ -35,6 +35,11 @@ fn events(env: &Environment) -> BoxedStream<Event> {
     numbers.map(event).assign_timestamps_and_watermarks(times.with_early_watermarks()).boxed()
 }
 
+/// Each closure would compile its operator again, so the tests share this selector.
+fn customer(event: &Event) -> &String {
+    &event.0
+}
+
 /// Depends on the order of its calls.
 fn mix(mixed: &mut u64, (_, number): Event) {
     *mixed = mixed.wrapping_mul(31).wrapping_add(number);
@@ -70,7 +75,7 @@ fn modes() -> Vec<&'static [&'static str]> {
 fn tumbling_windows_fold_spilled_records_in_their_order() {
     for options in modes() {
         let windows = || Windows::tumbling(12 * SECOND);
-        check(options, |env| events(env).key_by_ref(|event| &event.0).window(windows()).fold(0, mix).boxed());
+        check(options, |env| events(env).key_by_ref(customer).window(windows()).fold(0, mix).boxed());
     }
 }
 
@@ -79,7 +84,7 @@ fn sliding_windows_merge_spilled_panes_in_their_order() {
     let merge = |mixed: &mut u64, later| mix(mixed, (String::new(), later));
     for options in modes() {
         check(options, |env| {
-            let windows = events(env).key_by_ref(|event| &event.0).window(Windows::sliding(15 * SECOND, 5 * SECOND));
+            let windows = events(env).key_by_ref(customer).window(Windows::sliding(15 * SECOND, 5 * SECOND));
             windows.fold_merging(0, mix, merge).boxed()
         });
     }
@@ -115,15 +120,15 @@ fn too_many_panes_take_their_spilled_contents_along() {
 
 #[test]
 fn aggregates_spill_in_batch_mode() {
-    check(&[BATCH], |env| events(env).key_by_ref(|event| &event.0).fold(0, mix).boxed());
+    check(&[BATCH], |env| events(env).key_by_ref(customer).fold(0, mix).boxed());
 }
 
 #[test]
 fn distinct_emits_first_records_that_are_not_late() {
     for options in modes() {
-        check(options, |env| events(env).key_by_ref(|event| &event.0).distinct().boxed());
+        check(options, |env| events(env).key_by_ref(customer).distinct().boxed());
         check(options, |env| {
-            let first = events(env).key_by_ref(|event| &event.0).distinct();
+            let first = events(env).key_by_ref(customer).distinct();
             first.key_by(|event| event.1 % 500).window(Windows::tumbling(2 * SECOND)).count().boxed()
         });
     }
@@ -133,7 +138,7 @@ fn distinct_emits_first_records_that_are_not_late() {
 fn distinct_keeps_the_order_of_its_records() {
     for options in modes() {
         check(options, |env| {
-            let first = events(env).key_by_ref(|event| &event.0).distinct().set_parallelism(1);
+            let first = events(env).key_by_ref(customer).distinct().set_parallelism(1);
             let numbered = first
                 .key_by(|_| ())
                 .map_with_state(|count: &mut Option<u64>, event: Event| (*count.insert(count.unwrap_or(0) + 1), event));
@@ -201,16 +206,16 @@ impl KeyedProcessFunction<String, Event> for ShowLater {
 
 #[test]
 fn functions_with_states_and_timers_spill_in_batch_mode() {
-    check(&[BATCH], |env| events(env).key_by_ref(|event| &event.0).process(ShowLater::default()).boxed());
+    check(&[BATCH], |env| events(env).key_by_ref(customer).process(ShowLater::default()).boxed());
     check(&[BATCH], |env| {
-        let sorted = events(env).key_by_ref(|event| &event.0).sort_by_time().stream();
-        sorted.key_by_ref(|event| &event.0).window(Windows::tumbling(10 * SECOND)).fold(0, mix).boxed()
+        let sorted = events(env).key_by_ref(customer).sort_by_time().stream();
+        sorted.key_by_ref(customer).window(Windows::tumbling(10 * SECOND)).fold(0, mix).boxed()
     });
 }
 
 #[test]
 fn sessions_and_triggers_spill_in_batch_mode() {
-    let keyed = |env: &Environment| events(env).key_by_ref(|event| &event.0);
+    let keyed = |env: &Environment| events(env).key_by_ref(customer);
     check(&[BATCH], |env| keyed(env).window(Windows::session(3 * SECOND)).count().boxed());
     check(&[BATCH], |env| keyed(env).count_window(2).fold(0, mix).boxed());
     check(&[BATCH], |env| keyed(env).window(Windows::whole_input()).fold(0, mix).boxed());
@@ -223,7 +228,7 @@ fn sessions_and_triggers_spill_in_batch_mode() {
 #[test]
 fn deferred_windows_are_not_late_for_the_next_window() {
     check(&[BATCH], |env| {
-        let counts = events(env).key_by_ref(|event| &event.0).window(Windows::tumbling(5 * SECOND)).count();
+        let counts = events(env).key_by_ref(customer).window(Windows::tumbling(5 * SECOND)).count();
         let windows = counts.key_by_ref(|count| &count.0).window(Windows::tumbling(20 * SECOND));
         windows.sum(|count| &mut count.1).boxed()
     });
@@ -243,7 +248,7 @@ fn timers_and_joins_survive_a_move_during_the_replay() {
     // The frequent key gets 3 MB of records.
     let long = |env: &Environment| {
         let lengthen = |(key, number): Event| (if key == "customer-0" { key.repeat(100) } else { key }, number);
-        events(env).map(lengthen).key_by_ref(|event| &event.0)
+        events(env).map(lengthen).key_by_ref(customer)
     };
     check(&[BATCH], |env| long(env).sort_by_time().stream().map(|event| event.1).boxed());
     check(&[BATCH], |env| {

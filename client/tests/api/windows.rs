@@ -38,6 +38,15 @@ fn event(key: u64, time: i64, value: u64) -> Event {
     Event { key, time, value, watermark: None }
 }
 
+/// Each closure would compile its operator again, so the tests share this selector and the next.
+fn key_of(event: &Event) -> u64 {
+    event.key
+}
+
+fn value_of(event: &mut Event) -> &mut u64 {
+    &mut event.value
+}
+
 /// Creates a record that only advances the watermark. Tests ignore its key.
 fn mark(watermark: i64) -> Event {
     Event { key: u64::MAX, time: watermark + 1_000_000, value: 0, watermark: Some(watermark) }
@@ -120,8 +129,7 @@ impl Aggregate<Event> for Mean {
 fn tumbling_windows_fire_at_the_watermark_despite_disorder() {
     let env = environment(2);
     let events = [event(1, 7, 1), event(1, 2, 2), event(1, 12, 3), mark(9), event(1, 11, 4), event(2, 15, 5)];
-    let fired =
-        timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10))).process(WindowValuesFunction);
+    let fired = timed(&env, &events).key_by(key_of).window(Windows::tumbling(ms(10))).process(WindowValuesFunction);
     let fired = fired.collect();
     let mut fired = env.execute("tumbling").unwrap().collected(&fired).unwrap();
     fired.sort();
@@ -133,7 +141,7 @@ fn an_offset_moves_windows() {
     let env = environment(1);
     let events = [event(1, 2, 1), event(1, 3, 2), event(1, 12, 3), event(1, 13, 4)];
     let windows = Windows::tumbling(ms(10)).offset(ms(3));
-    let fired = timed(&env, &events).key_by(|event| event.key).window(windows).process(WindowValuesFunction).collect();
+    let fired = timed(&env, &events).key_by(key_of).window(windows).process(WindowValuesFunction).collect();
     let fired = env.execute("offset").unwrap().collected(&fired).unwrap();
     assert_eq!(fired, [(1, -7, 3, vec![1]), (1, 3, 13, vec![2, 3]), (1, 13, 23, vec![4])]);
 }
@@ -144,8 +152,8 @@ fn late_records_are_diverted_or_refire_within_lateness() {
     let late = OutputTag::new("late");
     let events =
         [event(1, 3, 1), mark(9), event(1, 4, 2), mark(14), event(1, 5, 3), event(1, 14, 4), mark(30), event(1, 6, 5)];
-    let windows = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10)));
-    let sums = windows.allowed_lateness(ms(5)).late_output(&late).sum(|event| &mut event.value);
+    let windows = timed(&env, &events).key_by(key_of).window(Windows::tumbling(ms(10)));
+    let sums = windows.allowed_lateness(ms(5)).late_output(&late).sum(value_of);
     let late = sums.side_output(&late).map(|event| event.value).collect();
     let sums = sums.filter(|event| event.key == 1).map(|event| event.value).collect();
     let result = env.execute("late").unwrap();
@@ -158,7 +166,7 @@ fn late_records_are_diverted_or_refire_within_lateness() {
 fn late_records_without_a_side_output_are_counted() {
     let env = environment(2);
     let events = [event(1, 3, 1), mark(9), event(1, 4, 2), event(2, 5, 3)];
-    timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10))).count().discard();
+    timed(&env, &events).key_by(key_of).window(Windows::tumbling(ms(10))).count().discard();
     assert_eq!(env.execute("late").unwrap().counter("late-records-dropped"), Some(2));
 }
 
@@ -168,9 +176,9 @@ fn sliding_windows_overlap_and_sessions_merge() {
     let events = [event(1, 1, 10), event(1, 9, 20), mark(0), event(1, 5, 30), event(1, 40, 50)];
     let stream = timed(&env, &events).share();
     let sliding = Windows::sliding(ms(10), ms(5));
-    let means = stream.stream().key_by(|event| event.key).window(sliding);
+    let means = stream.stream().key_by(key_of).window(sliding);
     let means = means.aggregate_with(Mean, |key, window, mean| (*key, window.start, mean)).collect();
-    let sessions = stream.stream().key_by(|event| event.key).window(Windows::session(ms(5))).aggregate(Mean).collect();
+    let sessions = stream.stream().key_by(key_of).window(Windows::session(ms(5))).aggregate(Mean).collect();
     let result = env.execute("sliding").unwrap();
     let mut means = result.collected(&means).unwrap();
     means.retain(|mean| mean.0 == 1);
@@ -185,7 +193,7 @@ fn session_gap_may_be_computed_per_record() {
     let env = environment(1);
     let events = [event(1, 0, 10), event(1, 8, 2), event(1, 11, 1)];
     let windows = Windows::dynamic_session(|event: &Event| ms(event.value));
-    let fired = timed(&env, &events).key_by(|event| event.key).window(windows).process(WindowValuesFunction).collect();
+    let fired = timed(&env, &events).key_by(key_of).window(windows).process(WindowValuesFunction).collect();
     let fired = env.execute("dynamic").unwrap().collected(&fired).unwrap();
     assert_eq!(fired, [(1, 0, 10, vec![10, 2]), (1, 11, 12, vec![1])]);
 }
@@ -195,9 +203,9 @@ fn count_windows_need_no_time_and_drop_the_remainder() {
     let env = environment(2);
     let events: Vec<_> = (0..7).map(|value| event(value % 2, 0, value)).collect();
     let stream = untimed(&env, &events).share();
-    let pairs = stream.stream().key_by(|event| event.key).count_window(2).reduce(|sum, event| sum.value += event.value);
+    let pairs = stream.stream().key_by(key_of).count_window(2).reduce(|sum, event| sum.value += event.value);
     let pairs = pairs.map(|event| event.value).collect();
-    let sliding = stream.stream().key_by(|event| event.key).count_window_sliding(3, 2).process(WindowValuesFunction);
+    let sliding = stream.stream().key_by(key_of).count_window_sliding(3, 2).process(WindowValuesFunction);
     let sliding = sliding.map(|fired| fired.3).collect();
     let result = env.execute("counts").unwrap();
     let mut pairs = result.collected(&pairs).unwrap();
@@ -213,8 +221,8 @@ fn global_window_fires_only_by_trigger_and_obeys_its_evictor() {
     let env = environment(1);
     let events: Vec<_> = (1..=5).map(|value| event(0, value, u64::try_from(value).unwrap())).collect();
     let stream = timed(&env, &events).share();
-    let never = stream.stream().key_by(|event| event.key).window(Windows::global()).count().collect();
-    let all = || stream.stream().key_by(|event| event.key).window(Windows::global()).trigger(Trigger::count(2));
+    let never = stream.stream().key_by(key_of).window(Windows::global()).count().collect();
+    let all = || stream.stream().key_by(key_of).window(Windows::global()).trigger(Trigger::count(2));
     let recent = all().evictor(Evictor::time(ms(2))).process(WindowValuesFunction).map(|fired| fired.3).collect();
     let after = all().evictor(Evictor::count(1).after()).process(WindowValuesFunction).map(|fired| fired.3).collect();
     let result = env.execute("global").unwrap();
@@ -245,7 +253,7 @@ fn endlessly_rearming_trigger_does_not_block_the_jobs_end() {
     let time = |value: u64| i64::try_from(value % 3 * 1000).unwrap();
     let events: Vec<_> = (0..20).map(|value| event(value % 3, time(value), value)).collect();
     let stream = timed(&env, &events).share();
-    let keyed = || stream.stream().key_by(|event| event.key);
+    let keyed = || stream.stream().key_by(key_of);
     let global = |trigger| keyed().window(Windows::global()).trigger(trigger).count().collect();
     let by_clock = || Trigger::continuous_processing_time(Duration::from_secs(3600));
     let days = Windows::tumbling(Duration::from_secs(86_400_000)).in_processing_time();
@@ -268,7 +276,7 @@ fn endlessly_rearming_trigger_does_not_block_the_jobs_end() {
 fn custom_trigger_gets_its_timers_until_the_window_expires() {
     let env = environment(1);
     let events = [event(0, 10, 1), mark(99), event(0, 110, 2), event(0, 120, 3), mark(250), event(0, 320, 4)];
-    let windows = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(400)));
+    let windows = timed(&env, &events).key_by(key_of).window(Windows::tumbling(ms(400)));
     let counts =
         windows.trigger(Trigger::custom(RepeatingTrigger)).process(WindowValuesFunction).map(|fired| fired.3).collect();
     let counts = env.execute("again").unwrap().collected(&counts).unwrap();
@@ -291,7 +299,7 @@ fn windows_of_processing_time_fire_at_the_end_of_input() {
     let env = environment(3);
     let events: Vec<_> = (0..3000).map(|value| event(value % 7, 0, 1)).collect();
     let stream = untimed(&env, &events).share();
-    let keyed = || stream.stream().key_by(|event| event.key);
+    let keyed = || stream.stream().key_by(key_of);
     let long = Duration::from_secs(1_000_000_000);
     let tumbling = keyed().window(Windows::tumbling(long).in_processing_time()).count().collect();
     let sliding = keyed().window(Windows::sliding(2 * long, long).in_processing_time()).count().collect();
@@ -318,9 +326,9 @@ fn window_all_sees_all_records_in_one_subtask() {
 fn window_results_are_timestamped_at_the_window_end() {
     let env = environment(2);
     let events: Vec<_> = (0..40).map(|time| event(u64::try_from(time % 2).unwrap(), time, 1)).collect();
-    let small = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10)));
-    let small = small.sum(|event| &mut event.value);
-    let large = small.key_by(|event| event.key).window(Windows::tumbling(ms(20)));
+    let small = timed(&env, &events).key_by(key_of).window(Windows::tumbling(ms(10)));
+    let small = small.sum(value_of);
+    let large = small.key_by(key_of).window(Windows::tumbling(ms(20)));
     let large = large.process(WindowValuesFunction).collect();
     let mut large = env.execute("windows of windows").unwrap().collected(&large).unwrap();
     large.sort();
@@ -336,9 +344,9 @@ fn thousands_of_windows_may_wait_for_their_end_at_once() {
         // Each key has every third window, and the last record is the earliest.
         let events: Vec<Event> = (0..15_000_i64).rev().map(|time| event(time.unsigned_abs() % 3, time, 1)).collect();
         let sums = timed(&env, &[&events[..], &events[..]].concat())
-            .key_by(|event| event.key)
+            .key_by(key_of)
             .window(Windows::sliding(ms(6), ms(3)))
-            .sum(|event| &mut event.value)
+            .sum(value_of)
             .collect();
         let sums = env.execute("many windows").unwrap().collected(&sums).unwrap();
         let total: u64 = sums.iter().map(|event| event.value).sum();

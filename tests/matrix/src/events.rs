@@ -34,6 +34,11 @@ pub(crate) struct Event {
     pub(crate) value: u64,
 }
 
+/// Each closure would compile its exchange and its operator again, so the rows share this selector.
+pub(crate) fn key_of(event: &Event) -> u64 {
+    event.key
+}
+
 /// Returns all events. Times decrease within each block of 32. A one-second gap follows every 64 events.
 pub(crate) fn events() -> Vec<Event> {
     let event = |number: u64| Event {

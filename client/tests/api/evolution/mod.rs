@@ -14,6 +14,16 @@ use tidemill::{Data, DataStream, Error, Pipe};
 
 const BACKENDS: &[&str] = if cfg!(feature = "rocksdb") { &["heap", "rocksdb"] } else { &["heap"] };
 
+/// A shop and a price. Other tests have records of this type too, so their tables are compiled once.
+type Sale = (i64, i64);
+
+const A: i64 = 1;
+const B: i64 = 2;
+
+fn shop(sale: &Sale) -> i64 {
+    sale.0
+}
+
 /// Returns the changes of backend and parallelism to test.
 fn places() -> impl Iterator<Item = RestoreSetup> {
     let pairs = BACKENDS.iter().flat_map(|before| BACKENDS.iter().map(move |after| (*before, *after)));

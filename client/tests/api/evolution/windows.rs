@@ -6,12 +6,10 @@ use tidemill::stream::RegularWindows;
 use tidemill::testing::TestStream;
 use tidemill::{Aggregate, DataStream, Evictor, Pipe, Trigger, Windows};
 
-use super::{RestoreSetup, places};
-
-type Sale = (char, i64);
+use super::{A, B, RestoreSetup, Sale, places, shop};
 
 /// The sum of a window: key, start, end, sum.
-type Total = (char, i64, i64, i64);
+type Total = (i64, i64, i64, i64);
 
 #[derive(Clone)]
 struct Sum;
@@ -38,7 +36,7 @@ impl Aggregate<Sale> for Sum {
 }
 
 fn totals(sales: TestStream<Sale>, windows: Windows<RegularWindows>) -> DataStream<impl Pipe<Out = Total> + use<>> {
-    let windowed = sales.key_by(|sale| sale.0).window(windows);
+    let windowed = sales.key_by(shop).window(windows);
     windowed.aggregate_with(Sum, |key, window, sum| (*key, window.start, window.end, sum)).uid("totals")
 }
 
@@ -55,7 +53,7 @@ fn check(
     expected: &[(i64, i64, i64)],
 ) {
     let sales = |sales: &[(i64, i64)]| -> Vec<(i64, Sale)> {
-        sales.iter().flat_map(|&(time, price)| ['a', 'b'].map(|key| (time * 1000, (key, price)))).collect()
+        sales.iter().flat_map(|&(time, price)| [A, B].map(|key| (time * 1000, (key, price)))).collect()
     };
     for places in places() {
         let mut job = places.before(|stream| totals(stream, before));
@@ -66,7 +64,7 @@ fn check(
         job.push(sales(new));
         job.watermark(i64::MAX - 1);
         let totals = |key| expected.iter().map(move |(start, end, sum)| (key, start * 1000, end * 1000, *sum));
-        let expected: Vec<Total> = ['a', 'b'].into_iter().flat_map(totals).collect();
+        let expected: Vec<Total> = [A, B].into_iter().flat_map(totals).collect();
         assert_eq!(job.records(), expected, "{:?} {:?}", places.backends, places.parallelism);
     }
 }
@@ -117,18 +115,18 @@ fn windows_that_change_twice_and_back_lose_nothing() {
     let places = RestoreSetup::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
     let again = RestoreSetup::new(places.backends, (1, 1));
     let mut job = places.before(|stream| totals(stream, Windows::tumbling(seconds(60))));
-    job.push([(10_000, ('a', 1))]);
+    job.push([(10_000, (A, 1))]);
     places.save(job);
     let checkpoints = format!("execution.checkpointing.dir={}", again.path("checkpoints"));
     let mut job = places.after(&[&checkpoints, "execution.checkpointing.interval=1 h"], |stream| {
         totals(stream, Windows::tumbling(seconds(25)))
     });
-    job.push([(20_000, ('a', 10)), (30_000, ('a', 100))]);
+    job.push([(20_000, (A, 10)), (30_000, (A, 100))]);
     again.save(job);
     let mut job = again.after(&[], |stream| totals(stream, Windows::tumbling(seconds(60))));
-    job.push([(40_000, ('a', 1_000))]);
+    job.push([(40_000, (A, 1_000))]);
     job.watermark(i64::MAX - 1);
-    assert_eq!(job.records(), [('a', 0, 25_000, 10), ('a', 0, 60_000, 1_001), ('a', 25_000, 50_000, 100)]);
+    assert_eq!(job.records(), [(A, 0, 25_000, 10), (A, 0, 60_000, 1_001), (A, 25_000, 50_000, 100)]);
 }
 
 #[test]
@@ -136,34 +134,34 @@ fn session_gap_may_change_at_a_restore() {
     for places in places() {
         let sessions = |gap| {
             move |sales: TestStream<Sale>| {
-                let sessions = sales.key_by(|sale| sale.0).window(Windows::session(seconds(gap)));
+                let sessions = sales.key_by(shop).window(Windows::session(seconds(gap)));
                 sessions.aggregate_with(Sum, |key, window, sum| (*key, window.start, window.end, sum)).uid("totals")
             }
         };
         let mut job = places.before(sessions(5));
-        job.push([(10_000, ('a', 1))]);
+        job.push([(10_000, (A, 1))]);
         places.save(job);
         let mut job = places.after(&[], sessions(20));
-        job.push([(14_000, ('a', 10)), (33_000, ('a', 100))]);
+        job.push([(14_000, (A, 10)), (33_000, (A, 100))]);
         job.watermark(i64::MAX - 1);
-        assert_eq!(job.records(), [('a', 10_000, 53_000, 111)]);
+        assert_eq!(job.records(), [(A, 10_000, 53_000, 111)]);
     }
 }
 
 #[test]
 fn open_windows_use_the_new_trigger() {
     fn totals(sales: TestStream<Sale>, trigger: Trigger<Sale>) -> DataStream<impl Pipe<Out = Total> + use<>> {
-        let windowed = sales.key_by(|sale| sale.0).window(Windows::tumbling(seconds(60))).trigger(trigger);
+        let windowed = sales.key_by(shop).window(Windows::tumbling(seconds(60))).trigger(trigger);
         let windowed = windowed.allowed_lateness(seconds(600));
         windowed.aggregate_with(Sum, |key, window, sum| (*key, window.start, window.end, sum)).uid("totals")
     }
     for places in places() {
         let mut job = places.before(|sales| totals(sales, Trigger::count(3)));
-        job.push([(10_000, ('a', 1)), (11_000, ('a', 10))]);
+        job.push([(10_000, (A, 1)), (11_000, (A, 10))]);
         places.save(job);
         let mut job = places.after(&[], |sales| totals(sales, Trigger::event_time()));
         job.watermark(59_999);
-        assert_eq!(job.records(), [('a', 0, 60_000, 11)]);
+        assert_eq!(job.records(), [(A, 0, 60_000, 11)]);
     }
 }
 
@@ -171,14 +169,14 @@ fn open_windows_use_the_new_trigger() {
 fn incompatible_window_change_names_both_definitions() {
     let places = RestoreSetup::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
     let mut job = places.before(|stream| totals(stream, Windows::tumbling(seconds(60))));
-    job.push([(10_000, ('a', 1))]);
+    job.push([(10_000, (A, 1))]);
     places.save(job);
     let refused = |refused: String, told: &str| {
         for part in ["state \"windows\" of operator \"totals\"", "windows of 60s, in event time", told] {
             assert!(refused.contains(part), "{part:?} is told in {refused}");
         }
     };
-    let keyed = |sales: TestStream<Sale>| sales.key_by(|sale| sale.0);
+    let keyed = |sales: TestStream<Sale>| sales.key_by(shop);
     let sessions = |sales| keyed(sales).window(Windows::session(seconds(5))).aggregate(Sum).uid("totals");
     refused(places.after(&[], sessions).refused(), "sessions with gaps of 5s");
     let by_the_clock = |sales| {

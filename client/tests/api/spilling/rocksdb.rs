@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tidemill::{Environment, Windows};
 
-use super::{BATCH, EVENTS, Event, SECOND, check, environment, events, mix};
+use super::{BATCH, EVENTS, Event, SECOND, check, customer, environment, events, mix};
 
 /// The length of the longest list of `Notes` that has come back from its encoding.
 static LONGEST_DECODED: AtomicUsize = AtomicUsize::new(0);
@@ -32,15 +32,15 @@ fn deferred_key_that_outgrows_the_memory_moves_to_rocksdb() {
         }
         (key, mixed)
     };
-    check(&[BATCH], |env| events(env).key_by_ref(|event| &event.0).fold(Notes::default(), add).map(mixed).boxed());
+    check(&[BATCH], |env| events(env).key_by_ref(customer).fold(Notes::default(), add).map(mixed).boxed());
     assert!(LONGEST_DECODED.swap(0, Ordering::SeqCst) > 900);
     check(&[BATCH], |env| {
-        let windows = events(env).key_by_ref(|event| &event.0).window(Windows::tumbling(20 * SECOND));
+        let windows = events(env).key_by_ref(customer).window(Windows::tumbling(20 * SECOND));
         windows.fold(Notes::default(), add).map(mixed).boxed()
     });
     assert!(LONGEST_DECODED.swap(0, Ordering::SeqCst) > 900);
     check(&[BATCH], |env| {
-        let sessions = events(env).key_by_ref(|event| &event.0).window(Windows::session(3 * SECOND));
+        let sessions = events(env).key_by_ref(customer).window(Windows::session(3 * SECOND));
         sessions.fold_merging(Notes::default(), add, |into, from| into.0.extend(from.0)).map(mixed).boxed()
     });
     assert!(LONGEST_DECODED.swap(0, Ordering::SeqCst) > 900);

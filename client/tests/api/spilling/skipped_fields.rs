@@ -59,8 +59,7 @@ fn skipped_field_in_padding_is_reset_only_by_the_disk() {
 fn cautious_job_keeps_a_skipped_field_in_padding() {
     check(&[BATCH, CAUTIOUS], |env| {
         let first = Marked { account: 0, cents: 0, mark: 0_u8 };
-        let marks =
-            events(env).key_by_ref(|event| &event.0).fold(first, |held, _| held.mark = held.mark.wrapping_add(1));
+        let marks = events(env).key_by_ref(customer).fold(first, |held, _| held.mark = held.mark.wrapping_add(1));
         marks.map(|(key, held)| (key, held.mark)).boxed()
     });
 }
@@ -84,12 +83,12 @@ fn merge(into: &mut Tally, from: Tally) {
 }
 
 fn window_tallies(events: BoxedStream<Event>, size: Duration, slide: Duration) -> BoxedStream<(String, u64, u64)> {
-    let windows = events.key_by_ref(|event| &event.0).window(Windows::sliding(size, slide));
+    let windows = events.key_by_ref(customer).window(Windows::sliding(size, slide));
     windows.fold_merging(NO_TALLY, tally, merge).map(shown).boxed()
 }
 
 fn tallies(env: &Environment) -> BoxedStream<(String, u64, u64)> {
-    events(env).key_by_ref(|event| &event.0).fold(NO_TALLY, tally).map(shown).boxed()
+    events(env).key_by_ref(customer).fold(NO_TALLY, tally).map(shown).boxed()
 }
 
 #[test]
@@ -183,10 +182,10 @@ impl KeyedProcessFunction<String, Event> for TallyEverywhere {
 fn deferred_state_keeps_its_skipped_fields() {
     check(&[BATCH], tallies);
     check(&[BATCH], |env| {
-        let sessions = events(env).key_by_ref(|event| &event.0).window(Windows::session(3 * SECOND));
+        let sessions = events(env).key_by_ref(customer).window(Windows::session(3 * SECOND));
         sessions.fold_merging(NO_TALLY, tally, merge).map(shown).boxed()
     });
-    check(&[BATCH], |env| events(env).key_by_ref(|event| &event.0).process(TallyEverywhere::default()).boxed());
+    check(&[BATCH], |env| events(env).key_by_ref(customer).process(TallyEverywhere::default()).boxed());
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use tidemill::testing::{TestHarness, TestStream};
 use tidemill::{Aggregate, Environment, WatermarkStrategy, Windows};
 
-use super::{Event, PerRecordWatermarks, event, timed};
+use super::{Event, PerRecordWatermarks, event, key_of, timed, value_of};
 use crate::rows::ms;
 use crate::support::{SplitMix64, environment_in_mode, failure, sorted};
 
@@ -43,9 +43,9 @@ fn combined_counts_and_sums_equal_those_of_single_records() {
         let memory = format!("-Dstate.memory.fixed-per-slot={memory}");
         let env = Environment::with_arguments(["-p", "2", "-Dexecution.runtime-mode=streaming", &memory]).unwrap();
         let sliding = Windows::sliding(ms(400), ms(200));
-        let windowed = || timed(&env, &events).key_by(|event| event.key).window(sliding).with_window();
+        let windowed = || timed(&env, &events).key_by(key_of).window(sliding).with_window();
         let counts = windowed().count().map(|(key, window, count)| ((key, window.start), count)).collect();
-        let sums = windowed().sum(|event| &mut event.value);
+        let sums = windowed().sum(value_of);
         let sums = sums.map(|(key, window, sum)| ((key, window.start), sum.value)).collect();
         let result = env.execute("combined").unwrap();
         assert!(sorted(result.collected(&counts).unwrap()) == expected(|it| it.0), "{memory}");
@@ -90,7 +90,7 @@ fn hot_key_is_combined_unless_keys_are_rare_or_windows_fire_again() {
             held.value += event.value;
             None
         };
-        let windows = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10)));
+        let windows = timed(&env, &events).key_by(key_of).window(Windows::tumbling(ms(10)));
         let totals =
             windows.allowed_lateness(ms(lateness)).aggregate_combined(add, Arrivals, |key, _, all| (*key, all));
         let totals = totals.collect();
@@ -127,10 +127,10 @@ fn sum_of_the_field_that_makes_the_key_keeps_its_groups() {
     let env = environment_in_mode(2, "batch");
     // The selector panics for a value beyond those of the input.
     let key = |event: &Event| [0_u8, 1, 2].repeat(10)[usize::try_from(event.value).unwrap()];
-    let rolling = timed(&env, &events).key_by(key).sum(|event| &mut event.value).collect();
+    let rolling = timed(&env, &events).key_by(key).sum(value_of).collect();
     let reversed: Vec<_> = events.into_iter().rev().collect();
     let windows = timed(&env, &reversed).key_by(key).window(Windows::tumbling(ms(10)));
-    let windowed = windows.sum(|event| &mut event.value).collect();
+    let windowed = windows.sum(value_of).collect();
     let result = env.execute("sums").unwrap();
     for sums in [rolling, windowed] {
         assert_eq!(sorted(result.collected(&sums).unwrap()), [135, 145, 155].map(|sum| event(0, 0, sum)));

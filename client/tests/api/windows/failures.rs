@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use tidemill::{Collector, Error, ProcessWindowFunction, Trigger, UserError, WindowContext, Windows};
 
-use super::{Event, environment, event, ms, timed, untimed};
+use super::{Event, environment, event, key_of, ms, timed, untimed};
 
 #[test]
 fn zero_session_gap_fails_the_job_with_advice() {
     let env = environment(1);
     let windows = Windows::dynamic_session(|event: &Event| ms(event.value));
-    timed(&env, &[event(1, 0, 0)]).key_by(|event| event.key).window(windows).count().discard();
+    timed(&env, &[event(1, 0, 0)]).key_by(key_of).window(windows).count().discard();
     let Error::JobFailed { failure, .. } = env.execute("no gap").unwrap_err() else { panic!("it failed") };
     assert!(failure.message.contains("under a millisecond"), "{failure}");
     assert_eq!(failure.operator.as_deref(), Some("Window Count"));
@@ -19,11 +19,11 @@ fn zero_session_gap_fails_the_job_with_advice() {
 #[test]
 fn records_without_event_time_fail_the_job_with_advice() {
     let env = environment(2);
-    untimed(&env, &[event(1, 0, 0)]).key_by(|event| event.key).window(Windows::tumbling(ms(1))).count().discard();
+    untimed(&env, &[event(1, 0, 0)]).key_by(key_of).window(Windows::tumbling(ms(1))).count().discard();
     let Error::JobFailed { failure, .. } = env.execute("no time").unwrap_err() else { panic!("it failed") };
     assert!(failure.message.contains("call assign_timestamps_and_watermarks"), "{failure}");
 
-    let keyed = || untimed(&env, &[event(1, 0, 0)]).key_by(|event| event.key);
+    let keyed = || untimed(&env, &[event(1, 0, 0)]).key_by(key_of);
     keyed().interval_join(keyed(), 0, 1).process(|left, _| *left).discard();
     let Error::JobFailed { failure, .. } = env.execute("no time").unwrap_err() else { panic!("it failed") };
     assert!(failure.message.contains("call assign_timestamps_and_watermarks"), "{failure}");
@@ -32,7 +32,7 @@ fn records_without_event_time_fail_the_job_with_advice() {
 #[test]
 fn invalid_windows_are_refused_by_execute() {
     let env = environment(1);
-    let keyed = || timed(&env, &[]).key_by(|event| event.key);
+    let keyed = || timed(&env, &[]).key_by(key_of);
     let check = |message: &str| {
         let error = env.execute("senseless").unwrap_err();
         assert!(matches!(error, Error::Flow(_)), "{error}");
@@ -77,7 +77,7 @@ fn window_function_failure_names_the_operator() {
         }
     }
     let env = environment(1);
-    let keyed = || timed(&env, &[event(1, 1, 1), event(1, 2, 2)]).key_by(|event| event.key);
+    let keyed = || timed(&env, &[event(1, 1, 1), event(1, 2, 2)]).key_by(key_of);
     keyed().window(Windows::tumbling(ms(10))).process(FailingFunction).discard();
     let Error::JobFailed { failure, .. } = env.execute("error").unwrap_err() else { panic!("it failed") };
     assert_eq!((failure.operator.as_deref(), &*failure.message), (Some("Window Process"), "not today"));

@@ -3,7 +3,7 @@
 use tidemill::{Environment, RuntimeMode};
 
 use super::oracles::{WindowOutputs, WindowSpec, run};
-use super::{Event, environment, event, timed};
+use super::{Event, environment, event, key_of, timed, value_of};
 
 /// Sized with `KEYS` so that the windows of a tenth of the keys fill the memory set in `on_disk`.
 const RECORDS: u64 = 30_000;
@@ -68,9 +68,9 @@ fn joins_and_sums(env: &Environment) -> [Vec<(u64, u64)>; 2] {
     env.set_runtime_mode(RuntimeMode::Streaming);
     let events: Vec<Event> = events().into_iter().map(|event| Event { watermark: None, ..event }).collect();
     let events = timed(env, &events).share();
-    let keyed = || events.stream().key_by(|event| event.key);
+    let keyed = || events.stream().key_by(key_of);
     let joined = keyed().interval_join(keyed(), -200, 200).process(|left, right| (left.value, right.value)).collect();
-    let sums = keyed().sum(|event| &mut event.value).map(|event| (event.key, event.value)).collect();
+    let sums = keyed().sum(value_of).map(|event| (event.key, event.value)).collect();
     let result = env.execute("joins and sums").unwrap();
     let mut joined = result.collected(&joined).unwrap();
     let mut sums = result.collected(&sums).unwrap();

@@ -7,7 +7,7 @@ use tidemill::{
     DataStream, Environment, Evictor, KeyedStream, OutputTag, Pipe, RuntimeMode, TimeWindow, Trigger, Windows,
 };
 
-use super::{Event, FiredWindow, Mean, WindowValuesFunction, environment, event, ms, timed};
+use super::{Event, FiredWindow, Mean, WindowValuesFunction, environment, event, key_of, ms, timed};
 use crate::support::SplitMix64;
 
 impl SplitMix64 {
@@ -162,7 +162,7 @@ pub(crate) fn run(events: &[Event], shape: WindowSpec, lateness: i64, env: &Envi
     macro_rules! emitted {
         ($windows:expr) => {{
             let windowed = || {
-                let keyed = stream.stream().key_by(|event| event.key);
+                let keyed = stream.stream().key_by(key_of);
                 keyed.window($windows).allowed_lateness(length(lateness)).late_output(&late)
             };
             let values = windowed().process(WindowValuesFunction);

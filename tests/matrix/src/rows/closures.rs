@@ -5,7 +5,7 @@ use tidemill::{
 };
 
 use super::windows::AGES;
-use crate::events::{Event, events};
+use crate::events::{Event, events, key_of};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{ROW, Row};
 use crate::valve::{emitted_count, expected_count};
@@ -52,9 +52,8 @@ pub(super) const ROWS: &[Row] = &[
             "DataStream::with_time_to_live",
         ],
         run: |job| {
-            let events =
-                job.events("events").key_by(|event| event.key).filter_with_state(|seen, _| seen.replace(()).is_some());
-            let events = events.with_time_to_live(ms(AGES)).uid("later").key_by(|event| event.key);
+            let events = job.events("events").key_by(key_of).filter_with_state(|seen, _| seen.replace(()).is_some());
+            let events = events.with_time_to_live(ms(AGES)).uid("later").key_by(key_of);
             let pairs = events.map_with_state(|last, event| (event, last.replace(event.number))).uid("pairs");
             let steps = pairs
                 .key_by(|pair| pair.0.key)
@@ -133,7 +132,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "a list that is emitted at the end",
         run: |job| {
             let events = job.events("events").process(BufferUntilEnd::default()).uid("list");
-            job.write(events.key_by(|event| event.key).window(Windows::tumbling(ms(500))).count().uid("counts"))
+            job.write(events.key_by(key_of).window(Windows::tumbling(ms(500))).count().uid("counts"))
         },
         expected: |_| lines(regular(500, 500, 0).iter().map(|window| (window.key, window.events.len()))),
         ..ROW

@@ -4,7 +4,7 @@ use tidemill::{
     Aggregate, Collector, KeyedContext, KeyedProcessFunction, StateRegistry, Timer, UserError, ValueState, Windows,
 };
 
-use crate::events::Event;
+use crate::events::{Event, key_of};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{ROW, Row};
 
@@ -13,7 +13,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "combined windows",
         tries: &["WindowedStream::aggregate_combined"],
         run: |job| {
-            let windowed = job.events("events").key_by(|event| event.key).window(Windows::sliding(ms(600), ms(300)));
+            let windowed = job.events("events").key_by(key_of).window(Windows::sliding(ms(600), ms(300)));
             job.write(
                 windowed
                     .aggregate_combined(combine, ValueSum, |key, window, sum| (*key, window.start, sum))
@@ -27,12 +27,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "combined function",
         tries: &["KeyedStream::process_combined"],
         run: |job| {
-            job.write(
-                job.events("events")
-                    .key_by(|event| event.key)
-                    .process_combined(combine, FinalSum::default())
-                    .uid("sums"),
-            )
+            job.write(job.events("events").key_by(key_of).process_combined(combine, FinalSum::default()).uid("sums"))
         },
         expected: |_| lines(by_key().iter().map(|(key, events)| (key, sum(events)))),
         ..ROW

@@ -7,7 +7,7 @@ use tidemill::{
     KeyedContext, ProcessContext, StateRegistry, Timer, UserError, ValueState,
 };
 
-use crate::events::{Event, events};
+use crate::events::{Event, events, key_of};
 use crate::reference::{by_key, lines};
 use crate::row::{ROW, Row};
 
@@ -72,7 +72,7 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["KeyedStream::connect", "KeyedConnectedStreams::process"],
         run: |job| {
             let texts = job.events("right").map(text).uid("text").key_by(|text| text.0);
-            let both = job.events("left").key_by(|event| event.key).connect(texts);
+            let both = job.events("left").key_by(key_of).connect(texts);
             job.write(both.process(TotalsCoProcess::default()).uid("both"))
         },
         expected: |_| {
@@ -107,7 +107,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "keyed connect_broadcast",
         tries: &["KeyedStream::connect_broadcast", "KeyedBroadcastConnectedStreams::process"],
         run: |job| {
-            let both = job.events("left").key_by(|event| event.key).connect_broadcast(job.events("right"));
+            let both = job.events("left").key_by(key_of).connect_broadcast(job.events("right"));
             job.write(both.process(BroadcastCountingFunction::default()).uid("seen"))
         },
         expected: |_| lines(by_key().into_iter().map(|(key, all)| (key, all.len(), events().len()))),

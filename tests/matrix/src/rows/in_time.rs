@@ -8,7 +8,7 @@ use tidemill::{
     WatermarkStrategy, Windows,
 };
 
-use crate::events::{Event, events};
+use crate::events::{Event, events, key_of};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{ROW, Row};
 
@@ -115,7 +115,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "top_by in the whole input",
         tries: &["WindowedStream::top_by", "Windows::whole_input"],
         run: |job| {
-            let events = job.events("events").key_by(|event| event.key).window(Windows::whole_input());
+            let events = job.events("events").key_by(key_of).window(Windows::whole_input());
             job.write(events.top_by(3, |event| event.time).uid("top"))
         },
         expected: |_| {
@@ -170,18 +170,14 @@ pub(super) const ROWS: &[Row] = &[
             "SortedStream::process",
         ],
         run: |job| {
-            let events = job
-                .events("events")
-                .key_by(|event| event.key)
-                .sort_by_time()
-                .stream_with_late_output(&OutputTag::new("late"));
-            let events = events.uid("first").key_by(|event| event.key).sort_by_time().stream().uid("second").share();
+            let events =
+                job.events("events").key_by(key_of).sort_by_time().stream_with_late_output(&OutputTag::new("late"));
+            let events = events.uid("first").key_by(key_of).sort_by_time().stream().uid("second").share();
             let steps = events
                 .stream()
-                .key_by(|event| event.key)
+                .key_by(key_of)
                 .flat_map_with_state(|last, event| last.replace(event.number).zip(Some(event.time)));
-            let pauses =
-                events.stream().key_by(|event| event.key).sort_by_time().process(LastEventOfSession::default());
+            let pauses = events.stream().key_by(key_of).sort_by_time().process(LastEventOfSession::default());
             job.write(steps.uid("steps").union(pauses.uid("pauses")))
         },
         expected: |_| {
@@ -202,8 +198,8 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             let (left, right) = (job.events("left").share(), job.events("right").share());
             let join = || {
-                let left = left.stream().filter(|event| !is_right(event)).key_by(|event| event.key);
-                left.interval_join_within(right.stream().filter(is_right).key_by(|event| event.key), ms(10), ms(80))
+                let left = left.stream().filter(|event| !is_right(event)).key_by(key_of);
+                left.interval_join_within(right.stream().filter(is_right).key_by(key_of), ms(10), ms(80))
             };
             let lefts =
                 join().left_outer(|left, right| (Some(left.number), right.map(|right| right.number))).uid("lefts");
@@ -228,10 +224,10 @@ pub(super) const ROWS: &[Row] = &[
         name: "join_as_of",
         tries: &["KeyedStream::join_as_of", "DataStream::late_output", "DataStream::versions_last"],
         run: |job| {
-            let versions = job.events("right").filter(is_right).key_by(|event| event.key);
+            let versions = job.events("right").filter(is_right).key_by(key_of);
             let joined = job
                 .events("left")
-                .key_by(|event| event.key)
+                .key_by(key_of)
                 .join_as_of(versions, |left, right| (left.number, right.map(|right| right.number)))
                 .versions_last(ms(86_400_000));
             job.write(joined.late_output(&OutputTag::new("late")).uid("join"))

@@ -2,7 +2,7 @@
 
 use tidemill::{Either, OutputTag, Trigger, WatermarkStrategy, Windows};
 
-use crate::events::{Event, LaggingWatermarks, events};
+use crate::events::{Event, LaggingWatermarks, events, key_of};
 use crate::reference::{Window, by_key, lines, ms, regular, sessions};
 use crate::row::{ROW, Row};
 
@@ -30,8 +30,8 @@ fn pairs(windows: Vec<Window>) -> Vec<String> {
 /// Combines two keyed streams with the method `$way`.
 macro_rules! both {
     ($job:expr, $way:ident $(, $argument:expr)*) => {{
-        let right = $job.events("right").filter(is_right).uid("third").key_by(|event| event.key);
-        $job.events("left").key_by(|event| event.key).$way(right $(, $argument)*)
+        let right = $job.events("right").filter(is_right).uid("third").key_by(key_of);
+        $job.events("left").key_by(key_of).$way(right $(, $argument)*)
     }};
 }
 
@@ -88,7 +88,7 @@ pub(super) const ROWS: &[Row] = &[
             let timed = |name: &str| {
                 let strategy = WatermarkStrategy::new(|event: &Event| event.time, LaggingWatermarks::by(0));
                 let timed = job.events(name).assign_timestamps_and_watermarks(strategy);
-                timed.uid(&format!("{name}-times")).key_by(|event| event.key)
+                timed.uid(&format!("{name}-times")).key_by(key_of)
             };
             let late = OutputTag::new("late");
             let groups = timed("left").co_group(timed("right")).window(Windows::tumbling(ms(100))).late_output(&late);

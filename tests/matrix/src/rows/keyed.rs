@@ -8,7 +8,7 @@ use tidemill::{
 };
 
 use super::windows::AGES;
-use crate::events::Event;
+use crate::events::{Event, key_of};
 use crate::reference::{by_key, lines, ms, updates};
 use crate::row::{ROW, Row};
 
@@ -51,7 +51,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "aggregate",
         tries: &["KeyedStream::aggregate"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).aggregate(Mean).uid("aggregate")),
+        run: |job| job.write(job.events("events").key_by(key_of).aggregate(Mean).uid("aggregate")),
         expected: |setting| updates(setting, |events| (events[0].key, mean(events))),
         ..ROW
     },
@@ -59,7 +59,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "dedup",
         tries: &["KeyedStream::dedup_by"],
         run: |job| {
-            let changes = job.events("events").key_by(|event| event.key).dedup_by(|event| event.value % 8 == 0);
+            let changes = job.events("events").key_by(key_of).dedup_by(|event| event.value % 8 == 0);
             job.write(changes.uid("dedup"))
         },
         expected: |_| {
@@ -73,14 +73,14 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "count",
         tries: &["KeyedStream::count"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).count().uid("count")),
+        run: |job| job.write(job.events("events").key_by(key_of).count().uid("count")),
         expected: |setting| updates(setting, |events| (events[0].key, events.len())),
         ..ROW
     },
     Row {
         name: "sum",
         tries: &["KeyedStream::sum"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).sum(|event| &mut event.value).uid("sum")),
+        run: |job| job.write(job.events("events").key_by(key_of).sum(|event| &mut event.value).uid("sum")),
         expected: |setting| {
             updates(setting, |events| Event { value: events.iter().map(|event| event.value).sum(), ..events[0] })
         },
@@ -89,7 +89,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "min",
         tries: &["KeyedStream::min"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).min(|event| &mut event.value).uid("min")),
+        run: |job| job.write(job.events("events").key_by(key_of).min(|event| &mut event.value).uid("min")),
         expected: |setting| {
             let least = |events: &[Event]| events.iter().map(|event| event.value).min().unwrap_or_default();
             updates(setting, |events| Event { value: least(events), ..events[0] })
@@ -99,7 +99,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "max",
         tries: &["KeyedStream::max"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).max(|event| &mut event.value).uid("max")),
+        run: |job| job.write(job.events("events").key_by(key_of).max(|event| &mut event.value).uid("max")),
         expected: |setting| {
             let greatest = |events: &[Event]| events.iter().map(|event| event.value).max().unwrap_or_default();
             updates(setting, |events| Event { value: greatest(events), ..events[0] })
@@ -109,7 +109,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "min_by",
         tries: &["KeyedStream::min_by"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).min_by(|event| event.value).uid("min-by")),
+        run: |job| job.write(job.events("events").key_by(key_of).min_by(|event| event.value).uid("min-by")),
         // On a tie, `min_by` keeps the first event.
         expected: |setting| updates(setting, |events| *events.iter().min_by_key(|event| event.value).expect(SOME)),
         ..ROW
@@ -117,7 +117,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "max_by",
         tries: &["KeyedStream::max_by"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).max_by(|event| event.value).uid("max-by")),
+        run: |job| job.write(job.events("events").key_by(key_of).max_by(|event| event.value).uid("max-by")),
         // Reversed because `max_by_key` returns the last event on a tie.
         expected: |setting| {
             updates(setting, |events| *events.iter().rev().max_by_key(|event| event.value).expect(SOME))
@@ -128,9 +128,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "keyed process, all states",
         tries: &["KeyedStream::process"],
         run: |job| {
-            job.write(
-                job.events("events").key_by(|event| event.key).process(AllStateKindsFunction::default()).uid("states"),
-            )
+            job.write(job.events("events").key_by(key_of).process(AllStateKindsFunction::default()).uid("states"))
         },
         expected: |_| {
             lines(by_key().values().flat_map(|events| (1..=events.len()).map(|count| known(&events[..count]))))
@@ -140,11 +138,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "keyed process, large collections",
         tries: &["KeyedStream::process"],
-        run: |job| {
-            job.write(
-                job.events("events").key_by(|event| event.key).process(PagedStateFunction::default()).uid("hoard"),
-            )
-        },
+        run: |job| job.write(job.events("events").key_by(key_of).process(PagedStateFunction::default()).uid("hoard")),
         expected: |_| {
             lines(by_key().into_iter().map(|(key, events)| {
                 let values: Vec<u64> = events.iter().map(|event| event.value).collect();
@@ -156,11 +150,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "keyed process, timers",
         tries: &["KeyedStream::process"],
-        run: |job| {
-            job.write(
-                job.events("events").key_by(|event| event.key).process(IntervalSumFunction::default()).uid("timers"),
-            )
-        },
+        run: |job| job.write(job.events("events").key_by(key_of).process(IntervalSumFunction::default()).uid("timers")),
         expected: |_| {
             lines(by_key().into_iter().flat_map(|(key, events)| {
                 let mut sums = BTreeMap::new();

@@ -8,7 +8,7 @@ use std::thread;
 use serde::{Deserialize, Serialize};
 use tidemill::{SocketOptions, WatermarkStrategy, Windows};
 
-use crate::events::{DISORDER_MS, Event, Events, events};
+use crate::events::{DISORDER_MS, Event, Events, events, key_of};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{Guarantee, ROW, Row};
 use crate::setting::ExecutionScenario;
@@ -113,7 +113,7 @@ pub(super) const ROWS: &[Row] = &[
                 job.env.from_source_with_watermarks(source, times).uid(name)
             };
             let both = source("one").union(source("other"));
-            job.write(both.key_by(|event| event.key).window(Windows::tumbling(ms(500))).count().uid("count"))
+            job.write(both.key_by(key_of).window(Windows::tumbling(ms(500))).count().uid("count"))
         },
         expected: |_| lines(regular(500, 500, 0).iter().map(|window| (window.key, window.events.len() * 2))),
         ..ROW
@@ -125,7 +125,7 @@ pub(super) const ROWS: &[Row] = &[
             let times = WatermarkStrategy::source_times(ms(DISORDER_MS.unsigned_abs()));
             let source = Events { halt: job.halt("events", job.env.parallelism()) };
             let events = job.env.from_source_with_watermarks(source, times).uid("events");
-            job.write(events.key_by(|event| event.key).window(Windows::tumbling(ms(500))).count().uid("count"))
+            job.write(events.key_by(key_of).window(Windows::tumbling(ms(500))).count().uid("count"))
         },
         expected: |_| lines(regular(500, 500, 0).iter().map(|window| (window.key, window.events.len()))),
         ..ROW
@@ -147,11 +147,10 @@ pub(super) const ROWS: &[Row] = &[
             let in_order = events.stream().filter(|event| event.key == 0).uid("one-key");
             let in_order =
                 in_order.assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(number)).uid("numbers");
-            let in_order =
-                in_order.key_by(|event| event.key).window(Windows::tumbling(ms(50))).count().uid("one-count");
+            let in_order = in_order.key_by(key_of).window(Windows::tumbling(ms(50))).count().uid("one-count");
             let all = WatermarkStrategy::bounded_out_of_orderness(ms(60_000), time).with_splits_in_order();
             let all = events.stream().assign_timestamps_and_watermarks(all).uid("times");
-            let all = all.key_by(|event| event.key).window(Windows::tumbling(ms(500))).count().uid("count");
+            let all = all.key_by(key_of).window(Windows::tumbling(ms(500))).count().uid("count");
             job.write(in_order.union(all))
         },
         expected: |_| {

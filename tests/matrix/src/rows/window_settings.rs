@@ -7,7 +7,7 @@ use tidemill::{
 };
 
 use super::windows::{AGES, WindowContentsFunction};
-use crate::events::{Event, LaggingWatermarks, events};
+use crate::events::{Event, LaggingWatermarks, events, key_of};
 use crate::reference::{Window, by_key, counted, lines, ms, regular};
 use crate::row::{ROW, Row};
 
@@ -50,7 +50,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             let events = job.events("events").share();
             let fired = |uid: &str, trigger: Trigger<Event>| {
-                let keyed = events.stream().key_by(|event| event.key).window(Windows::global());
+                let keyed = events.stream().key_by(key_of).window(Windows::global());
                 keyed.trigger(trigger.purging()).process(WindowContentsFunction).uid(uid)
             };
             let counted = fired("count", Trigger::count(4));
@@ -86,7 +86,7 @@ pub(super) const ROWS: &[Row] = &[
             let events = job.events("events").share();
             // The contents of each firing depend on timing, but each event appears exactly once.
             let fired = |uid: &str, windows: Windows<RegularWindows>, trigger: Trigger<Event>| {
-                let windowed = events.stream().key_by(|event| event.key).window(windows);
+                let windowed = events.stream().key_by(key_of).window(windows);
                 windowed.trigger(trigger.purging()).process(EventNumbersFunction).uid(uid)
             };
             let short = Windows::tumbling(ms(500));
@@ -114,7 +114,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             let events = job.events("events").share();
             let kept = |uid: &str, evictor: Evictor<Event>| {
-                let keyed = events.stream().key_by(|event| event.key).window(Windows::tumbling(ms(500)));
+                let keyed = events.stream().key_by(key_of).window(Windows::tumbling(ms(500)));
                 keyed.evictor(evictor).process(WindowContentsFunction).uid(uid)
             };
             let distance = |one: &Event, other: &Event| one.value.abs_diff(other.value) as f64;
@@ -159,7 +159,7 @@ pub(super) const ROWS: &[Row] = &[
             let strategy = WatermarkStrategy::new(|event: &Event| event.time, LaggingWatermarks::by(0));
             let timed = job.events("events").assign_timestamps_and_watermarks(strategy).uid("times");
             let late = OutputTag::new("late");
-            let windowed = timed.key_by(|event| event.key).window(Windows::tumbling(ms(100))).late_output(&late);
+            let windowed = timed.key_by(key_of).window(Windows::tumbling(ms(100))).late_output(&late);
             let windowed = windowed.allowed_lateness(ms(50)).trigger(Trigger::event_time().purging());
             let fired = windowed.process(EventNumbersFunction).uid("windows");
             let late = fired.side_output(&late).map(|event: Event| event.number).uid("late");

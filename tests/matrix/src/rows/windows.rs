@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use tidemill::{Collector, ProcessWindowFunction, TimeWindow, UserError, WindowContext, Windows};
 
 use super::keyed::{Mean, SOME, mean};
-use crate::events::Event;
+use crate::events::{Event, key_of};
 use crate::reference::{Window, counted, lines, ms, regular, sessions, whole};
 use crate::row::{ROW, Row};
 use crate::slow_result::SlowResult;
@@ -16,7 +16,7 @@ macro_rules! each_way {
     ($job:expr, |$keyed:ident| $windowed:expr) => {{
         let events = $job.events("events").share();
         let windowed = || {
-            let $keyed = events.stream().key_by(|event| event.key);
+            let $keyed = events.stream().key_by(key_of);
             $windowed
         };
         macro_rules! way {
@@ -149,7 +149,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "fold in windows",
         tries: &["WindowedStream::fold"],
         run: |job| {
-            let windowed = job.events("events").key_by(|event| event.key).window(Windows::tumbling(ms(500)));
+            let windowed = job.events("events").key_by(key_of).window(Windows::tumbling(ms(500)));
             job.write(windowed.fold(1, |all: &mut u64, event| *all = all.wrapping_mul(31) + event.value).uid("fold"))
         },
         expected: |_| {
