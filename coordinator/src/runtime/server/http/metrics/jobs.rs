@@ -157,4 +157,3 @@ fn register_reshapes(page: &mut MetricsPage, jobs: &[JobMetrics]) {
     let pauses = newest().filter_map(|(labels, reshape)| Some((labels, reshape.pause?.as_secs_f64())));
     page.fractions("job_reshape_pause_seconds", "Time for which the newest reshape held the job", pauses);
 }
-
