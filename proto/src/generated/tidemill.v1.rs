@@ -369,7 +369,7 @@ pub mod checkpoint_command {
         TriggerSavepoint = 4,
         /// End the sources as if their input were exhausted. Refers to no checkpoint.
         Drain = 5,
-        /// Take an aligned snapshot, and then wait. Only peers with `hands_over` receive this and the next actions.
+        /// Take an aligned snapshot, and then wait.
         Hold = 6,
         HoldSavepoint = 7,
         /// End any hold. Refers to no checkpoint.
@@ -536,7 +536,7 @@ pub struct JobDeployment {
     /// Absent if the attempts start without a checkpoint.
     #[prost(message, optional, tag = "4")]
     pub restore: ::core::option::Option<RestoreFrom>,
-    /// A checkpoint of another graph or program, instead of `restore`. Only peers with `hands_over` receive it.
+    /// A checkpoint of another graph or program, instead of `restore`.
     #[prost(uint64, optional, tag = "5")]
     pub inherited_checkpoint: ::core::option::Option<u64>,
     #[prost(bool, tag = "6")]
@@ -1403,12 +1403,12 @@ pub struct JobPlan {
     /// The indices of the edges that rebalance only because their ends differ in parallelism.
     #[prost(uint32, repeated, tag = "4")]
     pub implicit_rebalances: ::prost::alloc::vec::Vec<u32>,
-    /// Absent in earlier releases.
     #[prost(message, optional, tag = "5")]
     pub run: ::core::option::Option<PlanningRun>,
-    /// Absent with has_same_state, and in earlier releases.
+    /// Absent with has_same_state.
     #[prost(message, optional, tag = "6")]
     pub difference: ::core::option::Option<StateDifference>,
+    /// The release that the program was built with. Empty up to 0.5.0.
     #[prost(string, tag = "7")]
     pub release: ::prost::alloc::string::String,
 }
@@ -1546,7 +1546,7 @@ pub struct Quota {
     pub jobs: ::core::option::Option<u32>,
     #[prost(string, optional, tag = "3")]
     pub priority: ::core::option::Option<::prost::alloc::string::String>,
-    /// Whether a job without restarts keeps its slots. Earlier releases neither send nor read it.
+    /// Whether a job without restarts keeps its slots.
     #[prost(bool, optional, tag = "4")]
     pub keeps_slots: ::core::option::Option<bool>,
 }
@@ -1589,7 +1589,7 @@ pub struct CheckVerdict {
     /// Whether the check only took too long.
     #[prost(bool, tag = "4")]
     pub is_slow: bool,
-    /// The longest recent wait for the disk or folder. Releases up to 0.4.0 leave this and the next field out.
+    /// The longest recent wait for the disk or folder.
     #[prost(uint64, tag = "5")]
     pub longest_wait_ms: u64,
     /// The recent checks that were late, apart from those of a single outage.
@@ -1665,7 +1665,7 @@ pub struct WatchedFolder {
     pub directory: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub jobs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Whether to check the folder seldom, and to report no pass. Releases up to 0.4.0 ignore this.
+    /// Whether to check the folder seldom, and to report no pass.
     #[prost(bool, tag = "3")]
     pub is_relaxed: bool,
 }
@@ -1708,16 +1708,15 @@ pub struct Hello {
     /// A leader refuses a task manager whose protocol is newer than its own.
     #[prost(uint32, tag = "9")]
     pub protocol_version: u32,
-    /// Whether the task manager supports ReportJob. If not, the leader closes the stream to obtain a new report.
+    /// Always set, because 0.5.0 reads it.
     #[prost(bool, tag = "10")]
     pub reports_jobs: bool,
-    /// Absent in earlier releases.
     #[prost(message, optional, tag = "11")]
     pub installation: ::core::option::Option<Installation>,
-    /// Whether the task manager takes part in hand-overs.
+    /// Always set, because 0.5.0 reads it.
     #[prost(bool, tag = "12")]
     pub hands_over: bool,
-    /// Whether the task manager supports MirrorOrder.
+    /// Always set, because 0.5.0 reads it.
     #[prost(bool, tag = "13")]
     pub mirrors: bool,
     /// `taskmanager.zone`; empty if it is not set.
@@ -1741,10 +1740,10 @@ pub struct Installation {
     /// As `hostname` prints it.
     #[prost(string, tag = "5")]
     pub host_name: ::prost::alloc::string::String,
-    /// Whether the task manager knows `Preparation.new_job_timeout_ms`.
+    /// Always set, because 0.5.0 reads it.
     #[prost(bool, tag = "6")]
     pub plans_new_jobs: bool,
-    /// Whether the task manager sends ExecutorWatermarks. If not, aligned sources do not wait for its subtasks.
+    /// Always set, because 0.5.0 reads it.
     #[prost(bool, tag = "7")]
     pub relays_watermarks: bool,
 }
@@ -1791,7 +1790,7 @@ pub struct Report {
     /// Triggers of checkpoints, each with the attempts that have it and have not answered yet.
     #[prost(message, repeated, tag = "6")]
     pub triggers: ::prost::alloc::vec::Vec<CheckpointCommand>,
-    /// Whether the next Report or JobReport continues this one. Set only if Welcome set joins_reports.
+    /// Whether the next Report or JobReport continues this one.
     #[prost(bool, tag = "7")]
     pub is_partial: bool,
 }
@@ -1827,6 +1826,7 @@ pub struct JobProgress {
     /// Rises while timers or windows fire that no barrier may interrupt.
     #[prost(uint64, tag = "9")]
     pub firing_steps: u64,
+    /// The oldest release among the executors' programs. Empty until one is ready, and in 0.5.0.
     #[prost(string, tag = "10")]
     pub release: ::prost::alloc::string::String,
 }
@@ -1892,7 +1892,6 @@ pub mod task_manager_message {
         JobReport(super::JobReport),
         #[prost(message, tag = "9")]
         Prepared(super::PreparationReport),
-        /// Sent only if Welcome set aligns_watermarks.
         #[prost(message, tag = "10")]
         Watermarks(super::ExecutorWatermarks),
     }
@@ -1905,12 +1904,13 @@ pub struct Welcome {
     pub heartbeat_interval_ms: u64,
     #[prost(uint64, tag = "3")]
     pub heartbeat_timeout_ms: u64,
-    /// Whether the leader takes ExecutorWatermarks. Earlier releases would close the session.
+    /// Always set, because 0.5.0 reads it.
     #[prost(bool, tag = "4")]
     pub aligns_watermarks: bool,
-    /// Whether the leader takes a report in parts.
+    /// Always set, because 0.5.0 reads it. A leader without it is older.
     #[prost(bool, tag = "5")]
     pub joins_reports: bool,
+    /// Empty in 0.5.0.
     #[prost(string, tag = "6")]
     pub release: ::prost::alloc::string::String,
 }
@@ -1966,7 +1966,7 @@ pub struct ReleaseJob {
     #[prost(bytes = "bytes", tag = "1")]
     pub job: ::prost::bytes::Bytes,
 }
-/// Requests a job's report for a restarted job master. Sent only if Hello set reports_jobs.
+/// Requests a job's report for a restarted job master.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportJob {
     #[prost(bytes = "bytes", tag = "1")]
@@ -2170,8 +2170,7 @@ pub mod task_manager_client {
                 .insert(GrpcMethod::new("tidemill.v1.TaskManager", "Session"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats,
-        /// and leaves releases without this call unaffected.
+        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats.
         pub async fn serve_logs(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::LogMessage>,
@@ -2250,8 +2249,7 @@ pub mod task_manager_server {
             >
             + std::marker::Send
             + 'static;
-        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats,
-        /// and leaves releases without this call unaffected.
+        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats.
         async fn serve_logs(
             &self,
             request: tonic::Request<tonic::Streaming<super::LogMessage>>,
@@ -2626,7 +2624,7 @@ pub mod request_job_response {
         pub forgotten_as: ::core::option::Option<::prost::alloc::string::String>,
         #[prost(string, repeated, tag = "4")]
         pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-        /// Whether the job has the request's labels. Earlier releases ignore them.
+        /// Always set, because 0.5.0 reads it.
         #[prost(bool, tag = "5")]
         pub is_labelled: bool,
     }
@@ -2950,7 +2948,6 @@ pub struct JobDetails {
     /// What the program has warned of when the cluster planned it.
     #[prost(string, repeated, tag = "21")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Empty in earlier releases.
     #[prost(string, tag = "22")]
     pub priority: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "23")]
@@ -2965,10 +2962,11 @@ pub struct JobDetails {
     /// The cluster time; only with figures.
     #[prost(uint64, optional, tag = "27")]
     pub observed_ms: ::core::option::Option<u64>,
-    #[prost(message, optional, tag = "30")]
-    pub read: ::core::option::Option<ReadInfo>,
+    /// The release that the job's program was built with; empty if it is not known.
     #[prost(string, tag = "28")]
     pub release: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "30")]
+    pub read: ::core::option::Option<ReadInfo>,
 }
 /// `model/src/status/definition.rs` explains each field.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3086,7 +3084,6 @@ pub struct JobSummary {
         ::prost::alloc::string::String,
     >,
 }
-/// Releases before 0.5.0 read only `consistency`, and return all jobs at once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListJobsRequest {
     #[prost(enumeration = "ReadConsistency", tag = "1")]
@@ -3283,10 +3280,9 @@ pub struct ClusterStatusResponse {
     /// Only the leader reports them.
     #[prost(message, repeated, tag = "16")]
     pub zones: ::prost::alloc::vec::Vec<ZoneStatus>,
-    /// Absent in earlier releases.
     #[prost(message, optional, tag = "17")]
     pub timings: ::core::option::Option<RaftTimings>,
-    /// The entries of `alarms` with their codes. Empty in earlier releases.
+    /// The entries of `alarms` with their codes.
     #[prost(message, repeated, tag = "18")]
     pub alarm_details: ::prost::alloc::vec::Vec<Alarm>,
 }
@@ -6749,9 +6745,10 @@ pub struct ExecutorStart {
     /// The job's folder for the copies of `state.mirror`.
     #[prost(string, optional, tag = "11")]
     pub mirror_folder: ::core::option::Option<::prost::alloc::string::String>,
-    /// Whether the task manager takes the event `watermarks`.
+    /// Always set, because 0.5.0 reads it. A task manager without it is older.
     #[prost(bool, tag = "12")]
     pub relays_watermarks: bool,
+    /// The task manager's release. Empty in 0.5.0.
     #[prost(string, tag = "13")]
     pub release: ::prost::alloc::string::String,
 }
@@ -6775,7 +6772,7 @@ pub mod executor_command {
         #[prost(message, repeated, tag = "2")]
         pub subtasks: ::prost::alloc::vec::Vec<super::ExecutionVertexId>,
     }
-    /// Preloads keyed state before the deployment. Only programs with `hands_over` receive it.
+    /// Preloads keyed state before the deployment.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct LoadState {
         #[prost(message, optional, tag = "1")]
@@ -6851,9 +6848,10 @@ pub mod executor_event {
     pub struct Ready {
         #[prost(bytes = "bytes", tag = "1")]
         pub fingerprint: ::prost::bytes::Bytes,
-        /// Whether the program takes part in hand-overs.
+        /// Always set, because 0.5.0 reads it. A program without it is older.
         #[prost(bool, tag = "2")]
         pub hands_over: bool,
+        /// The release that the program was built with. Empty up to 0.5.0.
         #[prost(string, tag = "3")]
         pub release: ::prost::alloc::string::String,
     }
@@ -6915,7 +6913,6 @@ pub mod executor_event {
         Planned(super::JobPlan),
         #[prost(message, tag = "8")]
         Loaded(Loaded),
-        /// Sent only if ExecutorStart set relays_watermarks.
         #[prost(message, tag = "9")]
         Watermarks(super::GroupWatermarks),
     }
@@ -7122,15 +7119,12 @@ pub struct IdentifyResponse {
     /// Connections that closing the cluster would end.
     #[prost(string, repeated, tag = "17")]
     pub plain_uses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Empty in earlier releases.
     #[prost(string, tag = "18")]
     pub release: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "19")]
     pub health: ::core::option::Option<MemberHealth>,
-    /// Absent in earlier releases.
     #[prost(message, optional, tag = "20")]
     pub checks: ::core::option::Option<MachineHealth>,
-    /// Absent in earlier releases.
     #[prost(message, optional, tag = "21")]
     pub zone: ::core::option::Option<MemberZone>,
     #[prost(message, repeated, tag = "22")]
@@ -8522,7 +8516,7 @@ pub struct GiveJobRequest {
     pub job_id: ::prost::bytes::Bytes,
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
-    /// Whether the caller reads `is_offer`. An earlier release would report an offer as a change of owner.
+    /// Always set, because 0.5.0 reads it.
     #[prost(bool, tag = "3")]
     pub knows_offers: bool,
 }

@@ -46,7 +46,7 @@ impl JobMaster {
         let is_own =
             |id: &TaskManagerId| self.job.schedule.iter().any(|schedule| schedule.task_managers.contains_key(id));
         let rank =
-            |id: &&TaskManagerId| (!self.hosts.standing(**id).is_unfit(), is_own(*id), self.hosts.is_usable(**id));
+            |id: &&TaskManagerId| (!self.hosts.standing(**id).is_unfit(), is_own(id), self.hosts.is_usable(**id));
         if let Some(host) = self.hosts.registered().max_by_key(rank).copied() {
             self.reshape.current.sample = sample;
             self.start_standby(&spec, BTreeSet::from([host]), None, actions);
