@@ -14,13 +14,14 @@ use tidemill_model::time::Timestamp;
 
 use super::chaos::ChaosState;
 use super::command::{Command, CommandBody, Response};
+use super::formats::SHARING_FORMAT;
 use super::job_keys::{self, IdempotencyKey, IdempotencyKeys};
 use super::job_state::JobState;
 use super::name_records::NameRecord;
 use super::operations::Operations;
 use super::reshaping::{ReshapeCommand, requested_artifact};
 use super::security::{SecurityCommand, SecurityState};
-use super::sharing::{GivenPriority, SHARING_FORMAT, SharingState, requested_priority};
+use super::sharing::{GivenPriority, SharingState, requested_priority};
 use super::stored_facts::StoredFacts;
 use super::upkeep::UpkeepState;
 

@@ -11,9 +11,6 @@ use super::job_state::JobState;
 use super::packed_checkpoint::PackedCheckpoint;
 use super::sharing::SharingCommand;
 
-/// The format version that adds numbered fields, packed checkpoints and offers of jobs.
-pub const FACTS_FORMAT: u8 = 10;
-
 impl ClusterState {
     /// Returns the form in which the leader proposes a command. A panic and an upgrade get their present meaning, which
     /// older entries lack, and a completed checkpoint is packed.

@@ -8,6 +8,7 @@ use tidemill_model::job::JobSpec;
 use tidemill_model::security::Digest;
 
 use super::cluster_state::ClusterState;
+use super::formats::NAMES_FORMAT;
 use super::job_state::JobState;
 
 const ENDED_KEPT: usize = 10_000;
@@ -92,7 +93,7 @@ impl ClusterState {
 
     /// Returns the user among whose keys a caller's new key is stored; `None` for those that all share.
     pub fn key_owner<'a>(&self, caller: Option<&'a str>) -> Option<&'a str> {
-        caller.filter(|_| self.upkeep.format >= super::NAMES_FORMAT && self.security.is_some())
+        caller.filter(|_| self.upkeep.format >= NAMES_FORMAT && self.security.is_some())
     }
 
     pub(super) fn keys_of(&mut self, caller: Option<&str>) -> &mut IdempotencyKeys {

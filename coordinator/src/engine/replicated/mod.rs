@@ -5,6 +5,7 @@ mod checkpoints;
 mod cluster_state;
 mod command;
 mod facts;
+mod formats;
 mod gifts;
 mod job_keys;
 mod job_records;
@@ -26,11 +27,11 @@ pub use chaos::{ChaosAnswer, ChaosCommand, ChaosState};
 pub use checkpoints::{Garbage, JobCheckpointState};
 pub use cluster_state::{BlobState, ClusterState, Names, Takeover};
 pub use command::{Command, CommandBody, Response, TerminalJobStatus};
-pub use facts::FACTS_FORMAT;
+pub use formats::{BASE_FORMAT, FACTS_FORMAT, NAMES_FORMAT, SHARING_FORMAT};
 pub use job_keys::{IdempotencyKey, IdempotencyKeyEntry, IdempotencyKeys};
 pub use job_state::{CANCELLED, JobState, NamesAdditions};
 pub use name_records::{NameEntry, NameRecord, Version};
-pub use names::{NAMES_FORMAT, NameDecision, NameStep, NewestState, NextProgram};
+pub use names::{NameDecision, NameStep, NewestState, NextProgram};
 pub use operations::{Operation, OperationCommand, OperationKind, OperationOutcome, Operations};
 pub use packed_checkpoint::PackedCheckpoint;
 pub use record_command::RecordCommand;
@@ -39,11 +40,10 @@ pub use reshaping::{
 };
 pub use security::{ClusterKeyChange, EnrolledTaskManager, RequestOrigin, SecurityCommand, SecurityState, User};
 pub use sharing::{
-    GivenPriority, JobStanding, QuotaTurn, SHARING_FORMAT, SharingCommand, SharingState, SlotAllowance,
-    requested_priority,
+    GivenPriority, JobStanding, QuotaTurn, SharingCommand, SharingState, SlotAllowance, requested_priority,
 };
 pub use stored_facts::StoredFacts;
-pub use upkeep::{BASE_FORMAT, UpkeepCommand, UpkeepState};
+pub use upkeep::{UpkeepCommand, UpkeepState};
 
 #[cfg(test)]
 pub(crate) mod tests;

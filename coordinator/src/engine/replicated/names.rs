@@ -26,9 +26,6 @@ use super::job_state::JobState;
 use super::name_records::{NameEntry, NameRecord, NameSighting, Version};
 use super::sharing::GivenPriority;
 
-/// The format version that adds declared names, labels, the keys of each user, and restarts after a panic.
-pub const NAMES_FORMAT: u8 = 11;
-
 /// Limit on the declared names, because each keeps a job in the history.
 const NAMES_MAX: usize = 10_000;
 

@@ -22,11 +22,9 @@ use tidemill_model::time::Timestamp;
 
 use super::cluster_state::ClusterState;
 use super::command::{Command, CommandBody, Response};
+use super::formats::{FACTS_FORMAT, SHARING_FORMAT};
 use super::job_state::JobState;
 use super::reshaping::ReshapeCommand;
-
-/// The format version that adds quotas and priorities. Until the cluster has recorded it, all jobs are equal.
-pub const SHARING_FORMAT: u8 = 8;
 
 /// Part of the log's format: append new variants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -196,7 +194,7 @@ impl ClusterState {
         let stated = |user: Option<&str>| self.facts.quotas.get(&user.map(str::to_owned))?.flag(Fact::KeepsSlots);
         let default = stated(None).filter(|_| user.is_none_or(|user| self.is_limited(user)));
         let highest = user.map_or_else(|| self.default_quota(), |user| self.quota_of(user)).priority;
-        stated(user).or(default).unwrap_or(self.upkeep.format < super::FACTS_FORMAT || highest != Some(Priority::Low))
+        stated(user).or(default).unwrap_or(self.upkeep.format < FACTS_FORMAT || highest != Some(Priority::Low))
     }
 
     /// Tells whether a job with a higher priority must leave this job its slots.

@@ -11,9 +11,6 @@ use super::cluster_state::ClusterState;
 use super::command::Response;
 use super::job_state::JobState;
 
-/// The format version that the previous release writes. A leader records it before any other command.
-pub const BASE_FORMAT: u8 = 11;
-
 /// Jobs by whose folders servers recognize one checkpoint folder.
 const WATCHED_JOBS: usize = 3;
 
