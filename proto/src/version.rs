@@ -44,14 +44,14 @@ pub enum Error {
     Missing { peer: String },
     /// The server is older than the previous release.
     #[error(
-        "cannot talk to {peer}: it runs {release}; upgrade it to {} first, or stop all servers and start them on {RELEASE}",
+        "cannot talk to {peer}: that server runs {release}; upgrade it to {} first, or stop all servers and start them on {RELEASE}",
         Release::OLDEST_PEER
     )]
     OldServer { peer: String, release: TooOld },
-    #[error("cannot serve this client: it was built with {0}; upgrade the command line, or rebuild the program")]
+    #[error("cannot serve the call: the client was built with {0}; upgrade the command line, or rebuild the program")]
     OldClient(TooOld),
     #[error(
-        "cannot serve this client: it works only with {0} or later, and this coordinator runs {RELEASE}; upgrade the \
+        "cannot serve the call: the client works only with {0} or later, and this coordinator runs {RELEASE}; upgrade the \
          cluster, or use a client of its release"
     )]
     NewClient(Release),

@@ -15,7 +15,7 @@ pub(super) fn check_program(spec: &JobSpec, release: Option<Release>) -> Result<
             (true, true) => "rebuild the job from its script and its checkpoint with `tidemill apply --adopt`",
             (true, false) => "rebuild the job by submitting its script anew",
         };
-        let message = format!("cannot run the job's program: it was built with {release}; {remedy}");
+        let message = format!("cannot run the job's program: that program was built with {release}; {remedy}");
         Failure::new(FailureKind::InvalidArtifact, message).with_cause(&FailureCause::ProgramTooOld)
     })
 }
