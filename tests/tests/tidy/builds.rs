@@ -12,8 +12,8 @@ use super::{report, root};
 const WORD_COUNT_FUNCTIONS_MAX: usize = 10_400;
 
 /// Functions that must not depend on a job's types, as they end in a symbol.
-const COMPILED_ONCE: [&str; 5] =
-    ["Cache>::evict", "Cache::sweep", "trial::round_trip", "trial::trip", "RocksTableSnapshot::encode_group"];
+const COMPILED_ONCE: [&str; 4] =
+    ["Cache>::evict", "trial::round_trip", "trial::trip", "RocksTableSnapshot::encode_group"];
 
 /// Returns each crate of a build with its features.
 fn crates(selection: &str) -> BTreeSet<String> {
