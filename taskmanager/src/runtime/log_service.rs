@@ -12,8 +12,8 @@ use tidemill_proto::{convert, pb};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 use tracing::debug;
 
 use super::logs::JobLogStore;
@@ -31,13 +31,8 @@ pub(crate) async fn serve(
     logs: Arc<JobLogStore>,
 ) -> Infallible {
     loop {
-        match answer_all(&mut client, &task_manager, &logs).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                debug!("the leader's release does not request logs");
-                return std::future::pending().await;
-            }
-            ended => debug!(?ended, "the stream for logs has ended"),
-        }
+        let ended = answer_all(&mut client, &task_manager, &logs).await;
+        debug!(?ended, "the stream for logs has ended");
         tokio::time::sleep(AGAIN).await;
     }
 }

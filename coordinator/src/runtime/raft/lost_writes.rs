@@ -88,9 +88,8 @@ impl DurableWriteTracker {
         told
     }
 
-    /// Checks and records the standings in a message; earlier releases send none. Only the leader's reports about third
-    /// replicas count. Otherwise, a returning replica could make a majority that continued after a loss refuse each
-    /// other.
+    /// Checks and records the standings in a message. Only the leader's reports about third replicas count. Otherwise,
+    /// a returning replica could make a majority that continued after a loss refuse each other.
     pub(super) fn hear(
         &self,
         from: NodeId,

@@ -30,7 +30,7 @@ use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::{convert, pb};
 use tidemill_security::access::AccessLevel;
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 use uuid::Uuid;
 
 use self::context::{Answer, Context};
@@ -159,11 +159,6 @@ async fn until_led<A: Future<Output = Answer>>(node: &Node, limit: Duration, cal
             Ok(answer) => return Ok(answer),
             Err(status) => status,
         };
-        if status.code() == Code::Unimplemented {
-            return Err(Status::unavailable(
-                "the leader's release has no REST API; upgrade it, or transfer leadership",
-            ));
-        }
         let now = node.clock().now();
         if !context::is_passing(&status) || now.since(*first_failure.get_or_insert(now)) >= limit {
             return Err(status);

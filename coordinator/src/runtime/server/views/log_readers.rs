@@ -50,7 +50,7 @@ impl LogStreamRegistry {
             readers.get(&task_manager).cloned()
         };
         let Ok(Some(reader)) = tokio::time::timeout(ARRIVAL_TIMEOUT, reader).await else {
-            return Err("the task manager serves no logs; upgrade it".to_owned());
+            return Err("the task manager serves no logs yet; try again".to_owned());
         };
         let (reply, answer) = oneshot::channel();
         let answered = async {
