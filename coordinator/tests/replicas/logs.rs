@@ -7,7 +7,7 @@ use tidemill_proto::convert;
 use tidemill_proto::pb::log_message::Message;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
 use tidemill_proto::pb::{self, ErrorKind};
-use tidemill_proto::version::PROTOCOL_VERSION;
+use tidemill_proto::version::{PROTOCOL_VERSION, RELEASE};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -24,6 +24,7 @@ async fn register(client: &mut TaskManagerClient<Channel>, name: &str, id: &Byte
         data_address: "127.0.0.1:1".to_owned(),
         slots: 1,
         protocol_version: PROTOCOL_VERSION,
+        installation: Some(pb::Installation { release: RELEASE.to_owned(), ..Default::default() }),
         ..pb::Hello::default()
     };
     let hello = pb::TaskManagerMessage { message: Some(pb::task_manager_message::Message::Hello(hello)) };
@@ -34,12 +35,12 @@ async fn register(client: &mut TaskManagerClient<Channel>, name: &str, id: &Byte
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn log_request_error_names_a_task_manager_without_log_support() {
+async fn list_of_logs_names_a_task_manager_that_serves_none() {
     let (cluster, _) = Cluster::start(1).await;
     cluster.leader().await;
     let mut client = TaskManagerClient::new(channel(&cluster.places[0].client_address()));
-    let [old, new] = [1, 2].map(|id| convert::uuid_bytes(Uuid::from_u128(id)));
-    let _sessions = (register(&mut client, "old", &old).await, register(&mut client, "new", &new).await);
+    let [mute, new] = [1, 2].map(|id| convert::uuid_bytes(Uuid::from_u128(id)));
+    let _sessions = (register(&mut client, "quiet", &mute).await, register(&mut client, "new", &new).await);
     let (answers, queue) = mpsc::channel(4);
     let say = async |message| {
         answers.send(pb::LogMessage { message: Some(message) }).await.expect("the stream goes on");
@@ -62,7 +63,7 @@ async fn log_request_error_names_a_task_manager_without_log_support() {
     assert_eq!(listed.len(), 2);
     assert_eq!((&listed[0].task_manager[..], &listed[0].logs[..]), ("new", &[log][..]));
     let reason = listed[1].unavailable.as_deref().unwrap_or_default();
-    assert!(listed[1].task_manager == "old" && reason.contains("serves no logs"), "{listed:?}");
+    assert!(listed[1].task_manager == "quiet" && reason.contains("serves no logs"), "{listed:?}");
 
     let request =
         |name: &str| pb::ReadLogRequest { job_id: job_id.clone(), task_manager: name.to_owned(), place: Some(place) };

@@ -93,8 +93,14 @@ impl Session {
 
     pub(crate) async fn welcome_with_timeout(&self, epoch: u64, heartbeat_timeout_ms: u64) {
         let cluster_id = uuid(CLUSTER);
-        let welcome =
-            pb::Welcome { cluster_id, heartbeat_interval_ms: 50, heartbeat_timeout_ms, ..pb::Welcome::default() };
+        let release = tidemill_proto::version::RELEASE.to_owned();
+        let welcome = pb::Welcome {
+            cluster_id,
+            heartbeat_interval_ms: 50,
+            heartbeat_timeout_ms,
+            release,
+            ..pb::Welcome::default()
+        };
         self.send(epoch, FromLeader::Welcome(welcome)).await;
     }
 
