@@ -1,20 +1,23 @@
 //! Golden tests of the on-disk format, and tests of corruption detection.
 
-use expect_test::{Expect, expect};
 use tidemill_model::id::{JobId, JobVertexId, LeaderEpoch};
 use tidemill_model::job_graph::{CoLocationGroup, JobVertex, OperatorDescriptor, Partitioning, SlotSharingGroup};
 use tidemill_model::time::Timestamp;
 use uuid::Uuid;
 
 use super::*;
-use crate::engine::replicated::CommandBody;
+use crate::engine::replicated::{BASE_FORMAT, CommandBody};
 
-fn check<T>(value: &T, golden: &Expect)
+/// `stored` is the value in the first format. Only the checksum and the version, its first five bytes, have changed.
+fn check<T>(value: &T, stored: &str)
 where
     T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug,
 {
+    let stored = hex::decode(stored).expect("hexadecimal digits");
     let sealed = seal(value);
-    golden.assert_eq(&hex::encode(&sealed));
+    assert_eq!(sealed[4], BASE_FORMAT);
+    assert_eq!(sealed[5..], stored[5..]);
+    assert_eq!(&open::<T>("value", &stored).expect("it opens"), value);
     assert_eq!(&open::<T>("value", &sealed).expect("it opens"), value);
 }
 
@@ -33,26 +36,23 @@ fn membership() -> DurableMembership {
 #[test]
 fn cluster_and_node_id_encoding_is_stable() {
     let owner = DurableLogOwner { cluster: ClusterId(Uuid::from_u128(0x1234)), node: NodeId(2) };
-    check(&owner, &expect!["69cff0ea01100000000000000000000000000000123402"]);
+    check(&owner, "69cff0ea01100000000000000000000000000000123402");
 }
 
 #[test]
 fn peer_write_count_encoding_is_stable() {
     let standings = BTreeMap::from([(NodeId(2), DurableWriteCount { run: 300, writes: 9 })]);
-    check(&standings, &expect!["767fed1f010102ac0209"]);
+    check(&standings, "767fed1f010102ac0209");
 }
 
 #[test]
 fn vote_encoding_is_stable() {
-    check(&DurableVote { term: 300, node: 2, committed: true }, &expect!["ba4afe6a01ac020201"]);
+    check(&DurableVote { term: 300, node: 2, committed: true }, "ba4afe6a01ac020201");
 }
 
 #[test]
 fn blank_entry_encoding_is_stable() {
-    check(
-        &DurableEntry { id: DurableLogId { term: 1, index: 9 }, payload: DurablePayload::Blank },
-        &expect!["49f8690701010900"],
-    );
+    check(&DurableEntry { id: DurableLogId { term: 1, index: 9 }, payload: DurablePayload::Blank }, "49f8690701010900");
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn command_entry_encoding_is_stable() {
     };
     check(
         &DurableEntry { id: DurableLogId { term: 4, index: 1000 }, payload: DurablePayload::Command(command) },
-        &expect!["504639b20104e807010780d095ffbc3103100000000000000000000000000000abcd"],
+        "504639b20104e807010780d095ffbc3103100000000000000000000000000000abcd",
     );
 }
 
@@ -79,8 +79,8 @@ fn vertex_and_partitioning_encoding_is_stable() {
         slot_sharing_group: group.map_or_else(SlotSharingGroup::default, |name| SlotSharingGroup(name.into())),
         co_location_group: group.map(|name| CoLocationGroup(name.into())),
     };
-    check(&vertex(0, None), &expect!["be193326010001034d6170016d02800101037536340764656661756c7400"]);
-    check(&vertex(1, Some("g")), &expect!["f1190e24010101034d6170016d02800101037536340167010167"]);
+    check(&vertex(0, None), "be193326010001034d6170016d02800101037536340764656661756c7400");
+    check(&vertex(1, Some("g")), "f1190e24010101034d6170016d02800101037536340167010167");
     let partitionings = vec![
         Partitioning::Forward,
         Partitioning::Hash,
@@ -91,7 +91,7 @@ fn vertex_and_partitioning_encoding_is_stable() {
         Partitioning::Global,
         Partitioning::Custom,
     ];
-    check(&partitionings, &expect!["5a1816a601080001020304050607"]);
+    check(&partitionings, "5a1816a601080001020304050607");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn membership_entry_encoding_is_stable() {
     let payload = DurablePayload::Membership(membership());
     check(
         &DurableEntry { id: DurableLogId { term: 1, index: 0 }, payload },
-        &expect!["f676309b01010002010201020201016106613a3631323406613a3631323302016206623a3631323406623a36313233"],
+        "f676309b01010002010201020201016106613a3631323406613a3631323302016206623a3631323406623a36313233",
     );
 }
 
@@ -107,10 +107,7 @@ fn membership_entry_encoding_is_stable() {
 fn snapshot_metadata_encoding_is_stable() {
     let id = DurableLogId { term: 2, index: 77 };
     let meta = DurableSnapshotMeta { last_log_id: Some(id), membership_log_id: None, membership: membership() };
-    check(
-        &meta,
-        &expect!["7956c8e20101024d00010201020201016106613a3631323406613a3631323302016206623a3631323406623a36313233"],
-    );
+    check(&meta, "7956c8e20101024d00010201020201016106613a3631323406613a3631323302016206623a3631323406623a36313233");
 }
 
 #[test]
