@@ -87,7 +87,13 @@ mod tests {
     #[test]
     fn manual_has_one_entry_for_each_code() {
         let unreachable = FailureCause::Unreachable(TaskManagerName(String::new()));
-        let failures = [FailureCause::OutOfMemory, unreachable, FailureCause::TakenOver, FailureCause::NotResumed];
+        let failures = [
+            FailureCause::OutOfMemory,
+            unreachable,
+            FailureCause::TakenOver,
+            FailureCause::NotResumed,
+            FailureCause::ProgramTooOld,
+        ];
         let mut codes: BTreeSet<String> = failures.iter().map(|cause| cause.code().to_owned()).collect();
         codes.extend(names(schema_for!(AlarmCode)));
         codes.extend(names(schema_for!(CauseKind)));
