@@ -29,16 +29,16 @@ output_files() { find "$place/output-running" -type f -printf '%P %s\n' | sort; 
 rm -rf "$place"
 mkdir -p "$place"
 tar -x -f "$TIDEMILL_RELEASES_DIR/$commit/stored.tar.xz" -C "$place"
-job=$(cat "$place/running-job")
 stored_output=$(output_files)
 trap 'tidemill cluster stop --dir "$place/cluster" >/dev/null' EXIT
 tidemill cluster start --dir "$place/cluster" --coordinators 3 --taskmanagers 2 --slots 2 >/dev/null
 TIDEMILL_COORDINATORS=$(awk '/client_port/ { printf "%s127.0.0.1:%s", comma, $3; comma = "," }' "$place/cluster/cluster.toml")
 export TIDEMILL_COORDINATORS
 
-until_status 'FAILED|will refuse'
+job=$(tidemill list | awk 'NR > 1 && !/FINISHED|CANCEL|SUSPENDED/ { print $1 }')
+until_status '^Status +FAILED|will refuse'
 tidemill status "$job" --json >"$place/status.json"
-if grep -q FAILED "$place/status"; then
+if grep -q -E '^Status +FAILED' "$place/status"; then
   grep -q -F 'tidemill apply --adopt' "$place/status" || die "the status of job $job lacks the remedy: $(cat "$place/status")"
   jq -e '[.history[] | select(.cause.cause == "program_too_old") | .status] == ["FAILING", "FAILED"]' "$place/status.json" >/dev/null ||
     die "job $job has not failed once for its program's age: $(cat "$place/status.json")"
@@ -60,5 +60,5 @@ END
 tidemill apply --adopt "$place/rebuilt.yaml"
 touch "$place/release"
 job=$(jq -r .name "$place/status.json")
-until_status FINISHED
+until_status '^Status +FINISHED'
 "$TIDEMILL_RELEASES_DIR/orders.py" check 60000 "$place/output-running"
