@@ -82,7 +82,7 @@ impl PacingFolder {
         open_number(&self.0.join(source), ALLOWED)?.write_all_at(&records.to_le_bytes(), 0)
     }
 
-    /// Returns the records that each source has read. A program of an earlier release reports no source.
+    /// Returns the records that each source has read.
     #[must_use]
     pub fn records_read(&self) -> BTreeMap<String, u64> {
         let sources = fs::read_dir(&self.0).into_iter().flatten().flatten().filter(|entry| entry.path().is_dir());
