@@ -172,6 +172,7 @@ def check_pages(cluster: Cluster) -> None:
         # Code 3 stands for lint complaints.
         if complaints or lint.returncode not in (0, 3):
             raise Failure(f"promtool refuses the {role}'s page:\n" + "\n".join(complaints))
+        families = [text for text in re.split(r"(?m)^(?=# HELP )", page) if text]
         for family in families:
             # promtool overlooks this fault, but `histogram_quantile` returns NaN.
             if re.search(r"(?m)^# TYPE \w+ histogram$", family) and 'le="+Inf"' not in family:

@@ -8,7 +8,8 @@ import { Cluster, eventually, output, TIDEMILL } from "./cluster.js";
 
 const CAUSES = {
   slow: /"Look up price" in "[^"]+" is busy \d+ % of the time, at [\d.]+ records\/s; make it faster/,
-  hanging: /"Enrich" in "[^"]+" has processed nothing for \d+[a-z]+( \d+[a-z]+)? in subtask \d on taskmanager-\d, because one call/,
+  hanging:
+    /"Enrich" in "[^"]+" has processed nothing for \d+[a-z]+( \d+[a-z]+)? in subtask \d on taskmanager-\d, because one call/,
   "slow-calls": /"Ask" in "[^"]+" waits for another system/,
   skewed: /"Score" in "[^"]+" is busy \d+ % of the time in subtask \d.*; key 7 has about \d+ % of them/,
   stuck: /event time has stood still for \d+ s, because subtask \d of "Refunds[^"]*" sends no records/,
