@@ -310,5 +310,6 @@ async fn repeated_rescale_follows_the_one_that_timed_out() -> Result<()> {
     poll("the rescale has ended", || async { other.details().await.ok().filter(is_done) }).await?;
     other.rescale(1).await?;
     ensure!(job.rescale(3).await?.number == 4);
-    Ok(())
+    // The job would otherwise use the shared cluster until the last test.
+    Ok(cluster.client().cancel_job(job.id()).await?)
 }

@@ -59,7 +59,8 @@ async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
     server.set(FaultMode::None);
     let copied = slow.wait_with_output()?;
     ensure!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
-    Ok(())
+    // The job would otherwise use the shared cluster until the last test.
+    Ok(client.cancel_job(job).await?)
 }
 
 #[tokio::test]
