@@ -16,8 +16,8 @@ shift 3
 [[ ${SHARD:=1/1} =~ ^[1-9][0-9]*/[1-9][0-9]*$ ]] && [ "${SHARD%/*}" -le "${SHARD#*/}" ] ||
   { echo "cannot read SHARD=$SHARD; write the second of three parts as 2/3" && exit 2; }
 
-# A program that hangs is ended, and its output then names the test. The longest needs about half of this.
-limit=30m
+# A program that hangs is ended, and its output then names the test. On a slow machine, the longest needs over half of this.
+limit=45m
 if [[ " $suites " == *" repeats "* ]]; then limit=120m; fi
 
 # Cargo would run the programs one after another. With this runner, it lists each program's folder and path instead.
