@@ -91,7 +91,7 @@ impl LocalCluster {
         until("the job fails", || {
             self.status()["status"].as_str().is_some_and(|status| status.eq_ignore_ascii_case("failed"))
         });
-        self.status()["failure"]["message"].as_str().unwrap().to_owned()
+        self.status()["failure_details"]["message"].as_str().unwrap().to_owned()
     }
 
     pub fn await_end(&self) {
@@ -120,7 +120,10 @@ impl LocalCluster {
         let mut index = None;
         until("the cluster has a leader", || {
             let status = self.ask(&["cluster", "status"]);
-            index = self.coordinators.iter().position(|address| status["leader"] == **address);
+            let mut reports = status["coordinators"].as_array().into_iter().flatten();
+            let leader = reports.find(|report| report["name"].is_string() && report["name"] == status["leader"]);
+            index =
+                leader.and_then(|leader| self.coordinators.iter().position(|address| leader["address"] == **address));
             index.is_some()
         });
         index.unwrap()

@@ -139,10 +139,10 @@ fn spilled_combined_rows_survive_a_rescale() {
     let sink = json_files(&cluster.folder.path("sums"));
     let script = |rate| format!("{SPILLING} {} CREATE TABLE sums WITH ({sink}) AS {query}", table(rate));
     cluster.job = output(&mut submission(&cluster, &script(60), &["-p", "1"]));
-    until("rows have spilled", || cluster.status()["records_in"].as_u64() > Some(100));
+    until("rows have spilled", || cluster.status()["records_read"].as_u64() > Some(100));
     // Three subtasks need both task managers, so combined rows cross a connection.
     output(&mut cluster.command(&["rescale", &cluster.job, "-p3"]));
-    until("rows arrive again", || cluster.status()["records_in"].as_u64() > Some(100));
+    until("rows arrive again", || cluster.status()["records_read"].as_u64() > Some(100));
     let savepoint = cluster.stop();
     cluster.job = output(&mut submission(&cluster, &script(1_000_000), &["-p", "1", "-s", &savepoint]));
     cluster.await_end();

@@ -150,7 +150,7 @@ fn record(cluster: &mut LocalCluster, job: StoredJob, options: &[&str], to: &Pat
     let retention = "-Dexecution.checkpointing.externalized-checkpoint-retention=RETAIN_ON_CANCELLATION";
     let mut command = submission(cluster, &job.script(10), options);
     cluster.job = output(command.args([retention, "-Dtable.local-time-zone=UTC", "-p", "1"]));
-    until("the first windows have fired", || cluster.status()["records_in"].as_u64() > Some(130));
+    until("the first windows have fired", || cluster.status()["records_read"].as_u64() > Some(130));
     output(cluster.command(&["savepoint", &cluster.job]).arg(to.join("savepoint")));
     cluster.await_checkpoint();
     output(&mut cluster.command(&["cancel", &cluster.job]));

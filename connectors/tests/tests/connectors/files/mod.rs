@@ -94,7 +94,7 @@ fn a_folder_is_copied_once_despite_a_failure_and_rescaling() {
     let savepoint = cluster.stop();
     assert!((1..120_000).contains(&numbers(&to).len()));
     cluster.run(2, Some(&savepoint), &["files-copy", &from, &to, "fast"]);
-    until("the job finishes", || cluster.status()["result"].is_object());
+    until("the job finishes", || cluster.status()["status"] == "FINISHED");
     assert!(numbers(&to).into_iter().eq(0..120_000));
 }
 
