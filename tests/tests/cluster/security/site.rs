@@ -274,9 +274,9 @@ impl TestDeployment {
 
     /// Like [`start_orders`](Self::start_orders), on the input that an earlier job has begun to read.
     pub(crate) async fn submit_orders(&self, user: &str, program: &str, options: &str) -> Result<JobId> {
-        let JobDetails { id, attempts, .. } = self.run_orders(user, &format!("-p 3 {options}{program}")).await?;
-        ensure!(attempts.iter().any(|attempt| attempt.task_manager != attempts[0].task_manager), "the job is spread");
-        Ok(id)
+        let job = self.run_orders(user, &format!("-p 3 {options}{program}")).await?;
+        ensure!(is_spread(&job), "the job is spread");
+        Ok(job.id)
     }
 
     async fn run_orders(&self, user: &str, options_and_program: &str) -> Result<JobDetails> {
@@ -345,6 +345,12 @@ pub(crate) fn previous_release() -> Result<Option<(TempDir, Programs)>> {
 /// Lists the kinds of failure in a job's history.
 pub(crate) fn causes(job: &JobDetails) -> Vec<FailureKind> {
     job.history.iter().filter_map(|entry| Some(entry.cause.as_ref()?.kind)).collect()
+}
+
+/// Returns whether the job has tasks on two task managers.
+pub(crate) fn is_spread(job: &JobDetails) -> bool {
+    let mut task_managers = job.attempts.iter().filter_map(|attempt| attempt.task_manager.as_ref());
+    task_managers.next().is_some_and(|first| task_managers.any(|other| other != first))
 }
 
 pub(crate) fn succeeded(output: Output) -> Result<String> {

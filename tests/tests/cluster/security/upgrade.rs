@@ -4,7 +4,7 @@ use anyhow::Result;
 use tidemill_test_servers::poll;
 
 use super::probes::CallerCredentials;
-use super::site::{REMOTE, TestDeployment, causes};
+use super::site::{REMOTE, TestDeployment, causes, is_spread};
 
 const OPEN: [&str; 2] = ["--insecure", REMOTE];
 
@@ -38,10 +38,9 @@ async fn job_survives_enabling_tls() -> Result<()> {
     for name in ["w1", "w2"] {
         site.run("admin", &format!("taskmanager drain --wait {name}"))?;
         site.start(name, &["--insecure", REMOTE, &addresses]).await?;
-        site.until_complete().await?;
+        // After w1, the job exchanges records between a plain and a secured task manager.
+        poll("the job is spread", || async { site.client().get_job(job).await.ok().filter(is_spread) }).await?;
         site.until_checkpoint(job).await?;
-        // After w1, this job exchanges records between a plain and a secured task manager.
-        site.run("admin", &format!("run -p 2 JOB -- sequence 1000 100000 sums-{name}"))?;
     }
     site.run("stranger", "list")?;
     poll("the cluster closes", || async { site.run("admin", "cluster secure --close").ok() }).await?;
