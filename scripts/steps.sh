@@ -31,14 +31,14 @@ step() {
   rm "$output.time"
 }
 
-# Shows where the time went when a time limit ends the run.
+# Shows where the time went, and what has failed, when a time limit ends the run.
 report_unfinished() {
   local timing
   for timing in "$steps"/*.time; do
     if [ -e "$timing" ]; then tail -n 20 "${timing%.time}"; fi
   done
   echo "== ended by a signal after $SECONDS s"
-  cat "$steps/times"
+  cat "$steps/times" "$steps/failed"
 }
 
 # Prints failed and hanging tests, chaos findings and errors. `finish` repeats them, since a long log may be truncated.
