@@ -1,10 +1,11 @@
 //! Runs samples of the operator matrix and of the releases' snapshots.
 //! `make verify-all PARTS=matrix` runs all combinations.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::JOB;
+use crate::security::site::previous_commit;
 
 /// Runs the matrix, which must succeed, and returns what it printed.
 fn matrix(arguments: &[&str]) -> String {
@@ -21,12 +22,28 @@ fn every_operator_matches_its_reference_implementation() {
     matrix(&["--sample"]);
 }
 
-#[test]
-fn stored_snapshots_of_each_release_restore() {
-    // Git has no empty folders, so this fails without an archive.
-    for archive in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/matrix/golden")).unwrap() {
-        matrix(&["--sample", "--restore", archive.unwrap().path().to_str().unwrap()]);
+/// Returns the archives of snapshots: the previous release's, and those of the releases before it.
+fn archives() -> (Vec<PathBuf>, Vec<PathBuf>) {
+    let previous = format!("{}.tar.xz", previous_commit().unwrap());
+    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/matrix/golden")).unwrap();
+    folder.map(|entry| entry.unwrap().path()).partition(|archive| archive.ends_with(&previous))
+}
+
+fn assert_samples_restore(archives: &[PathBuf]) {
+    assert!(!archives.is_empty());
+    for archive in archives {
+        matrix(&["--sample", "--restore", archive.to_str().unwrap()]);
     }
+}
+
+#[test]
+fn stored_snapshots_of_the_previous_release_restore() {
+    assert_samples_restore(&archives().0);
+}
+
+#[test]
+fn stored_snapshots_of_older_releases_restore() {
+    assert_samples_restore(&archives().1);
 }
 
 #[test]

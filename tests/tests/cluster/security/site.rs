@@ -324,6 +324,13 @@ impl Drop for TestDeployment {
     }
 }
 
+/// Returns the commit of the previous release.
+pub(crate) fn previous_commit() -> Result<String> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/earlier_releases.sh");
+    let commit = succeeded(Command::new(script).args(["commits", "newest"]).output()?)?;
+    Ok(commit.trim().to_owned())
+}
+
 /// Unpacks the previous release's programs. Reports a skipped check and returns `None` without the archives.
 pub(crate) fn previous_release() -> Result<Option<(TempDir, Programs)>> {
     let Some(releases) = std::env::var_os("TIDEMILL_RELEASES_DIR") else {
@@ -331,9 +338,7 @@ pub(crate) fn previous_release() -> Result<Option<(TempDir, Programs)>> {
         return Ok(None);
     };
     let dir = TempDir::new()?;
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/earlier_releases.sh");
-    let commit = succeeded(Command::new(script).args(["commits", "newest"]).output()?)?;
-    let archive = Path::new(&releases).join(commit.trim()).join("bin.tar.xz");
+    let archive = Path::new(&releases).join(previous_commit()?).join("bin.tar.xz");
     succeeded(
         Command::new("tar").args(["--strip-components=1", "-xf"]).arg(archive).arg("-C").arg(dir.path()).output()?,
     )?;
