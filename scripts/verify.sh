@@ -57,7 +57,8 @@ check_rust() { # CARGO_ARGUMENT...
 
 try_programs() {
   step metrics scripts/check_metrics.sh
-  step operations env TIDEMILL_BIN_DIR="$programs" scripts/operations.sh test
+  # The browser's many pages and Flink's tools are left to the part test-operations.
+  step operations env TIDEMILL_BIN_DIR="$programs" scripts/operations.sh test causes reshapes rest submissions
   step package env TIDEMILL_BIN_DIR="$programs" scripts/test_install.sh quick
   step chart scripts/test_chart.sh quick
   try_releases
