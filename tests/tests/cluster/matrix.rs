@@ -24,15 +24,15 @@ fn every_operator_matches_its_reference_implementation() {
 
 /// Returns the archives of snapshots: the previous release's, and those of the releases before it.
 fn archives() -> (Vec<PathBuf>, Vec<PathBuf>) {
-    let previous = format!("{}.tar.xz", previous_commit().unwrap());
-    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/matrix/golden")).unwrap();
-    folder.map(|entry| entry.unwrap().path()).partition(|archive| archive.ends_with(&previous))
+    let previous = format!("{}.tar.xz", previous_commit().expect("a release"));
+    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/matrix/golden")).expect("the folder");
+    folder.map(|entry| entry.expect("an archive").path()).partition(|archive| archive.ends_with(&previous))
 }
 
 fn assert_samples_restore(archives: &[PathBuf]) {
     assert!(!archives.is_empty());
     for archive in archives {
-        matrix(&["--sample", "--restore", archive.to_str().unwrap()]);
+        matrix(&["--sample", "--restore", &archive.display().to_string()]);
     }
 }
 
