@@ -41,6 +41,7 @@ async fn job_survives_enabling_tls() -> Result<()> {
         // After w1, the job exchanges records between a plain and a secured task manager.
         poll("the job is spread", || async { site.client().get_job(job).await.ok().filter(is_spread) }).await?;
         site.until_checkpoint(job).await?;
+        site.run("admin", &format!("run -p 1 JOB -- sequence 1000 100000 sums-{name}"))?;
     }
     site.run("stranger", "list")?;
     poll("the cluster closes", || async { site.run("admin", "cluster secure --close").ok() }).await?;
