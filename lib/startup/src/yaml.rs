@@ -1,5 +1,6 @@
 //! Reads YAML whose values are the texts as they were written, so `1.10` and `007` stay what they are.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::{self, Deserialize, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -97,6 +98,10 @@ impl Section {
     pub fn entries(&self, source: &str) -> Result<Vec<Entry>, LineError> {
         let mut entries = Vec::new();
         self.flatten(source, "", self.0.referenced.line(), &mut entries)?;
+        let mut keys = BTreeSet::new();
+        if let Some(repeated) = entries.iter().find(|entry| !keys.insert(&entry.key)) {
+            return Err(repeated.fault(format!("{} is given twice; remove one", repeated.key)));
+        }
         Ok(entries)
     }
 
@@ -115,11 +120,7 @@ impl Section {
             }
             Shape::Null | Shape::Literal | Shape::Text(_) => self.text(source).map_or(Value::Empty, Value::Text),
         };
-        let entry = Entry { key: key.to_owned(), line, value };
-        if entries.iter().any(|earlier| earlier.key == key) {
-            return Err(entry.fault(format!("{key} is given twice; remove one")));
-        }
-        entries.push(entry);
+        entries.push(Entry { key: key.to_owned(), line, value });
         Ok(())
     }
 
