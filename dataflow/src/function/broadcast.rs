@@ -4,7 +4,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tidemill_model::key::Key;
 
-use super::process::warn_of_copies;
 use super::{Collector, Either, KeyedContext, ProcessContext, ProcessFunction, Timer};
 use crate::codec::AnyType;
 use crate::engine::snapshot::ValueEncoding;
@@ -26,6 +25,9 @@ pub trait BroadcastProcessFunction<T, R>: Clone + Send + Sync + 'static {
     type State: Data + Sync + Default;
     /// The output record type.
     type Out: Data;
+
+    /// Whether the function's snapshots fit any parallelism, like [`ProcessFunction::SHARES_SNAPSHOTS`].
+    const SHARES_SNAPSHOTS: bool = false;
 
     /// Registers the function's lists, which checkpoints hold. Called before [`open`](Self::open). When a job starts
     /// from a savepoint, the client also calls this method to check the lists' types.
@@ -174,7 +176,13 @@ impl<F, B: Default> BroadcastProcess<F, B> {
 
 impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for BroadcastProcess<F, F::State> {
     type Out = F::Out;
-    const SHARES_SNAPSHOTS: bool = true;
+
+    /// All subtasks have the same broadcast state, so only the function's own snapshots matter.
+    fn can_rescale(snapshots: &[Vec<u8>]) -> bool {
+        let is_own =
+            |snapshot: &Vec<u8>| ValueEncoding::Described.decode::<BroadcastAndFunctionState>(snapshot).is_ok();
+        F::SHARES_SNAPSHOTS || !snapshots.iter().any(is_own)
+    }
 
     fn open_state(&mut self, states: &mut SubtaskStates<'_>) -> Result<(), UserError> {
         states.warn_of_loss(AnyType::of::<F::State>());
@@ -223,7 +231,6 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
             // All subtasks had the same broadcast state.
             self.state = EncodedOperatorState { form: ValueEncoding::Described, bytes: state }.decode_checked()?;
         }
-        warn_of_copies(own.len());
         if own.is_empty() { Ok(()) } else { self.function.restore(own) }
     }
 

@@ -26,6 +26,9 @@ pub trait CoProcessFunction<L, R>: Clone + Send + Sync + 'static {
     /// The output record type.
     type Out: Data;
 
+    /// Whether the function's snapshots fit any parallelism, like [`ProcessFunction::SHARES_SNAPSHOTS`].
+    const SHARES_SNAPSHOTS: bool = false;
+
     /// Registers the function's lists, which checkpoints hold. Called before [`open`](Self::open). When a job starts
     /// from a savepoint, the client also calls this method to check the lists' types.
     ///
@@ -159,6 +162,7 @@ pub struct CoProcess<F>(pub F);
 
 impl<L, R, F: CoProcessFunction<L, R>> ProcessFunction<Either<L, R>> for CoProcess<F> {
     type Out = F::Out;
+    const SHARES_SNAPSHOTS: bool = F::SHARES_SNAPSHOTS;
 
     fn open_state(&mut self, states: &mut SubtaskStates<'_>) -> Result<(), UserError> {
         self.0.open_state(states)

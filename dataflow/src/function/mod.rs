@@ -42,7 +42,6 @@ pub use watermarks::{BoundedOutOfOrderness, WatermarkGenerator};
 pub use window::{ProcessWindowFunction, WindowContext};
 
 pub(crate) use async_call::AsyncOutcome;
-pub(crate) use process::warn_of_copies;
 pub(crate) use services::{KeyedOperatorServices, ParkedServices, TimeUse, WATERMARK};
 pub(crate) use side_output::{SideOutputs, open_side_port};
 pub(crate) use state::{PREPARED_TOGETHER, StateStore, TableHandle};

@@ -1,6 +1,5 @@
 //! Process functions, for logic that needs more than a closure.
 
-use std::io::Write;
 use std::time::Duration;
 
 use tidemill_model::key::Key;
@@ -11,27 +10,20 @@ use crate::id::Subtask;
 use crate::record::Data;
 use crate::user_error::UserError;
 
-/// Warns once that a function gets the snapshots of several subtasks.
-pub(crate) fn warn_of_copies(snapshots: usize) {
-    static ONCE: std::sync::Once = std::sync::Once::new();
-    if snapshots > 1 {
-        ONCE.call_once(|| {
-            let warning = "warning: the parallelism has changed, so each subtask's restore() gets the snapshots of all; \
-                           buffers and sums multiply unless it takes only its share; use the lists of open_state() for them";
-            // A closed log must not fail the job.
-            let _ = writeln!(std::io::stderr(), "{warning}");
-        });
-    }
-}
-
 /// Processes records with access to time and side outputs. Each record may produce any number of records.
 pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
     /// The output record type.
     type Out: Data;
 
-    /// Whether every subtask's snapshot is the same, or the function tells itself when it is not.
-    #[doc(hidden)]
+    /// Whether [`restore`](Self::restore) is right when it gets the snapshots of all earlier subtasks: they are equal,
+    /// or each subtask takes only its share. Otherwise a function with a snapshot cannot change its parallelism.
     const SHARES_SNAPSHOTS: bool = false;
+
+    /// Tells whether these snapshots can be restored at another parallelism.
+    #[doc(hidden)]
+    fn can_rescale(_snapshots: &[Vec<u8>]) -> bool {
+        Self::SHARES_SNAPSHOTS
+    }
 
     /// Registers the function's lists, which checkpoints hold. Called before [`open`](Self::open). When a job starts
     /// from a savepoint, the client also calls this method to check the lists' types.
@@ -70,8 +62,8 @@ pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
     }
 
     /// Restores state from [`snapshot`](Self::snapshot), after [`open`](Self::open). Normally receives this subtask's
-    /// snapshot. When a savepoint is restored with a different parallelism, receives the snapshots of all subtasks.
-    /// Buffers and sums would then multiply, so put them into the lists of [`open_state`](Self::open_state).
+    /// snapshot. Another parallelism is refused unless [`SHARES_SNAPSHOTS`](Self::SHARES_SNAPSHOTS) is set, and then it
+    /// receives the snapshots of all subtasks. Put buffers and sums into the lists of [`open_state`](Self::open_state).
     ///
     /// # Errors
     /// A snapshot cannot be decoded; the job fails.

@@ -3,12 +3,10 @@
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use tidemill_model::execution::Failure;
+use tidemill_model::execution::{Failure, FailureKind};
 
 use crate::engine::output_watermark::OutputWatermark;
-use crate::function::{
-    Collector, OperatorListStates, ProcessContext, ProcessFunction, SideOutputs, WATERMARK, warn_of_copies,
-};
+use crate::function::{Collector, OperatorListStates, ProcessContext, ProcessFunction, SideOutputs, WATERMARK};
 use crate::id::{OperatorIndex, Subtask};
 use crate::operator_name::OperatorName;
 use crate::pipe::{ChainedOrExchangedInput, OperatorPlacement, Pipe};
@@ -57,11 +55,7 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
         let lists = self.open_lists(&mut function, setup)?;
         blame(&operator, || function.open(subtask)).map_err(|error| user_failure(context, &operator, &error))?;
         let uid = context.operator_uid(self.operator);
-        let kept: Vec<Vec<u8>> =
-            setup.union_values::<Bytes>(&uid.state(FUNCTION))?.into_iter().map(Vec::from).collect();
-        if !F::SHARES_SNAPSHOTS {
-            warn_of_copies(kept.len());
-        }
+        let kept = restored_snapshots(setup, self.operator, F::can_rescale)?;
         if !kept.is_empty() {
             blame(&operator, || function.restore(kept)).map_err(|error| user_failure(context, &operator, &error))?;
         }
@@ -85,7 +79,7 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
         self.open_lists(&mut self.function.clone(), setup)?;
-        setup.restored_values::<Bytes>(&setup.context().operator_uid(self.operator).state(FUNCTION))?;
+        restored_snapshots(setup, self.operator, F::can_rescale)?;
         self.upstream.check_state(setup)
     }
 
@@ -99,6 +93,28 @@ pub(crate) const FUNCTION: &str = "function";
 
 /// State name of the time at which the function holds the watermark.
 const HOLD: &str = "$held-time";
+
+/// Returns the snapshots for a function's `restore`. At another parallelism each subtask gets those of all earlier
+/// subtasks, which would multiply a sum or a buffer, so the function must permit that.
+fn restored_snapshots(
+    setup: &TaskSetup,
+    operator: OperatorIndex,
+    can_rescale: fn(&[Vec<u8>]) -> bool,
+) -> Result<Vec<Vec<u8>>, Failure> {
+    let context = setup.context();
+    let state = context.operator_uid(operator).state(FUNCTION);
+    let snapshots: Vec<Vec<u8>> = setup.union_values::<Bytes>(&state)?.into_iter().map(Vec::from).collect();
+    let Some(before) = setup.other_parallelism(&state).filter(|_| !can_rescale(&snapshots)) else {
+        return Ok(snapshots);
+    };
+    let message = format!(
+        "cannot change the parallelism from {before} to {}: each subtask's restore() would get the snapshots of all; \
+         keep the parallelism {before}, move the state into the lists of open_state(), or set SHARES_SNAPSHOTS if \
+         restore() takes only its share",
+        context.parallelism()
+    );
+    Err(context.failure(FailureKind::InvalidInput, Some(&context.operator_name(operator)), message))
+}
 
 #[cold]
 pub(crate) fn user_failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure {

@@ -47,6 +47,7 @@ impl MidInputThrottle {
 
 impl<T: Data> ProcessFunction<T> for MidInputThrottle {
     type Out = T;
+    const SHARES_SNAPSHOTS: bool = true;
 
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
         // Each subtask counts its own barriers.

@@ -3,6 +3,7 @@
 mod aggregates;
 mod event_time;
 mod paths;
+mod snapshots;
 mod states;
 mod windows;
 

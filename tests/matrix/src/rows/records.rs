@@ -141,6 +141,7 @@ struct BufferUntilEnd {
 
 impl ProcessFunction<Event> for BufferUntilEnd {
     type Out = u64;
+    const SHARES_SNAPSHOTS: bool = true;
 
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {
         self.subtask = Some(subtask);
