@@ -1,6 +1,5 @@
 //! Notices and warnings printed to standard error before and after a job.
 
-use tidemill_dataflow::engine::snapshot::StateId;
 use tidemill_dataflow::flow::Flow;
 use tidemill_model::id::JobId;
 use tidemill_model::job::{HistoryEntry, JobSettings};
@@ -38,15 +37,6 @@ pub(crate) fn unconfirmed_input(name: &str, flow: &Flow, runs: &JobSettings) -> 
              execution.runtime-mode=streaming"
         )
     })
-}
-
-/// Returns the warning that a job does not take a state from its savepoint.
-pub(crate) fn discarded_state(state: &StateId) -> String {
-    format!(
-        "warning: the job discards the savepoint's state {:?} of operator {:?}, because the program does not ask for it; \
-         to retain it, restore the state's name and the kind of operator, and start from the savepoint again",
-        state.name, state.operator
-    )
 }
 
 /// Returns a warning if an unbounded job has file sinks that publish only when the job finishes.

@@ -13,7 +13,7 @@ use tidemill_model::savepoint::{Savepoint, SavepointRestore, UnclaimedStatePolic
 use tidemill_storage::CheckpointStorage;
 use tokio::runtime::Runtime;
 
-use crate::{notice, submission};
+use crate::submission;
 
 /// An error that prevents a job from starting from a savepoint.
 #[derive(Debug, thiserror::Error)]
@@ -116,18 +116,13 @@ fn states(path: &str) -> Result<Vec<StateIndexEntry>, Error> {
 }
 
 /// Checks a job against its savepoint, if any. The saved operators must exist and be able to read a sample of their
-/// state. Warns of each state that its operator no longer asks for, or that cannot be verified. Blocks.
+/// state without a loss. Names the fields that the program drops, and each state that cannot be verified. Blocks.
 pub(crate) fn check(runtime: &Runtime, settings: &JobSettings, flow: &Arc<Flow>) -> Result<(), Error> {
     let Some(restore) = &settings.savepoint else { return Ok(()) };
     runtime.block_on(check_operators(restore, flow.graph()))?;
     let doubtful =
         check_savepoint(flow, restore).map_err(|failure| Error::State { path: restore.path.clone(), failure })?;
-    if restore.unclaimed == UnclaimedStatePolicy::Refuse {
-        for state in &doubtful.discarded {
-            eprintln!("{}", notice::discarded_state(state));
-        }
-    }
-    for finding in &doubtful.renamed {
+    for finding in &doubtful.dropped {
         eprintln!("warning: {finding}");
     }
     for state in &doubtful.unproven {

@@ -17,7 +17,7 @@ use tidemill_model::key_group::KeyGroupRange;
 use tidemill_model::savepoint::{SavepointRestore, UnclaimedStatePolicy};
 use uuid::Uuid;
 
-use self::unclaimed::{holds_data, unclaimed_states};
+use self::unclaimed::{check_claims, check_values, dropped_values};
 pub(crate) use self::upgrade::check_removed_operators;
 pub use self::upgrade::check_upgrade;
 pub use crate::checkpoint::unproven_warning;
@@ -32,15 +32,13 @@ use crate::support::clock::ProcessingClock;
 use crate::support::mailbox::TaskWaker;
 use crate::task::{KeyedStateLocation, RestoreSource, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 
-/// The states of a savepoint that deserve a warning.
+/// What a user should know about a restore that may go ahead.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct DoubtfulStates {
-    /// Their operators do not ask for them.
-    pub discarded: BTreeSet<StateId>,
     /// An earlier release has stored them without a proof of their fields or their aggregate.
     pub unproven: BTreeSet<StateId>,
-    /// Descriptions of the stored fields and variants that the program's types drop.
-    pub renamed: BTreeSet<String>,
+    /// Descriptions of the fields that the program has removed, and of the losses to which the user has consented.
+    pub dropped: BTreeSet<String>,
 }
 
 /// Checks that every operator can read its state in a savepoint. Decodes a sample: the smallest key groups of each
@@ -51,20 +49,25 @@ pub struct DoubtfulStates {
 ///
 /// # Errors
 /// Returns the failure that the job would hit at start-up. It names the operator, the state, both types and the reason.
+/// Without the user's consent, it also refuses each loss of state that [`check_upgrade`] refuses.
 pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<DoubtfulStates, Failure> {
     let source = OpenedSavepoint::open(restore).map_err(|error| checkpoint_failure(&error))?;
     let known = |vertex: &&JobVertex| source.savepoint.of(&vertex.operators).next().is_some();
+    let refuses_losses = restore.unclaimed == UnclaimedStatePolicy::Refuse;
     let mut doubtful = DoubtfulStates::default();
+    let mut losses = Vec::new();
     for vertex in flow.graph().vertices.iter().filter(known) {
         let (setup, changes) = with_sample(|| try_vertex(flow, vertex, &source, RestoreSourceKind::Sample));
         let setup = setup?;
-        doubtful.renamed.extend(changes.dropped.into_iter().map(|dropped| dropped.finding));
+        losses.extend(dropped_values(vertex, &changes).filter(|_| refuses_losses));
+        doubtful.dropped.extend(changes.dropped.into_iter().map(|dropped| dropped.finding));
         let Some(restored) = setup.as_ref().and_then(TaskSetup::restored) else { continue };
-        let claims = restored.take_claims();
-        let lost = unclaimed_states(vertex, restored, &claims).filter(|state| holds_data(state));
-        doubtful.discarded.extend(lost.map(|state| state.id.clone()));
+        if refuses_losses {
+            check_claims(vertex, restored, &restored.take_claims())?;
+        }
         doubtful.unproven.extend(restored.take_unproven());
     }
+    check_values(&losses)?;
     Ok(doubtful)
 }
 

@@ -295,6 +295,10 @@ impl<K: Key> KeyedOperatorServices<K> {
 
     /// Restores timers and states.
     pub(crate) fn restore(&mut self, from: &KeyedRestore<'_>) -> Result<(), Failure> {
+        if self.time == TimeUse::DerivedTimers {
+            // Release 0.1.0 has stored these timers too.
+            from.setup.note_superseded(&self.state(EVENT_TIMERS));
+        }
         // A standby's timers must stay where the later layers expect them.
         let starts = !from.setup.is_preloading();
         for &(domain, name) in self.stored_timers() {

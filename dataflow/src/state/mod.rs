@@ -43,7 +43,7 @@ pub use named::state_table::{MapTable, StateTable};
 pub(crate) use named::time_to_live::ExpiryChecker;
 pub use named::time_to_live::TimeToLive;
 pub(crate) use named::value::ValueTable;
-pub(crate) use snapshot::dropped::{ForeignRead, take_type_changes, with_sample};
+pub(crate) use snapshot::dropped::{ForeignRead, TypeChanges, take_type_changes, with_sample};
 pub use snapshot::frozen::KeyedStateSnapshot;
 pub(crate) use snapshot::frozen::decode_entries;
 pub use snapshot::kept::EncodedKeyGroup;

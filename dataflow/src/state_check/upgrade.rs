@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::execution::Failure;
 use tidemill_model::job_graph::{JobGraph, JobVertex};
 use tidemill_model::protocol::StateDifference;
 use tidemill_model::savepoint::{SavepointRestore, UnclaimedStatePolicy};
 
 use super::difference::WorstDifference;
 use super::try_vertex;
-use super::unclaimed::{has_operator, holds_data, is_auxiliary, is_of_program, unclaimed_states};
+use super::unclaimed::{
+    check_claims, check_values, dropped_values, has_operator, is_auxiliary, is_of_program, refusal, unclaimed_states,
+};
 use crate::checkpoint::{
     OpenedSavepoint, RestoreSourceKind, RestoredSnapshots, StateMatch, StateName, checkpoint_failure,
 };
@@ -46,7 +48,7 @@ pub fn check_upgrade(
         let setup = setup?;
         notices.extend(changes.removals());
         if sample.unclaimed == UnclaimedStatePolicy::Refuse {
-            losses.extend(changes.unexpected_losses().map(|lost| format!("{:?}: {lost}", vertex.name())));
+            losses.extend(dropped_values(vertex, &changes));
         } else {
             notices.extend(changes.unexpected_losses());
         }
@@ -57,12 +59,7 @@ pub fn check_upgrade(
             None => difference.add(format!("a function of {:?} panicked when its states were compared", vertex.name())),
         }
     }
-    if !losses.is_empty() {
-        let losses = losses.join(", and of ");
-        return Err(refusal(format!(
-            "cannot take over the state of {losses}; otherwise pass --allow-non-restored-state"
-        )));
-    }
+    check_values(&losses)?;
     if let Some(difference) = difference.0.as_mut().filter(|_| !notices.is_empty()) {
         difference.reason = format!("{} ({})", difference.reason, notices.join("; "));
     }
@@ -80,15 +77,6 @@ fn compare_claims(
 ) -> Result<(), Failure> {
     let mut claims = restored.take_claims();
     claims.retain(|id, _| !id.is_dispensable());
-    if let Some((id, _)) =
-        claims.iter().find(|(_, found)| **found == StateMatch::Discarded && policy == UnclaimedStatePolicy::Refuse)
-    {
-        return Err(refusal(format!(
-            "cannot drop an input of source {:?}: a later version would miss its records, or find them late; name the \
-             input again, or pass --allow-non-restored-state",
-            id.operator
-        )));
-    }
     for (id, found) in &claims {
         // Most operators leave no state at the end of their input.
         let may_be_absent = has_operator(&running.vertices, &id.operator) && (is_auxiliary(id) || restored.finished());
@@ -104,18 +92,11 @@ fn compare_claims(
                 state.id.operator
             )));
         }
-        if holds_data(state) && policy == UnclaimedStatePolicy::Refuse {
-            return Err(refusal(format!(
-                "cannot drop state {:?} of operator {:?}: the new program does not ask for it; restore the state's name \
-                 and the kind of operator, or discard the state with --allow-non-restored-state",
-                state.id.name, state.id.operator
-            )));
-        }
         if is_of_program(state) {
             difference.add(format!("{} is discarded", StateName(state.id.clone())));
         }
     }
-    Ok(())
+    if policy == UnclaimedStatePolicy::Refuse { check_claims(vertex, restored, &claims) } else { Ok(()) }
 }
 
 /// Checks the state of the operators that `graph` lacks. Returns the uids and names of those that have any.
@@ -164,8 +145,4 @@ fn sink_names(graph: &JobGraph) -> Vec<&str> {
     let mut names: Vec<_> = last.filter_map(|vertex| Some(vertex.operators.last()?.name.as_str())).collect();
     names.sort_unstable();
     names
-}
-
-fn refusal(message: String) -> Failure {
-    Failure::new(FailureKind::InvalidInput, message)
 }

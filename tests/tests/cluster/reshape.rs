@@ -216,20 +216,21 @@ async fn the_previous_program_takes_no_watermark_in_the_future() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_start_from_a_savepoint_warns_of_state_that_it_discards() -> Result<()> {
+async fn a_start_from_a_savepoint_discards_state_only_on_request() -> Result<()> {
     let RunningJob { cluster, client, id } = RunningJob::start(TestCluster::shared().await?, "first", &[]).await?;
     let savepoint = client.suspend_job(id, Some(&cluster.path("savepoint").display().to_string())).await?.path;
     let from = format!("-Dexecution.state-recovery.path={savepoint}");
-    for (version, allows, warns) in [("first", false, false), ("reduced", false, true), ("reduced", true, false)] {
-        let folder = cluster.path(&format!("{version}-{allows}")).display().to_string();
-        fs::create_dir(&folder)?;
-        let allow = format!("-Dexecution.state-recovery.ignore-unclaimed-state={allows}");
-        let submitted = cluster.submit(Path::new(JOB), &["versions", &folder, version, &from, &allow]).await?;
-        client.cancel_job(submitted.job).await?;
-        let told = submitted.wait().await?.stderr;
-        assert_eq!(told.contains("discards the savepoint's state"), warns, "{told}");
-        assert_eq!(told.contains("of operator \"counts\""), warns, "{told}");
-    }
+    let folder = cluster.path("reduced").display().to_string();
+    fs::create_dir(&folder)?;
+    let arguments = ["versions", &folder, "reduced", &from];
+    let refusal = cluster.submit(Path::new(JOB), &arguments).await.err().context("a refusal")?;
+    let refusal = format!("{refusal:#}");
+    assert!(refusal.contains("cannot drop state") && refusal.contains("of operator \"counts\""), "{refusal}");
+
+    let allow = "-Dexecution.state-recovery.ignore-unclaimed-state=true";
+    let submitted = cluster.submit(Path::new(JOB), &[&arguments[..], &[allow]].concat()).await?;
+    cluster.until_job(submitted.job, "the job runs", |job| job.status == JobStatus::Running).await?;
+    client.cancel_job(submitted.job).await?;
     Ok(())
 }
 

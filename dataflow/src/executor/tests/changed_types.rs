@@ -15,7 +15,7 @@ use crate::function::{Collector, KeyedContext, KeyedProcessFunction, StateRegist
 use crate::operator::KeyedProcess;
 use crate::record::Data;
 use crate::sink::UserError;
-use crate::state_check::check_upgrade;
+use crate::state_check::{check_savepoint, check_upgrade};
 
 #[derive(Debug, Clone, Copy)]
 enum Version {
@@ -113,9 +113,19 @@ impl Stored {
 
     fn check(&self, version: Version, unclaimed: UnclaimedStatePolicy) -> Result<StateDifference, String> {
         let flow = Arc::new(flow(version).build(RuntimeMode::Streaming).unwrap());
-        let path = format!("{}/{}/1", settings(self.folder.path()).directory, job());
-        let checked = check_upgrade(&flow, &self.graph, &SavepointRestore { path, unclaimed });
+        let checked = check_upgrade(&flow, &self.graph, &self.sample(unclaimed));
         checked.map(Option::unwrap).map_err(|failure| failure.message)
+    }
+
+    /// Checks a new job that starts from the snapshot, and counts the losses that it names.
+    fn check_start(&self, version: Version, unclaimed: UnclaimedStatePolicy) -> Result<usize, String> {
+        let flow = Arc::new(flow(version).build(RuntimeMode::Streaming).unwrap());
+        let checked = check_savepoint(&flow, &self.sample(unclaimed));
+        checked.map(|doubtful| doubtful.dropped.len()).map_err(|failure| failure.message)
+    }
+
+    fn sample(&self, unclaimed: UnclaimedStatePolicy) -> SavepointRestore {
+        SavepointRestore { path: format!("{}/{}/1", settings(self.folder.path()).directory, job()), unclaimed }
     }
 }
 
@@ -127,13 +137,15 @@ fn only_an_unchanged_type_without_a_digest_has_a_trial() {
 }
 
 #[test]
-fn upgrade_names_each_value_that_it_would_drop() {
+fn upgrade_and_start_name_each_value_that_they_would_drop() {
     let stored = Stored::new(StateBackend::Heap, CheckpointKind::Savepoint);
     let refusal = stored.check(Version::Renamed, Refuse).unwrap_err();
     assert!(refusal.contains("drops the stored field `coupon`"), "{refusal}");
+    assert_eq!(stored.check_start(Version::Renamed, Refuse), Err(refusal));
     for (version, unclaimed) in [(Version::Renamed, Leave), (Version::Removed, Refuse)] {
         let StateDifference { reason, can_go_back } = stored.check(version, unclaimed).unwrap();
         assert!(reason.contains("the stored field `coupon`") && !can_go_back, "{reason}");
+        assert_eq!(stored.check_start(version, unclaimed), Ok(1));
     }
 }
 

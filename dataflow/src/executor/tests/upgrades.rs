@@ -207,6 +207,7 @@ fn state_without_an_operator_is_dropped_only_on_request() {
     job.successor(renamed(), Leave).drain();
     let refusal = job.plan(keyed("totals", StateVersion::NoState, 2), Refuse).unwrap_err();
     assert!(refusal.contains("cannot drop state \"totals\""), "{refusal}");
+    assert_eq!(job.check_start(keyed("totals", StateVersion::NoState, 2)), Err(refusal));
 }
 
 #[test]

@@ -3,20 +3,15 @@
 use tidemill_model::execution::{Failure, FailureKind};
 
 use super::TaskSetup;
-use crate::checkpoint::RestoreSourceKind;
 use crate::state::take_type_changes;
 
 impl TaskSetup {
     /// Fails if a stored value is unreadable, or was dropped without the user's consent. All operators must be open.
     ///
-    /// The check before an upgrade has read only a sample. A start from a savepoint leaves that savepoint whole, so it
-    /// only warns, unless the values are in RocksDB's files, of which the submitting program has seen nothing.
+    /// The check before an upgrade, or before a start from a savepoint, has read only a sample.
     pub(crate) fn check_restored_values(&self) -> Result<(), Failure> {
+        #[cfg_attr(not(feature = "rocksdb"), expect(unused_variables, reason = "no store"))]
         let Some(restored) = &self.restored else { return Ok(()) };
-        let is_savepoint = restored.origin() == RestoreSourceKind::Savepoint;
-        if is_savepoint {
-            drop(take_type_changes());
-        }
         // A standby has read what it loaded.
         if self.reads_foreign_base() {
             self.read_store()?;

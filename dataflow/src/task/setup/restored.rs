@@ -44,6 +44,13 @@ impl TaskSetup {
         }
     }
 
+    /// Notes that the program derives what a state holds, so leaving it behind loses nothing.
+    pub(crate) fn note_superseded(&self, id: &StateId) {
+        if self.restored.as_ref().is_some_and(|restored| restored.states().any(|stored| stored == id)) {
+            self.note_match(id, StateMatch::Changed(StateChange::Kind));
+        }
+    }
+
     /// Notes that a savepoint's check cannot tell which states an operator takes. An upgrade must know.
     pub(crate) fn note_unchecked(&self, operator: &str) {
         let Some(restored) = self.restored.as_ref().filter(|it| it.origin() == RestoreSourceKind::Sample) else {
