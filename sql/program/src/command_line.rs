@@ -22,8 +22,8 @@ use crate::{Action, Session, job, shell};
 const IGNORE_UNCLAIMED: &str = "execution.state-recovery.ignore-unclaimed-state";
 
 const EXAMPLES: &str = "\
-Without -f and -e, a shell starts, or the script is read from standard input. Jobs are embedded unless coordinators are \
-named; a SELECT is always embedded.
+Without -f and -e, a shell starts, or the script is read from standard input. Jobs run on the cluster that is named, \
+else on that of your login. Without either, or with --local, they are embedded. A SELECT is always embedded.
 
 Examples:
   tidemill sql -i tables.sql
@@ -55,9 +55,12 @@ struct Arguments {
     /// Print the rows of a query as JSON, one on each line.
     #[arg(long)]
     json: bool,
-    /// Client addresses of the coordinators [default: $TIDEMILL_COORDINATORS].
+    /// Client addresses of the coordinators [default: $TIDEMILL_COORDINATORS, else the last login].
     #[arg(long, value_name = "HOST:PORT,...")]
     coordinators: Option<String>,
+    /// Run all jobs embedded, despite a login or $TIDEMILL_COORDINATORS.
+    #[arg(long, conflicts_with_all = ["coordinators", "detached", "key", "config"])]
+    local: bool,
     /// The parallelism of all operators.
     #[arg(short, long, value_name = "N")]
     parallelism: Option<NonZeroU32>,
@@ -121,7 +124,7 @@ impl Arguments {
             .coordinators
             .clone()
             .or_else(|| std::env::var(COORDINATORS_VARIABLE).ok())
-            .filter(|it| !it.trim().is_empty());
+            .filter(|it| !it.trim().is_empty() && !self.local);
         let named = [("--key", &self.key), ("--config", &self.config)]
             .into_iter()
             .filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));

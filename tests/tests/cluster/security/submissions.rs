@@ -104,3 +104,20 @@ async fn a_program_for_another_platform_is_refused() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn script_runs_on_the_cluster_of_the_login_unless_it_is_local() -> Result<()> {
+    let site = TestDeployment::secured(1, 1, &[]).await?;
+    for (output, flag, jobs) in [("here", " --local", 0), ("there", "", 1)] {
+        let options =
+            format!("'connector' = 'filesystem', 'path' = '{}', 'format' = 'csv'", site.path(output).display());
+        std::fs::write(
+            site.path("one.sql"),
+            format!("CREATE TABLE t (n INT) WITH ({options}); INSERT INTO t VALUES (1)"),
+        )?;
+        site.run("admin", &format!("sql -f one.sql{flag}"))?;
+        assert!(site.path(output).exists());
+        assert_eq!(site.client().list_jobs().await?.len(), jobs);
+    }
+    Ok(())
+}
