@@ -7,9 +7,9 @@ use rdkafka::ClientConfig;
 use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tidemill_test_broker::Broker;
-use tidemill_test_servers::{LocalCluster, Postgres, output, until};
+use tidemill_test_servers::{Folder, LocalCluster, Postgres, output, until};
 
-use crate::program::{ended, jdbc_options, program, rows, sorted, submission};
+use crate::program::{RunningScript, ended, jdbc_options, program, rows, sorted, submission};
 
 pub(crate) static BROKER: LazyLock<Broker> = LazyLock::new(Broker::start);
 
@@ -58,6 +58,31 @@ fn join_into_postgres_is_exact_through_kills() {
     until("all orders are counted", || postgres.sql(&format!("SELECT SUM(orders) >= {all} FROM totals")) == "t");
     cluster.stop();
     assert_eq!(postgres.sql("SELECT * FROM totals ORDER BY 1"), expected);
+}
+
+#[test]
+fn copy_of_a_topic_repeats_nothing_without_any_setting() {
+    ["originals", "copies"].into_iter().for_each(|topic| BROKER.create_topic(topic, 1));
+    let table = |topic: &str, more: &str| {
+        format!("CREATE TABLE {topic} (n INT) WITH ({}, 'format' = 'csv', {more});", options("kafka", topic))
+    };
+    let copies = table("copies", "'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset'");
+    let script =
+        table("originals", "'properties.group.id' = 'copier'") + &copies + "INSERT INTO copies SELECT * FROM originals";
+    let folder = Folder::default();
+    let copied = || sorted(&folder.path(""), &format!("{copies} SELECT * FROM copies"));
+    let mut resume = String::new();
+    for number in ["1", "2"] {
+        BROKER.fill("originals", [(0, 0, number)]);
+        let mut job = RunningScript::start(&folder, &(resume + &script));
+        job.until("the number is copied", || copied().iter().any(|copy| copy == number));
+        resume = job.stop();
+    }
+    assert_eq!(copied(), ["1", "2"]);
+
+    let cluster = LocalCluster::start(1);
+    let refusal = ended(&mut cluster.command(&["sql", "-d", "-e", &script])).unwrap_err();
+    assert!(refusal.contains("neither ends nor takes checkpoints"), "{refusal}");
 }
 
 #[test]

@@ -24,8 +24,8 @@ struct TopicSink {
     /// The column of the headers.
     headers: Option<usize>,
     has_time: bool,
-    /// `None`: exactly once if the job can.
-    is_exact: Option<bool>,
+    /// False only if the table names a weaker guarantee.
+    is_exact: bool,
 }
 
 pub(in crate::connectors) fn sink(table: &Table) -> Result<Box<dyn TableSink>> {
@@ -49,7 +49,7 @@ pub(in crate::connectors) fn sink(table: &Table) -> Result<Box<dyn TableSink>> {
     }
     let key = ["sink.delivery-guarantee", "sink.semantic"].into_iter().find(|key| table.get(key).is_some());
     let guarantee = key.map(|key| table.choice(key, &["exactly-once", "at-least-once", "none"])).transpose()?;
-    let is_exact = guarantee.map(|guarantee| guarantee == "exactly-once");
+    let is_exact = guarantee.is_none_or(|guarantee| guarantee == "exactly-once");
     Ok(Box::new(TopicSink { table: table.clone(), topic, is_upsert, headers, has_time, is_exact }))
 }
 
@@ -75,7 +75,7 @@ impl TableSink for TopicSink {
     }
 
     fn needs_checkpoints(&self) -> bool {
-        self.is_exact == Some(true)
+        self.is_exact
     }
 
     fn check(&self, is_of_key: bool) -> Option<RowCheck> {
@@ -89,7 +89,7 @@ impl TableSink for TopicSink {
         let Self { table, topic, .. } = &*self;
         let env = &runtime.env;
         let Layout { key, value, .. } = Layout::of(table, None)?;
-        let is_exact = self.is_exact.unwrap_or(runtime.is_batch || env.has_checkpoints());
+        let is_exact = self.is_exact;
         let mut brokers = client::brokers(table, env);
         if is_exact {
             brokers = client::within_transaction(table, brokers)?;
