@@ -40,6 +40,7 @@ pub struct FolderSink<T, F> {
     /// The name of the marker, and the records that stand for it.
     marker: Option<(String, Predicate<T>)>,
     has_new_marker: bool,
+    accepted_losses: Vec<String>,
     /// `None` until a name is taken over.
     journal: Option<CommitJournal>,
 }
@@ -55,6 +56,7 @@ impl<T: Data, F: WriteFormat<T>> FolderSink<T, F> {
             skipped: None,
             marker: None,
             has_new_marker: false,
+            accepted_losses: Vec::new(),
             journal: None,
         }
     }
@@ -89,6 +91,15 @@ impl<T: Data, F: WriteFormat<T>> FolderSink<T, F> {
     /// Skips and counts records that do not fit the format, or have no valid folder. By default, they fail the job.
     pub fn skip_refused(self, counter: Counter) -> Self {
         Self { skipped: Some(counter), ..self }
+    }
+
+    /// Goes on from a snapshot although the folder has lost the sink's marks, as after a clean-up that emptied it.
+    ///
+    /// The error names the code, which accepts no later loss. Records that the snapshot still holds are written, perhaps
+    /// for the second time.
+    pub fn accept_loss(mut self, code: impl Into<String>) -> Self {
+        self.accepted_losses.push(code.into());
+        self
     }
 
     /// Lets the chosen records write an empty file such as `_SUCCESS` into their folder, and nothing else.
@@ -175,6 +186,17 @@ impl<T: Data, F: WriteFormat<T>> MarkedSink<T> for FolderSink<T, F> {
 
     fn destination(&mut self) -> Result<Option<String>, UserError> {
         self.location.open().map(|store| Some(format!("folder {}", store.name())))
+    }
+
+    fn accepts_loss(&self, code: &str) -> bool {
+        self.accepted_losses.iter().any(|accepted| accepted == code)
+    }
+
+    fn loss_remedy(&self, code: &str) -> Option<String> {
+        Some(remedy(
+            format!("restore the job with FolderSink::accept_loss({code:?})"),
+            format!("restore the job with 'sink.accept-losses' = '{code}' in the sink's table"),
+        ))
     }
 
     fn shared_folder(&self) -> Option<PathBuf> {

@@ -13,7 +13,7 @@ use super::table::Table;
 use super::table_format::TableFormat;
 
 pub(super) const OPTIONS: &str = "path format source.monitor-interval source.encoding source.skip-files \
-    sink.rolling-policy.file-size sink.rolling-policy.rollover-interval sink.skip-refused \
+    sink.rolling-policy.file-size sink.rolling-policy.rollover-interval sink.skip-refused sink.accept-losses \
     sink.partition-commit.policy.kind sink.partition-commit.trigger sink.partition-commit.delay \
     sink.partition-commit.watermark-time-zone sink.partition-commit.success-file.name \
     partition.time-extractor.timestamp-pattern partition.time-extractor.timestamp-formatter \

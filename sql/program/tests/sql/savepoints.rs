@@ -4,7 +4,7 @@ use std::fs;
 
 use tidemill_test_servers::{Folder, LocalCluster, Postgres, output, until};
 
-use crate::program::{ended, folder_with, jdbc_options, program, submission};
+use crate::program::{RunningScript, ended, folder_with, jdbc_options, json_files, lines, program, run, submission};
 
 #[test]
 fn restore_keeps_state_and_refuses_a_lossy_edit() {
@@ -32,6 +32,29 @@ fn restore_keeps_state_and_refuses_a_lossy_edit() {
     let respelled = script.replace("SELECT word,", "select  word , -- a comment\n").replace("100 ms", "50 ms");
     cluster.job = output(&mut submission(&cluster, &respelled, &["-s", &savepoint, "-p", "3"]));
     until("the counts continue", || counts() == "a|3\nb|1\nc|1");
+}
+
+#[test]
+fn job_goes_on_after_its_output_folder_was_emptied() {
+    let folder = folder_with(&[("in/1", br#"{"n": 1}"#)]);
+    let script = |code: &str| {
+        format!(
+            "CREATE TABLE t (n INT) WITH ({}, 'source.monitor-interval' = '50 ms');
+             CREATE TABLE o (n INT) WITH ({}, 'sink.accept-losses' = '{code}'); INSERT INTO o SELECT * FROM t",
+            json_files("in"),
+            json_files("out")
+        )
+    };
+    let mut job = RunningScript::start(&folder, &script(""));
+    job.until("the first row is written", || lines(&folder, "out").len() == 1);
+    let resume = job.stop();
+    fs::remove_dir_all(folder.path("out")).unwrap();
+
+    let refusal = run(&folder, &(resume.clone() + &script(""))).unwrap_err();
+    let code = &refusal.split_once("'sink.accept-losses' = '").expect(&refusal).1[..8];
+    let mut job = RunningScript::start(&folder, &(resume + &script(code)));
+    fs::rename(folder.write("next", r#"{"n": 2}"#), folder.path("in/2")).unwrap();
+    job.until("the job goes on", || lines(&folder, "out").iter().any(|line| line.contains('2')));
 }
 
 #[test]

@@ -56,6 +56,7 @@ impl FileSink {
                 text
             });
         }
+        sink = table.list("sink.accept-losses").fold(sink, FolderSink::accept_loss);
         if table.skips_refused()? {
             sink = sink.skip_refused(runtime.env.counter(REFUSED_ROWS));
         }
