@@ -323,6 +323,21 @@ async fn service_applies_upgrades_and_resumes_a_script() -> Result<()> {
 }
 
 #[tokio::test]
+async fn reverted_reset_that_never_ran_repeats_no_output() -> Result<()> {
+    let mut orders = Deployment::start(Language::Sql, 1).await?;
+    orders.apply("first", "", "create").await?;
+    orders.check_output().await?;
+
+    orders.write("first", "reset: monday")?;
+    fs::write(orders.cluster.path("orders.sql"), orders.script("first").replace("in', ", "missing', "))?;
+    orders.refused("apply orders.yaml", "missing").await?;
+    ensure!(orders.live_jobs().await?.is_empty(), "the reset has cancelled the first version");
+
+    orders.apply("first", "", "resume").await?;
+    orders.finish("first").await
+}
+
+#[tokio::test]
 async fn restored_cluster_does_not_go_back_to_a_replaced_job() -> Result<()> {
     let mut orders = Deployment::start(Language::Rust, 1).await?;
     orders.apply("first", "", "create").await?;

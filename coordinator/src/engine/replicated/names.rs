@@ -6,6 +6,7 @@
 //! The steps are a submission, a reshape, a stop or a cancellation, which outlast the leader by themselves.
 
 mod decision;
+mod resets;
 mod steps;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! Guarantee `one-job-a-name`: a declared name has at most one live job, and each of its jobs starts from the newest
 //! checkpoint that any of them has completed. Only a reset label discards that state, and each label does so once.
+//! Until a checkpoint follows a reset, a declaration without its label goes on from the earlier state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +33,16 @@ struct NameHistory {
     /// The folder of the newest checkpoint since then, if any.
     newest: Option<String>,
     used_labels: BTreeSet<String>,
+    /// `None` unless the name was reset since its newest checkpoint.
+    open_resets: Option<OpenResets>,
+}
+
+/// The labels of the resets that no checkpoint has followed, and the name's first job and newest checkpoint before them.
+#[derive(Debug)]
+struct OpenResets {
+    labels: BTreeSet<String>,
+    first: Option<JobId>,
+    newest: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +84,7 @@ impl OneJobANameInvariant {
             CommandBody::CompleteCheckpoint { job, id, .. } if **response == Response::Done => {
                 let job = &before.jobs[job];
                 if let Some(history) = self.names.get_mut(&job.spec.name) {
+                    history.open_resets = None;
                     history.newest = job.folder().map(|folder| format!("{folder}/{id}"));
                 }
             }
@@ -89,9 +101,14 @@ impl OneJobANameInvariant {
         }
         let history = self.names.entry(name.clone()).or_default();
         let label = self.labels.get(&job).and_then(BTreeSet::first);
-        if label.is_some_and(|label| history.used_labels.insert(label.clone())) {
-            history.first = None;
-            history.newest = None;
+        if let Some(label) = label.filter(|label| history.used_labels.insert((*label).clone())) {
+            let before = OpenResets { labels: BTreeSet::new(), first: history.first, newest: history.newest.clone() };
+            history.open_resets.get_or_insert(before).labels.insert(label.clone());
+        }
+        if let Some(open) = &history.open_resets {
+            let resets = label.is_some_and(|label| open.labels.contains(label));
+            history.first = open.first.filter(|_| !resets);
+            history.newest = open.newest.clone().filter(|_| !resets);
         }
         self.origins.insert(job, *history.first.get_or_insert(job));
         let from = spec.settings.savepoint.as_ref().map(|restore| restore.path.clone());

@@ -62,12 +62,14 @@ impl World {
         }
     }
 
-    /// Returns the sound file. It gets a new reset label only if a cancellation has deleted the name's state.
+    /// Returns the sound file. It gets a new reset label only if the name's state is gone.
     fn final_file(&mut self, name: usize) -> DeclarationFile {
         let state = self.watch.truth();
         let jobs = state.jobs.values().filter(|job| job.spec.name == self.plan.jobs[name].spec.name);
         let last = jobs.max_by_key(|job| (!job.status.is_terminal(), job.submitted));
-        let is_gone = last.is_some_and(|job| matches!(state.newest_state(job), NewestState::Gone(_)));
+        let refusal = self.declarers.names[name].answer.as_ref().and_then(|answer| answer.as_ref().err());
+        let is_gone = last.is_some_and(|job| matches!(state.newest_state(job), NewestState::Gone(_)))
+            || refusal.is_some_and(|reason| reason.contains("no state is left"));
         let unique = self.declarers.unique();
         let known = &mut self.declarers.names[name];
         if !known.is_final || is_gone {

@@ -385,7 +385,10 @@ impl Comparison<'_> {
     fn successor(&self) -> Result<(ApplyAction, Option<NextProgram>), String> {
         let initial = self.wanted.settings.initial_savepoint.clone();
         let is_first = !self.record.has_state && self.record.has_job(self.job.spec.id);
-        let (action, from) = match self.state.newest_state(self.job) {
+        let label = self.wanted.settings.permissions.get(&Permission::Reset);
+        let across = self.state.state_across_resets(self.record, label).filter(|_| is_first);
+        let (job, state) = across.unwrap_or_else(|| (self.job.spec.id, self.state.newest_state(self.job)));
+        let (action, from) = match state {
             _ if self.resets => (ApplyAction::Reset, initial),
             NewestState::Inherited(from) if is_first => (ApplyAction::Create, initial.or(from)),
             NewestState::Inherited(_) if mutant::active(Mutant::InheritedStateForgotten) => (ApplyAction::Resume, None),
@@ -393,9 +396,8 @@ impl Comparison<'_> {
             NewestState::Own(path) => (ApplyAction::Resume, Some(path)),
             NewestState::Gone(reason) => {
                 return Err(format!(
-                    "job {} {reason}, so no state is left to go on from; give a new reset label to start from nothing, or \
-                     from an initial-savepoint",
-                    self.job.spec.id
+                    "job {job} {reason}, so no state is left to go on from; give a new reset label to start from nothing, \
+                     or from an initial-savepoint"
                 ));
             }
         };

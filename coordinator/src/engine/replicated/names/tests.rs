@@ -329,6 +329,41 @@ fn lost_state_needs_a_reset_label_which_counts_once() {
 }
 
 #[test]
+fn reset_without_a_checkpoint_leaves_the_earlier_state_in_place() {
+    let mut cluster = Cluster::running(&file("a", 2));
+    let newest = cluster.newest_checkpoint();
+    for (revision, label) in [("misspelled", "monday"), ("still wrong", "monday"), ("worse", "tuesday")] {
+        cluster.apply(&with_reset(file(revision, 2), label)).unwrap();
+        assert_eq!(cluster.starts_from(), None);
+        cluster.fail();
+    }
+    assert_eq!(cluster.apply(&file("a", 2)), Ok(ApplyAction::Resume));
+    assert_eq!(cluster.starts_from(), newest);
+    cluster.fail();
+    let with_first_state = with(file("b", 2), |settings| settings.initial_savepoint = Some("/first".to_owned()));
+    assert_eq!(cluster.apply(&with_first_state), Ok(ApplyAction::Resume));
+    assert_eq!(cluster.starts_from(), newest);
+
+    cluster.deploy(&with_reset(file("mended", 2), "monday")).unwrap();
+    assert_eq!(cluster.starts_from(), None);
+    let after_reset = cluster.newest_checkpoint();
+    cluster.fail();
+    assert_eq!(cluster.apply(&file("c", 2)), Ok(ApplyAction::Resume));
+    assert_eq!(cluster.starts_from(), after_reset);
+}
+
+#[test]
+fn reverted_reset_is_refused_if_the_earlier_state_is_gone() {
+    let mut wanted = file("a", 2);
+    wanted.request.invocation.options.push(UNRETAINED.into());
+    let mut cluster = Cluster::running(&wanted);
+    let first = cluster.id();
+    cluster.apply(&with_reset(file("misspelled", 2), "monday")).unwrap();
+    cluster.fail();
+    cluster.assert_refused(&wanted, &format!("job {first} has not retained its checkpoints"));
+}
+
+#[test]
 fn undeclared_job_is_taken_over_only_on_request() {
     let mut cluster = Cluster::new();
     let call = cluster.call(&file("a", 2));
