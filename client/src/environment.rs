@@ -217,7 +217,7 @@ impl Environment {
             (_, None) => configured,
         };
         let counters = Counters::default();
-        let settings = configuration.job_settings();
+        let settings = role.with_resolved_savepoint(configuration.job_settings());
         let builder = FlowBuilder::new(counters.clone());
         let runtime_mode = settings.runtime_mode;
         let ignores_watermarks = configuration.get(&EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS);

@@ -59,6 +59,19 @@ impl ProgramRole {
         matches!(self, Self::Executor(Some(role)) if role.plans_new_job())
     }
 
+    /// Returns whether this process decides on the settings of the jobs that it builds.
+    pub(crate) fn starts_jobs(&self) -> bool {
+        matches!(self, Self::Embedded | Self::Client { .. }) || self.plans_new_job()
+    }
+
+    /// Replaces a job's folder by its newest checkpoint. An executor takes the path from the submitted job instead.
+    pub(crate) fn with_resolved_savepoint(&self, mut settings: JobSettings) -> JobSettings {
+        if let Some(restore) = settings.savepoint.as_mut().filter(|_| self.starts_jobs()) {
+            restore.path = savepoint::resolve(&restore.path);
+        }
+        settings
+    }
+
     /// Returns whether this process repeats a program whose job exists, in order to run subtasks.
     pub(crate) fn runs_subtasks(&self) -> bool {
         matches!(self, Self::Executor(Some(role)) if !role.plans())

@@ -68,6 +68,20 @@ pub enum Error {
     },
 }
 
+/// Returns the path of a job's newest checkpoint if `path` is that job's folder, and otherwise `path` itself. Blocks.
+///
+/// A start resolves its path once, so that all subtasks restore the same checkpoint. An unreadable folder stays as it is,
+/// because the restore reports it.
+#[must_use]
+pub fn resolve(path: &str) -> String {
+    let newest =
+        apart(|runtime| Ok(runtime.block_on(CheckpointStorage::open_savepoint(path)?.folder().newest_checkpoint())?));
+    match newest {
+        Ok(Some(checkpoint)) => format!("{}/{checkpoint}", path.trim_end_matches('/')),
+        Ok(None) | Err(_) => path.to_owned(),
+    }
+}
+
 /// Returns a [snapshot](crate::ProcessFunction::snapshot) of each unkeyed function whose uid `is_wanted`, from a
 /// savepoint or a retained checkpoint. A program can thus build its flow from what an earlier run has stored. Blocks.
 ///

@@ -18,6 +18,9 @@ pub const FINAL_SNAPSHOTS: &str = "last";
 /// Name of the file in a job's folder that holds the id of the owning cluster.
 pub const OWNER: &str = "_owner";
 
+/// Name of the file in an ended job's folder that holds its [`EndRecord`].
+pub const ENDED: &str = "_ended";
+
 /// Begins the names of the files by which servers check that they can write to a job's folder.
 pub const PROBE_PREFIX: &str = "_probe-";
 
@@ -28,6 +31,52 @@ pub const PROGRAM_PREFIX: &str = "_program-";
 #[must_use]
 pub fn description(checkpoint: CheckpointId) -> String {
     format!("{checkpoint}/{METADATA}")
+}
+
+/// The way in which a job that retains a checkpoint has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// At a savepoint.
+    Stopped,
+    Canceled,
+    Failed,
+}
+
+impl Ending {
+    /// Returns the word that the file [`ENDED`] stores.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Stopped => "STOPPED",
+            Self::Canceled => "CANCELED",
+            Self::Failed => "FAILED",
+        }
+    }
+}
+
+/// What an ended job's folder says about its end, for a cluster or a user who has no other record of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EndRecord {
+    pub ending: Ending,
+    /// The newest completed checkpoint. The folder may also have the metadata of a later one that never completed.
+    pub checkpoint: CheckpointId,
+}
+
+impl EndRecord {
+    /// Returns the content of the file [`ENDED`], such as `CANCELED 41`.
+    #[must_use]
+    pub fn to_text(self) -> String {
+        format!("{} {}\n", self.ending.name(), self.checkpoint)
+    }
+
+    /// Returns `None` for a damaged text. Further words are left to later releases.
+    #[must_use]
+    pub fn from_text(text: &str) -> Option<Self> {
+        let mut words = text.split_whitespace();
+        let name = words.next()?;
+        let ending = [Ending::Stopped, Ending::Canceled, Ending::Failed].into_iter().find(|it| it.name() == name)?;
+        Some(Self { ending, checkpoint: CheckpointId(words.next()?.parse().ok()?) })
+    }
 }
 
 /// The savepoint that a new job restores (`execution.state-recovery.*`).

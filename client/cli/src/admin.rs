@@ -100,10 +100,7 @@ pub(super) struct RecoverCommand {
 /// The operator's decisions in `admin restore` and `admin recover`.
 #[derive(Debug, Args)]
 struct JobRecoveryArguments {
-    /// Do not start this job again; may be given several times.
-    #[arg(long, value_name = "JOB_ID")]
-    abandon: Vec<String>,
-    /// Start this job again although its checkpoints are gone; may be given several times.
+    /// Start this job again although it may have ended, which may repeat output; may be given several times.
     #[arg(long, value_name = "JOB_ID")]
     resume: Vec<String>,
     /// Go on although the old cluster still seems to run. Its jobs then fail.
@@ -160,9 +157,9 @@ pub(super) fn recover(command: RecoverCommand) -> Result<ExitCode, Error> {
 }
 
 fn run_coordinator(mut arguments: Vec<OsString>, decisions: JobRecoveryArguments) -> Result<ExitCode, Error> {
-    let JobRecoveryArguments { abandon, resume, take_over, confirm } = decisions;
+    let JobRecoveryArguments { resume, take_over, confirm } = decisions;
     arguments.extend(take_over.then(|| "--take-over".into()));
-    for (flag, values) in [("--abandon", abandon), ("--resume", resume), ("--confirm", Vec::from_iter(confirm))] {
+    for (flag, values) in [("--resume", resume), ("--confirm", Vec::from_iter(confirm))] {
         arguments.extend(values.into_iter().flat_map(|value| [flag.into(), value.into()]));
     }
     let program = Programs::find()?.coordinator;

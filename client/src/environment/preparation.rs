@@ -93,7 +93,7 @@ impl Environment {
             return Err(Error::NoRocksDb);
         }
         let mut state = self.state();
-        if matches!(state.role, ProgramRole::Client { .. } | ProgramRole::Embedded) || state.role.plans_new_job() {
+        if state.role.starts_jobs() {
             if settings.checkpointing.is_some() {
                 flow.check_uids().map_err(Error::from).inspect_err(|error| state.role.refuse(error))?;
             }

@@ -42,11 +42,8 @@ impl JobStorage {
     /// Finds the job's newest checkpoints that have valid metadata and all their files, up to `most`.
     pub async fn find_checkpoints(&self, most: usize) -> Result<CheckpointListing, Error> {
         let files: BTreeMap<String, u64> = self.list().await?.into_iter().collect();
-        let id = |path: &String| path.split_once('/')?.0.parse().ok().map(CheckpointId);
-        let highest = files.keys().filter_map(id).max().unwrap_or_default();
-        let described = files.keys().filter(|path| path.split_once('/').is_some_and(|(_, file)| file == METADATA));
-        let mut described: Vec<CheckpointId> = described.filter_map(id).collect();
-        described.sort_unstable();
+        let highest = files.keys().filter_map(|path| checkpoint_of(path)).max().unwrap_or_default();
+        let mut described = described_checkpoints(files.keys());
         let mut complete = Vec::new();
         while let Some(id) = described.pop().filter(|_| complete.len() < most) {
             let path = description(id);
@@ -61,6 +58,18 @@ impl JobStorage {
         complete.reverse();
         Ok(CheckpointListing { complete, highest })
     }
+}
+
+fn checkpoint_of(path: &str) -> Option<CheckpointId> {
+    path.split_once('/')?.0.parse().ok().map(CheckpointId)
+}
+
+/// Lists the checkpoints whose metadata is among the files of a job's folder, oldest first.
+pub(super) fn described_checkpoints<'a>(paths: impl Iterator<Item = &'a String>) -> Vec<CheckpointId> {
+    let metadata = paths.filter(|path| path.split_once('/').is_some_and(|(_, file)| file == METADATA));
+    let mut described: Vec<CheckpointId> = metadata.filter_map(|path| checkpoint_of(path)).collect();
+    described.sort_unstable();
+    described
 }
 
 fn is_complete(checkpoint: &Savepoint, files: &BTreeMap<String, u64>) -> bool {

@@ -36,8 +36,8 @@ pub enum Error {
     )]
     Corrupt { file: String, begin: u64, end: u64, expected: u32, found: u32 },
     #[error(
-        "cannot find a savepoint in {folder}; run the command where that folder is mounted, or make a savepoint from a \
-         checkpoint with `tidemill savepoint fall-back`"
+        "cannot find a savepoint in {folder}; run the command where that folder is mounted, or for a job's newest \
+         checkpoint, name the job's folder without a number"
     )]
     NoSavepoint { folder: String },
     /// Savepoint metadata cannot be encoded or decoded.

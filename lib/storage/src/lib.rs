@@ -9,6 +9,7 @@ mod bucket_url;
 #[cfg(feature = "s3")]
 mod cloud;
 mod description;
+mod ending;
 mod error;
 mod files;
 mod job;

@@ -147,7 +147,8 @@ fn check_savepoints(actions: &[Action]) -> Result<()> {
 
 /// Applies a setting, after a job has shown that it takes it. Returns a warning if it has no effect.
 fn set(settings: &mut Settings, key: &str, value: &str) -> Result<Option<String>> {
-    let value = &if SAVEPOINT_KEYS.contains(&key) { absolute(value) } else { value.to_owned() };
+    let value =
+        &if SAVEPOINT_KEYS.contains(&key) { tidemill::savepoint::resolve(&absolute(value)) } else { value.to_owned() };
     let warning = settings.set(key, value)?;
     if settings.job_options().any(|(known, _)| known == key) {
         tidemill::Environment::check_option(key, value).map_err(|error| Error::new(error.to_string()))?;

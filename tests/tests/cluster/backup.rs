@@ -11,7 +11,7 @@ use tidemill_model::job::JobStatus;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::{GatedJobInput, TestCluster, expected_sums, sorted_lines};
 use tidemill_tests::load::waiting_job;
-use tidemill_tests::orders_cluster::OrdersCluster;
+use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
 
@@ -68,6 +68,8 @@ async fn restored_cluster_is_isolated_from_the_old_one() -> Result<()> {
     let dir = dir.to_str().context("a UTF-8 path")?;
     let common =
         ["admin", "restore", path, "--dir", dir, "--name", "coordinator-1", "--raft", &raft, "--client", &address];
+    let id = held.job.to_string();
+    let common = [&common[..], &["--resume", &id]].concat();
     let unconfirmed = tidemill(&[&common[..], &["--confirm", "yes"]].concat())?;
     assert!(!unconfirmed.status.success(), "a restore needs its sentence");
     assert!(!Path::new(dir).exists(), "an unconfirmed restore creates nothing");
@@ -246,8 +248,7 @@ async fn a_job_that_ended_after_the_backup_does_not_run_again() -> Result<()> {
     assert!(text(&report.stdout).contains("NOT RESUMED: its checkpoints are gone"), "{report:?}");
     let id = job.to_string();
     assert!(text(&plan(&["--resume", &id])?.stdout).contains("resumes from checkpoint"));
-    assert!(text(&plan(&["--abandon", &id])?.stdout).contains("NOT RESUMED: the operator"));
-    assert!(text(&plan(&["--abandon", &"7".repeat(32)])?.stderr).contains("no unfinished job has this id"));
+    assert!(text(&plan(&["--resume", &"7".repeat(32)])?.stderr).contains("no unfinished job has this id"));
 
     let processes = &mut orders.cluster.processes;
     let dir = processes.process_dir(coordinator);
@@ -257,4 +258,63 @@ async fn a_job_that_ended_after_the_backup_does_not_run_again() -> Result<()> {
     let status = orders.cluster.client().get_job(job).await?.status;
     assert!(matches!(&status, JobStatus::Failed(cause) if cause.message.contains("was not resumed")), "{status}");
     Ok(())
+}
+
+/// The backup has four running jobs. Then one is stopped, one is cancelled, one fails, and an import finishes.
+#[tokio::test]
+async fn restored_jobs_have_the_ends_that_they_had_since() -> Result<()> {
+    const RETAINED: &str = "execution.checkpointing.externalized-checkpoint-retention=retain-on-cancellation";
+    let mut orders = OrdersCluster::new(TestCluster::start(1, 1, 4, &[]).await?, JOB, 20_000)?;
+    let client = orders.cluster.client();
+    let import = orders.cluster.submit_held(Path::new(JOB), "sums", NUMBERS).await?;
+    let stopped = orders.submit_detached("stopped", 1, &[]).await?.job;
+    let cancelled = orders.submit_detached("cancelled", 1, &[RETAINED]).await?.job;
+    let failed = orders.submit_detached("failed", 1, &["restart-strategy.type=none"]).await?.job;
+    let file = orders.text("backup")?;
+    let address = orders.cluster.processes.addresses()[0].clone();
+    ensure!(tidemill(&["admin", "backup", &file, "--coordinators", &address])?.status.success());
+
+    orders.until_checkpoint(stopped, None).await?;
+    client.suspend_job(stopped, None).await?;
+    orders.until_checkpoint(cancelled, None).await?;
+    client.cancel_job(cancelled).await?;
+    let running = orders.until_checkpoint(failed, None).await?;
+    kill_process(running.attempts.first().and_then(|attempt| attempt.process_id).context("an executor")?)?;
+    let imported = import.job;
+    import.go_on()?;
+    import.release().await?;
+    let mut ends = Vec::new();
+    for job in [stopped, cancelled, failed] {
+        ends.push(orders.cluster.until_job(job, "the job has ended", |details| details.status.is_terminal()).await?);
+    }
+
+    let coordinator = ProcessName::Coordinator(1);
+    let task_manager = ProcessName::TaskManager(1);
+    let processes = &mut orders.cluster.processes;
+    let raft = processes.raft_address(coordinator)?;
+    processes.kill(coordinator).await?;
+    processes.kill(task_manager).await?;
+    let dir = processes.process_dir(coordinator);
+    std::fs::remove_dir_all(&dir)?;
+    let dir = dir.to_str().context("a UTF-8 path")?;
+    let restore =
+        ["admin", "restore", &file, "--dir", dir, "--name", "coordinator-1", "--raft", &raft, "--client", &address];
+    let unconfirmed = tidemill(&[&restore[..], &["--confirm", "not yet"]].concat())?;
+    let report = text(&unconfirmed.stdout);
+    for fate in ["since as STOPPED", "since as CANCELED", "since as FAILED", "NOT RESUMED: it takes no checkpoints"] {
+        ensure!(report.contains(fate), "{report}");
+    }
+    ensure!(tidemill(&[&restore[..], &["--confirm", &phrase(&unconfirmed)?]].concat())?.status.success());
+    processes.start_process(coordinator).await?;
+    processes.start_process(task_manager).await?;
+
+    ensure!(client.get_job(imported).await?.status.is_terminal());
+    for before in ends {
+        let after = client.get_job(before.id).await?;
+        assert_eq!((after.status.name(), after.latest_checkpoint), (before.status.name(), before.latest_checkpoint));
+    }
+    let savepoint = client.job_record(stopped).await?.stopped_at.context("a savepoint")?;
+    let successor = orders.submit("stopped", 1, &[&format!("execution.state-recovery.path={savepoint}")]).await?;
+    orders.release()?;
+    orders.check_result(successor, "stopped").await
 }

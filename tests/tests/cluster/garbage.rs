@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use tidemill::job_client::{JobClient, JobDetails};
 use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::id::{CheckpointId, JobId};
-use tidemill_model::savepoint::{OWNER, description};
+use tidemill_model::savepoint::{ENDED, OWNER, description};
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
@@ -95,7 +95,7 @@ async fn only_unreferenced_checkpoint_files_are_deleted() -> Result<()> {
     ensure!(older > 0, "later checkpoints refer to files of earlier ones: {referred:?}");
     ensure!(early.difference(&wanted).next().is_some(), "some early file is not needed any more");
     wanted.extend(retained.iter().map(|checkpoint| PathBuf::from(description(checkpoint.id))));
-    wanted.insert(OWNER.into());
+    wanted.extend([OWNER.into(), ENDED.into()]);
     let all = || async { (files(&folder) == wanted).then_some(()) };
     if poll("exactly what is referred to is there", all).await.is_err() {
         let found = files(&folder);

@@ -132,8 +132,7 @@ async fn job_that_ended_before_a_backup_knew_a_checkpoint_is_not_repeated() -> R
     let rehearsal = restore_into(&site, "c2")? + " --rehearse";
     site.refused("admin", &rehearsal, "NOT RESUMED: its checkpoints are gone")?;
     fs::remove_dir_all(folder)?;
-    site.refused("admin", &rehearsal, "NOT RESUMED: its folder cannot be read")?;
-    site.run("admin", &format!("{rehearsal} --abandon {job}")).map(drop)
+    site.refused("admin", &rehearsal, "NOT RESUMED: its folder cannot be read")
 }
 
 #[tokio::test]

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidemill_model::execution::{Failure, TaskManagerLocation};
+use tidemill_model::execution::{Failure, FailureKind, TaskManagerLocation};
 use tidemill_model::id::{BlobId, JobId, LeaderEpoch, NodeId, TaskManagerId};
 use tidemill_model::job::{JobSpec, JobStatus};
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::savepoint::Ending;
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Timestamp;
 
 use super::chaos::ChaosState;
-use super::command::{Command, CommandBody, Response};
+use super::command::{Command, CommandBody, Response, TerminalJobStatus};
 use super::formats::SHARING_FORMAT;
 use super::job_keys::{self, IdempotencyKey, IdempotencyKeys};
 use super::job_state::JobState;
@@ -430,6 +431,25 @@ impl ClusterState {
     pub fn abandon(&mut self, job: JobId, cause: Failure) {
         self.apply_to_job(job, &CommandBody::FailJob { job, cause: cause.clone() });
         self.end_job(job, u32::MAX, &CommandBody::EndUnpublished { job, cause, history_size: u32::MAX });
+        self.follow_versions(job);
+    }
+
+    /// Ends an unfinished job of a rebuilt cluster as it has ended in the lost one. Its newest checkpoint stays its state.
+    pub fn repeat_end(&mut self, job: JobId, ending: Ending) {
+        if ending == Ending::Failed {
+            let message = "the job had failed when the cluster was rebuilt, and the cause is lost".to_owned();
+            return self.abandon(job, Failure::new(FailureKind::Io, message));
+        }
+        self.apply_to_job(job, &CommandBody::CancelJob { job });
+        if let Some(state) = self.jobs.get_mut(&job) {
+            state.retain_at_end(ending);
+        }
+        let history_size = u32::MAX;
+        self.end_job(
+            job,
+            history_size,
+            &CommandBody::EndJob { job, ending: TerminalJobStatus::Canceled, history_size },
+        );
         self.follow_versions(job);
     }
 

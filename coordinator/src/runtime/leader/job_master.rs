@@ -12,7 +12,7 @@ use tidemill_failpoint::FailPoint;
 use tidemill_model::event::Event;
 use tidemill_model::id::JobId;
 use tidemill_model::protocol::TaskManagerCommand;
-use tidemill_model::savepoint::Savepoint;
+use tidemill_model::savepoint::{EndRecord, Savepoint};
 use tidemill_model::time::Instant;
 use tokio::sync::watch;
 
@@ -22,7 +22,7 @@ use super::handle::JobObservation;
 use super::missing_metadata::write_missing_metadata;
 use super::ownership::{FolderClaim, requires_owner_file};
 use super::resource_manager::{self, ResourceManagerActor};
-use super::storage::{self, StorageRequest};
+use super::storage::{JobFolder, StorageRequest};
 use crate::engine::leader::{
     CheckpointTransition, JobMaster, JobMasterAction, JobMasterEvent, ResourceManagerEvent, StorageResponse,
 };
@@ -245,7 +245,8 @@ impl JobMasterActor {
                     FailPoint::CheckpointPreCommit.hit();
                 }
                 let proposed = self.arguments.undecided.begin();
-                spawn("propose", propose(self.arguments.context.clone(), body, proposed));
+                let end = self.engine.job().end_record(&body).and_then(|end| Some((self.folder()?, end)));
+                spawn("propose", propose(self.arguments.context.clone(), body, end, proposed));
             }
             JobMasterAction::Ask(event) => {
                 deliver(resource_manager.tell(resource_manager::ForwardedEvent(event)).try_send())
@@ -315,13 +316,18 @@ impl JobMasterActor {
         }
     }
 
-    /// Runs the request in a separate task, so that unresponsive storage blocks nothing else.
-    fn ask_storage(&self, request: StorageRequest, me: &ActorRef<Self>) {
-        let Some(settings) = &self.engine.job().spec.settings.checkpointing else { return };
-        let job = self.arguments.job;
+    /// Returns `None` if the job takes no checkpoints.
+    fn folder(&self) -> Option<JobFolder> {
+        let settings = self.engine.job().spec.settings.checkpointing.clone()?;
         let context = Arc::clone(&self.arguments.context);
         let claim = FolderClaim::of(&context, self.engine.job());
-        let folder = storage::JobFolder { context, job, settings: settings.clone(), claim };
+        Some(JobFolder { context, job: self.arguments.job, settings, claim })
+    }
+
+    /// Runs the request in a separate task, so that unresponsive storage blocks nothing else.
+    fn ask_storage(&self, request: StorageRequest, me: &ActorRef<Self>) {
+        let Some(folder) = self.folder() else { return };
+        let job = self.arguments.job;
         let me = me.downgrade();
         let events = self.arguments.context.events.clone();
         spawn("checkpoint-storage", async move {
@@ -346,12 +352,21 @@ fn note_deleted(events: &EventLog, job: JobId, garbage: &Garbage) {
     }
 }
 
+/// Proposes a command. An `end` is first recorded in the job's folder, so a leader that dies in between leaves it to the next.
 #[tracing::instrument(skip_all, fields(leader_epoch = %context.epoch, command = body.name()))]
-async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: InFlightProposalGuard) {
+async fn propose(
+    context: Arc<LeaderContext>,
+    body: CommandBody,
+    end: Option<(JobFolder, EndRecord)>,
+    _proposed: InFlightProposalGuard,
+) {
     if let CommandBody::EndUnpublished { job, cause, .. } = &body
         && cause.is_of_old_program()
     {
         write_missing_metadata(&context, *job).await;
+    }
+    if let Some((folder, end)) = end {
+        folder.record_end(end).await;
     }
     // The dispatcher receives the command once it is applied. On failure the leadership ends, and the next one reads
     // the outcome from the state.

@@ -10,7 +10,7 @@ use tidemill_model::checkpoint::CheckpointSettings;
 use tidemill_model::facts::TAKEN_OVER;
 use tidemill_model::id::{CheckpointId, ClusterId, JobId};
 use tidemill_model::mutant::{self, Mutant};
-use tidemill_model::savepoint::{OWNER, PROBE_PREFIX, Savepoint, description};
+use tidemill_model::savepoint::{EndRecord, OWNER, PROBE_PREFIX, Savepoint, description};
 use tidemill_storage::{CheckpointStorage, Error, JobStorage, RetryBudget};
 
 use super::context::LeaderContext;
@@ -34,6 +34,9 @@ pub(super) enum StorageRequest {
 
 /// Timeout for writing checkpoint metadata, which blocks the checkpoint's completion.
 const DESCRIPTION_LIMIT: Duration = Duration::from_secs(60);
+
+/// Time for which the record of a job's end may delay that end. A job must end although its storage hangs.
+const END_RECORD_LIMIT: Duration = Duration::from_secs(5);
 
 /// Number of lookups for a file written by another machine. A network file system may show it late.
 const LOOKS: u32 = 5;
@@ -127,6 +130,25 @@ impl JobFolder {
             storage.delete_all().await?;
         }
         Ok(())
+    }
+
+    /// Records the job's end beside its checkpoint. Without the record, a restored cluster resumes the job from there.
+    pub(super) async fn record_end(&self, end: EndRecord) {
+        let record = async {
+            let (storage, ownership) = self.open().await?;
+            let is_foreign = matches!(ownership, Ownership::Foreign(_));
+            // Without the checkpoint, this is not the shared folder.
+            if is_foreign || !storage.has(&description(end.checkpoint)).await? {
+                return Ok(());
+            }
+            storage.record_end(end).await
+        };
+        let reason = match tokio::time::timeout(END_RECORD_LIMIT, record).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no answer within {END_RECORD_LIMIT:?}"),
+        };
+        tracing::warn!(job_id = %self.job, "cannot record the job's end in its checkpoint folder: {reason}");
     }
 
     async fn delete(&self, garbage: Garbage) -> Result<Vec<StorageResponse>, Error> {

@@ -195,7 +195,7 @@ impl JobMaster {
     fn end_unfinalized(&mut self, ending: TerminalJobStatus, failure: Failure, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         tracing::warn!(job_id = %job, %failure, "staged output was neither published nor removed");
-        let Some(checkpoint) = self.job.checkpoints.latest().filter(|_| !self.job.fails_with_checkpoints()) else {
+        let Some(checkpoint) = self.job.checkpoints.latest() else {
             return self.end(ending, actions);
         };
         let problem = format!("cannot complete the output of checkpoint {checkpoint}: {}", failure.message);

@@ -8,11 +8,12 @@ use tidemill_model::execution::{FailureKind, TerminalState};
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionVertexId};
 use tidemill_model::job::{JobStatus, StopMode};
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::savepoint::{EndRecord, Ending};
 use tidemill_model::time::Timestamp;
 
 use super::JobState;
 use crate::engine::replicated::checkpoints::{CheckpointCompletion, Garbage};
-use crate::engine::replicated::command::Response;
+use crate::engine::replicated::command::{CommandBody, Response};
 
 impl JobState {
     pub(super) fn reserve_checkpoints(&mut self, upto: CheckpointId) -> Response {
@@ -120,9 +121,35 @@ impl JobState {
             || (wanted || self.suspended_at.is_some()) && !matches!(end, JobStatus::Finished(_))
     }
 
-    /// Tells whether the job is failing, and will retain its checkpoints.
-    pub fn fails_with_checkpoints(&self) -> bool {
-        matches!(&self.status, JobStatus::Failing(cause) if self.keeps_checkpoints(&JobStatus::Failed(cause.clone())))
+    /// Tells whether the job has ended before its sinks could complete the output of its newest checkpoint.
+    pub fn has_left_output(&self) -> bool {
+        // Of the commands that end a job, only `EndUnpublished` records a cause with the end.
+        let is_unfinalized = self.history.last().is_some_and(|end| end.cause.is_some());
+        self.status.is_terminal() && (is_unfinalized || self.is_unpublished())
+    }
+
+    /// Returns what the command that ends this job leaves in its folder; `None` if it leaves no checkpoint, and for any
+    /// other command.
+    pub fn end_record(&self, body: &CommandBody) -> Option<EndRecord> {
+        if !matches!(body, CommandBody::EndJob { .. } | CommandBody::EndUnpublished { .. }) {
+            return None;
+        }
+        self.checkpoints.latest()?;
+        let mut ended = self.clone();
+        ended.apply(body, Timestamp::default());
+        let ending = match ended.status {
+            JobStatus::Failed(_) => Ending::Failed,
+            JobStatus::Canceled if ended.suspended_at.is_some() => Ending::Stopped,
+            JobStatus::Canceled => Ending::Canceled,
+            JobStatus::Created
+            | JobStatus::Running
+            | JobStatus::Restarting
+            | JobStatus::Cancelling
+            | JobStatus::Failing(_)
+            | JobStatus::Committing
+            | JobStatus::Finished(_) => return None,
+        };
+        Some(EndRecord { ending, checkpoint: ended.checkpoints.latest()? })
     }
 
     /// Tells whether staged output outlives a job that ends without finishing. A retained checkpoint refers to staged

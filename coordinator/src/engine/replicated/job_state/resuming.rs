@@ -1,10 +1,10 @@
 //! Continues a job in a cluster that was rebuilt from outdated state.
 
-use tidemill_model::checkpoint::{CheckpointKind, CompletedCheckpoint};
+use tidemill_model::checkpoint::{CheckpointKind, CompletedCheckpoint, ExternalizedRetention};
 use tidemill_model::id::{AttemptNumber, CheckpointId};
 use tidemill_model::job::{JobSpec, JobStatus, Program};
 use tidemill_model::job_graph::Partitioning;
-use tidemill_model::savepoint::Savepoint;
+use tidemill_model::savepoint::{Ending, Savepoint};
 use tidemill_model::status::{ReshapeKind, ReshapePhase};
 
 use super::JobState;
@@ -13,11 +13,15 @@ use super::JobState;
 const ATTEMPTS_SKIPPED: u32 = 1_000_000;
 
 impl JobState {
+    /// Tells whether the job would get new tasks after losing its present ones.
+    pub fn would_run(&self) -> bool {
+        matches!(self.status, JobStatus::Created | JobStatus::Running | JobStatus::Restarting)
+    }
+
     /// Returns the number of checkpoints to retain; `None` if the job would not restore a checkpoint after losing its
     /// tasks.
     pub fn goes_on(&self) -> Option<usize> {
-        let runs = matches!(self.status, JobStatus::Created | JobStatus::Running | JobStatus::Restarting);
-        let settings = self.spec.settings.checkpointing.as_ref().filter(|_| runs)?;
+        let settings = self.spec.settings.checkpointing.as_ref().filter(|_| self.would_run())?;
         Some(usize::try_from(settings.retained.max(1)).unwrap_or(usize::MAX))
     }
 
@@ -26,6 +30,14 @@ impl JobState {
     pub fn skip_attempts(&mut self) {
         self.last_attempt =
             Some(AttemptNumber(self.last_attempt.unwrap_or_default().0.saturating_add(ATTEMPTS_SKIPPED)));
+    }
+
+    /// Lets the newest checkpoint outlast the job's cancellation, as it has in the lost cluster.
+    pub(in crate::engine::replicated) fn retain_at_end(&mut self, ending: Ending) {
+        self.suspended_at = self.checkpoints.latest().filter(|_| ending == Ending::Stopped);
+        if let Some(settings) = &mut self.spec.settings.checkpointing {
+            settings.externalized = ExternalizedRetention::RetainOnEnd;
+        }
     }
 
     /// Resumes from the newest checkpoint `found` in the job's folder, in a rebuilt cluster with no surviving tasks.

@@ -1,5 +1,7 @@
 //! Finds the newest checkpoints of unfinished jobs in the checkpoint storage.
 //! A recovered cluster restores from these, because the checkpoints in its outdated state may have been deleted.
+//!
+//! Any such job may have ended since. So a job goes on by itself only if its folder is there, and records no end.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,7 +13,7 @@ use tidemill_model::facts::{FailureCause, NOT_RESUMED};
 use tidemill_model::id::{CheckpointId, ClusterId, JobId};
 use tidemill_model::job::JobSpec;
 use tidemill_model::mutant::{self, Mutant};
-use tidemill_model::savepoint::Savepoint;
+use tidemill_model::savepoint::{ENDED, EndRecord, Savepoint};
 use tidemill_security::ClusterKey;
 use tidemill_storage::{CheckpointListing, CheckpointStorage, Error};
 
@@ -24,19 +26,18 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 const GONE: &str = "its checkpoints are gone, so it has probably ended since";
 
+const STATELESS: &str = "it takes no checkpoints, so it may have written its output since";
+
 const UNREADABLE: &str = "its folder cannot be read, so its newest checkpoint is unknown";
 
 const DAMAGED: &str = "the job has taken newer checkpoints since, but its folder holds none that is whole";
 
-const RESHAPED: &str = "the job has got another program or other chains since, which its folder does not hold, or which need cluster.key; run it with --from-savepoint and the newest checkpoint in its folder";
+const RESHAPED: &str = "the job has got another program or other chains since, which its folder does not hold, or which need cluster.key; run it with --from-savepoint and its folder";
 
 /// The operator's decisions about unfinished jobs.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct JobRecoveryArguments {
-    /// Do not start this job again; may be given several times.
-    #[arg(long, value_name = "JOB_ID")]
-    pub abandon: Vec<JobId>,
-    /// Start this job again although its checkpoints are gone; may be given several times.
+    /// Start this job again although it may have ended, which may repeat output; may be given several times.
     #[arg(long, value_name = "JOB_ID")]
     pub resume: Vec<JobId>,
     /// Go on although the old cluster still seems to run. Its jobs then fail.
@@ -49,21 +50,23 @@ pub(crate) struct JobPlans {
     pub(crate) fates: BTreeMap<JobId, String>,
     /// The executables of later upgrades, which the state now refers to.
     pub(crate) executables: Vec<FoundExecutable>,
-    /// Number of jobs that are not resumed, although the operator has not abandoned them.
+    /// Number of jobs with checkpoints that are not resumed, although no end of theirs is recorded.
     pub(crate) lost: usize,
 }
 
 struct FolderContent {
     checkpoints: CheckpointListing,
     owner: Option<ClusterId>,
+    /// `None` unless the job has ended, and has retained a checkpoint.
+    end: Option<EndRecord>,
     /// The writer of the newest checkpoint; `None` if the folder does not hold it.
     program: Option<FoundProgram>,
     /// The latest job that has replaced this one under its name, if any.
     successor: Option<JobId>,
 }
 
-/// Points each unfinished job at the newest complete checkpoint in its folder. Abandons the chosen jobs, and jobs whose
-/// checkpoints are gone. `key` is `None` for an unsecured cluster.
+/// Points each unfinished job at the newest complete checkpoint in its folder. Ends the jobs that have ended
+/// since, or may have. `key` is `None` for an unsecured cluster.
 pub(crate) async fn go_on_from_newest(
     state: &mut ClusterState,
     choices: &JobRecoveryArguments,
@@ -87,8 +90,8 @@ pub(crate) async fn go_on_from_newest(
             found.as_ref().ok().and_then(|it| it.successor).filter(|_| !choices.resume.contains(&id))
         {
             let reason = format!(
-                "job {successor} has replaced it since; apply the name with a new reset label, and with that job's newest \
-                 checkpoint as the initial-savepoint"
+                "job {successor} has replaced it since; apply the name with a new reset label, and with that job's folder \
+                 as the initial-savepoint"
             );
             replaced.insert(id, reason);
             continue;
@@ -96,6 +99,7 @@ pub(crate) async fn go_on_from_newest(
         // Such a job has its owner file from its submission to its end.
         let is_marked = state.is_marked(id);
         let has_lost_owner = is_marked && found.as_ref().is_ok_and(|content| content.owner.is_none());
+        let end = found.as_ref().ok().and_then(|content| content.end).filter(|_| !choices.resume.contains(&id));
         let found = found.map(|content| content.checkpoints);
         let Some(job) = state.jobs.get_mut(&id) else { continue };
         let known = job.checkpoints.latest();
@@ -146,23 +150,47 @@ pub(crate) async fn go_on_from_newest(
                 format!("starts from {known}, since newer checkpoints cannot be listed: {reason}")
             }
         };
-        told.insert(id, from);
+        let Some(end) = end else {
+            told.insert(id, from);
+            continue;
+        };
+        state.repeat_end(id, end.ending);
+        told.insert(id, format!("has ended since as {}, and retains checkpoint {}", end.ending.name(), end.checkpoint));
     }
     abandoned.extend(replaced.iter().map(|(job, reason)| (*job, reason.as_str())));
-    let lost = abandoned.keys().filter(|job| !choices.abandon.contains(job)).count();
-    abandoned.extend(choices.abandon.iter().map(|job| (*job, "the operator gave --abandon")));
-    for (job, reason) in abandoned {
-        let message = format!("{NOT_RESUMED} when the cluster was rebuilt: {reason}");
-        state.abandon(job, Failure::new(FailureKind::Io, message).with_cause(&FailureCause::NotResumed));
-        let remedy = match reason {
-            GONE => "; if it has not, mount its folder, or give --resume with its id",
-            UNREADABLE => "; mount the folder or set its cloud's variables, or give --resume with its id",
-            DAMAGED => "; restore its files, or give --resume with its id, which may repeat output",
-            _ => "",
-        };
-        told.insert(job, format!("NOT RESUMED: {reason}{remedy}"));
-    }
+    let lost = abandoned.len();
+    let stateless = state.jobs.values().filter(|job| job.would_run() && job.spec.settings.checkpointing.is_none());
+    abandoned.extend(
+        stateless.map(|job| job.spec.id).filter(|job| !choices.resume.contains(job)).map(|job| (job, STATELESS)),
+    );
+    told.extend(abandoned.into_iter().map(|(job, reason)| (job, abandon(state, job, reason))));
     JobPlans { fates: told, executables, lost }
+}
+
+/// Ends a job without running it, and describes that fate.
+fn abandon(state: &mut ClusterState, job: JobId, reason: &str) -> String {
+    let message = format!("{NOT_RESUMED} when the cluster was rebuilt: {reason}");
+    state.abandon(job, Failure::new(FailureKind::Io, message).with_cause(&FailureCause::NotResumed));
+    let remedy = match reason {
+        GONE => "; if it has not, mount its folder, or give --resume with its id",
+        STATELESS => "; if it has not, give --resume with its id",
+        UNREADABLE => "; mount the folder or set its cloud's variables, or give --resume with its id",
+        DAMAGED => "; restore its files, or give --resume with its id, which may repeat output",
+        _ => "",
+    };
+    format!("NOT RESUMED: {reason}{remedy}")
+}
+
+/// Deletes the records of an end beside the jobs that run again on the operator's word.
+pub(crate) async fn withdraw_ends(state: &ClusterState) -> Result<(), Error> {
+    for job in state.jobs.values().filter(|job| job.goes_on().is_some()) {
+        let Ok(storage) = CheckpointStorage::open_savepoint(directory(&job.spec)) else { continue };
+        let folder = storage.job(job.spec.id);
+        if folder.has(ENDED).await.unwrap_or(false) {
+            folder.delete(&[ENDED.to_owned()]).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Notes a folder's owner and registers its executable. Returns the stored spec if its executable is at hand.
@@ -191,14 +219,18 @@ async fn find(directory: &str, job: JobId, retained: usize, key: Option<&Cluster
     // Open it as a savepoint, so that an unmounted folder is reported instead of created.
     let folder = CheckpointStorage::open_savepoint(directory)?.job(job);
     // A running cluster may replace its checkpoint during one look.
-    let checkpoints = match folder.find_checkpoints(retained).await {
+    let mut checkpoints = match folder.find_checkpoints(retained).await {
         Ok(listing) if !listing.complete.is_empty() => listing,
         _ => folder.find_checkpoints(retained).await?,
     };
+    let end = folder.recorded_end().await?;
+    if let Some(end) = end {
+        checkpoints.complete = vec![folder.read_checkpoint(end.checkpoint).await?];
+    }
     let owner = folder.owner().await?;
     let program = match checkpoints.complete.last().and_then(|newest| newest.program) {
         Some(digest) => FoundProgram::read(folder, job, digest, key).await.ok(),
         None => None,
     };
-    Ok(FolderContent { checkpoints, owner, program, successor: None })
+    Ok(FolderContent { checkpoints, owner, end, program, successor: None })
 }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::backup::{self, Backup};
 use super::live_cluster::{claim_folders, sign_of_life};
-use super::newest_checkpoints::{JobPlans, JobRecoveryArguments, go_on_from_newest};
+use super::newest_checkpoints::{JobPlans, JobRecoveryArguments, go_on_from_newest, withdraw_ends};
 use super::rehearsal;
 use crate::engine::replicated::{ClusterState, JobState};
 use crate::runtime::clock::Clock;
@@ -53,7 +53,7 @@ pub enum Error {
     /// Restoring would overwrite a member's data.
     #[error("cannot restore into {}: this directory is a member of cluster {cluster} already; name an empty one", dir.display())]
     NotEmpty { dir: PathBuf, cluster: ClusterId },
-    #[error("cannot resume or abandon job {job}: no unfinished job has this id; omit the id to list them")]
+    #[error("cannot resume job {job}: no unfinished job has this id; omit the id to list them")]
     UnknownJob { job: JobId },
     #[error(
         "cannot begin a new cluster while the old one runs: {sign}; stop all its processes, or try a backup with \
@@ -247,6 +247,7 @@ impl RecoveryPlan {
             self.state = take_over.state;
             self.executables = jobs.executables;
         }
+        withdraw_ends(&self.state).await.map_err(|source| Error::TakeOver { source })?;
         let blobs = BlobStore::open(&self.dir.join("blobs"), u64::MAX)?;
         if let Some(backup) = &mut self.backup {
             backup.store_blobs(&blobs).await?;
@@ -294,7 +295,7 @@ async fn plan_jobs(
     state.upkeep.predecessors.insert(lost);
     let key = keys.keyring.as_ref().map(|keyring| &keyring.cluster_key);
     let is_unfinished = |job: &&JobId| state.unfinished().any(|unfinished| unfinished.spec.id == **job);
-    match choices.abandon.iter().chain(&choices.resume).find(|job| !is_unfinished(job)) {
+    match choices.resume.iter().find(|job| !is_unfinished(job)) {
         Some(&job) => Err(Error::UnknownJob { job }),
         None => Ok(go_on_from_newest(state, choices, key).await),
     }
@@ -361,8 +362,8 @@ fn recovery_report(
          \x20 Lost: whatever the other coordinators ({}) decided after index {last_index}. Submissions, cancellations, \
          completed checkpoints and ends of jobs that clients were told of may be among it.\n\
          \x20 Committed now: the last {undecided} entries of this log, which may never have reached a majority.\n\
-         \x20 Repeated: each unfinished job starts again from its newest checkpoint. Records after it are processed again; \
-         output that was published after it, or by a job whose end is lost, may appear twice.\n",
+         \x20 Repeated: each unfinished job starts again from its newest checkpoint. Records after it are processed again, \
+         so at-least-once sinks may write them twice.\n",
         if others.is_empty() { "none".to_owned() } else { others.join(", ") },
     );
     if !missing.is_empty() {
@@ -383,10 +384,9 @@ fn restore_report(backup: &Backup, now: Timestamp, jobs: &BTreeMap<JobId, String
     let text = format!(
         "Backup of cluster {} at index {}, written by node {} {} ago; {} blobs.\n\n\
          A new cluster begins with this coordinator alone.\n\
-         \x20 Lost: everything that was decided after index {}. Jobs submitted since are unknown; jobs cancelled or ended \
-         since are not.\n\
-         \x20 Repeated: each job that was unfinished then starts again from its newest checkpoint. Records after it are \
-         processed again; output that was published since may appear twice.\n",
+         \x20 Lost: everything that was decided after index {}. Jobs submitted since are unknown.\n\
+         \x20 Repeated: each job that is still unfinished starts again from its newest checkpoint. Records after it are \
+         processed again, so at-least-once sinks may write them twice.\n",
         header.cluster,
         header.index,
         header.node,
@@ -399,7 +399,7 @@ fn restore_report(backup: &Backup, now: Timestamp, jobs: &BTreeMap<JobId, String
 
 const AFTERWARDS: &str = "\n\
 Before: be certain that no coordinator of the old cluster runs or will run again, and stop every task manager: what \
-they run is not this cluster's. Give --abandon JOB_ID for each listed job that has ended or been replaced since.\n\
+they run is not this cluster's.\n\
 After: start this coordinator, then the task managers (they join the new cluster), then new coordinators with empty \
 directories, and add those with `tidemill cluster add`. Empty the directories of the old ones.\n";
 

@@ -29,8 +29,8 @@ pub(crate) async fn verify_checkpoints(state: &ClusterState, fates: &mut BTreeMa
 pub(crate) fn shortcoming(lost_jobs: usize, loses_secrets: bool) -> Option<String> {
     if lost_jobs > 0 {
         return Some(format!(
-            "a real restore would not resume {lost_jobs} of the jobs; see the report above, and give --abandon JOB_ID for \
-             each job that has ended since the backup"
+            "a real restore would not resume {lost_jobs} of the jobs; see the report above, and if they have ended \
+             since the backup, rehearse a newer one"
         ));
     }
     loses_secrets.then(|| "a real restore would lose all secrets; copy cluster.key into the directory first".to_owned())

@@ -227,8 +227,7 @@ impl<'a> NameMarker<'a> {
             (None, Some(job)) => Err(format!(
                 "the name has run as job {job}, for another user, on another cluster, before a restore or before it was \
                  forgotten; apply it with a new reset label. Unless it may repeat its output, also give an \
-                 initial-savepoint: the savepoint at which that job has stopped, or else its newest retained \
-                 checkpoint, as in {}/{job}/NUMBER",
+                 initial-savepoint: the savepoint at which that job has stopped, or else its folder {}/{job}",
                 self.directory
             )),
             (Some(_) | None, _) => Ok(()),

@@ -145,7 +145,10 @@ impl PendingApply<'_> {
         }
         let expected = if let NextProgram::Start(path) = next { path.as_deref() } else { None };
         let restored = spec.settings.savepoint.as_ref().map(|restore| restore.path.as_str());
-        if restored.map(plain_path) != expected.map(plain_path) {
+        // The program resolves a job's folder to its newest checkpoint.
+        let is_in_expected = |path: &str| path.rsplit_once('/').map(|(folder, _)| folder) == expected.map(plain_path);
+        let restored = restored.map(plain_path);
+        if restored != expected.map(plain_path) && !restored.is_some_and(is_in_expected) {
             return Err(
                 "the program or script names a savepoint, which would count at each start; use initial-savepoint"
                     .to_owned(),
