@@ -23,7 +23,8 @@ A sink prepares its output at each checkpoint, and commits when the checkpoint c
 completed checkpoint's transactions that await the sinks' confirmation or the job's end. Later transactions are not \
 listed; after a failure, the job discards and rewrites them.
 
-A listed transaction needs no action: the current or next attempt commits it, even after failures.")]
+While the job runs, a listed transaction needs no action: the current or next attempt commits it, even after failures. \
+Once the job has ended, only a job that starts from its checkpoint commits it, so do not delete that folder.")]
     Pending(SinksPendingCommand),
 }
 

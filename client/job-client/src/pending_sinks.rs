@@ -17,7 +17,7 @@ const TRIES: u32 = 5;
 pub struct PendingSinks {
     /// The job.
     pub job: JobId,
-    /// Job status. An ended job has open transactions only if it failed and left a checkpoint.
+    /// Job status. An ended job has open transactions only if it has retained a checkpoint.
     pub status: JobStatus,
     /// Newest completed checkpoint; `None` if no checkpoint is retained.
     pub newest: Option<NewestCommit>,
@@ -117,16 +117,20 @@ impl JobClient {
         details: &JobDetails,
         newest: Option<NewestCommit>,
     ) -> Result<Vec<PendingSink>, PendingSinksError> {
-        let leaves = !details.status.is_terminal() || matches!(details.status, JobStatus::Failed(_));
-        let Some(newest) = newest.filter(|_| leaves) else { return Ok(Vec::new()) };
+        let Some(newest) = newest else { return Ok(Vec::new()) };
         let from = self.get_retained_checkpoint(details.id, newest.checkpoint).await?;
         let storage = from.storage()?;
         let JobSavepoint { job, checkpoint: Some(RestoreFrom { states, .. }), .. } = from else {
             return Ok(Vec::new());
         };
+        let progress = match (newest.confirmed, &details.status) {
+            (false, _) => CommitProgress::Unconfirmed,
+            (true, JobStatus::Canceled) => CommitProgress::Completed,
+            (true, _) => CommitProgress::Notified,
+        };
         let mut found = Vec::new();
         for (vertex, state) in states {
-            found.extend(of_subtask((job, vertex), &state, &storage, newest.confirmed).await?);
+            found.extend(of_subtask((job, vertex), &state, &storage, progress).await?);
         }
         Ok(found)
     }
@@ -137,12 +141,22 @@ fn newest(details: &JobDetails) -> Option<NewestCommit> {
     Some(NewestCommit { checkpoint: retained.id, confirmed: retained.notified })
 }
 
-/// Lists a snapshot's transactions. `confirmed` tells whether its sinks have handled the checkpoint's completion.
+/// How far the sinks have come with a checkpoint's transactions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CommitProgress {
+    Unconfirmed,
+    /// They have handled the checkpoint's completion. Some write its records only later.
+    Notified,
+    /// The job's end has written those records too.
+    Completed,
+}
+
+/// Lists a snapshot's open transactions.
 async fn of_subtask(
     (job, vertex): (JobId, ExecutionVertexId),
     SubtaskState(handles): &SubtaskState,
     storage: &JobStorage,
-    confirmed: bool,
+    progress: CommitProgress,
 ) -> Result<Vec<PendingSink>, PendingSinksError> {
     let unread = |source: tidemill_storage::Error| PendingSinksError::Storage { job, source: Box::new(source) };
     let garbled = |reason: String| PendingSinksError::State { job, vertex, reason };
@@ -163,7 +177,8 @@ async fn of_subtask(
         let value = storage.read(&value).await.map_err(unread)?;
         let transactions = pending_transactions(state, &value).map_err(|error| garbled(error.to_string()))?;
         let of_sink = |transaction| PendingSink { vertex, operator: state.id.operator.clone(), transaction };
-        let is_committed = confirmed && !writes_later(&index, &state.id.operator);
+        let is_committed = progress == CommitProgress::Completed
+            || progress == CommitProgress::Notified && !writes_later(&index, &state.id.operator);
         let is_open = |transaction: &PendingTransaction| !is_committed || transaction.waits_for.is_none();
         found.extend(transactions.into_iter().flatten().filter(is_open).map(of_sink));
     }

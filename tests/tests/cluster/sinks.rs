@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tidemill::job_client::{JobDetails, PendingSinks};
+use tidemill::job_client::{JobDetails, JobId, PendingSinks};
 use tidemill_cli::local_cluster::ProcessName;
 use tidemill_test_servers::poll;
 use tidemill_tests::cluster::TestCluster;
@@ -21,13 +21,8 @@ fn kill_executor(details: &JobDetails) -> Result<()> {
     kill_process(details.attempts.first().and_then(|attempt| attempt.process_id).context("an executor")?)
 }
 
-#[tokio::test]
-async fn status_lists_prepared_part_files_until_their_commit_is_confirmed() -> Result<()> {
-    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
-    let orders = OrdersCluster::new(cluster, JOB, 20_000)?;
-    let client = orders.cluster.client();
-    let submitted = orders.submit("out", 2, &[]).await?;
-    let job = submitted.job;
+/// Waits until the job has a completed checkpoint whose transactions its sinks cannot commit.
+async fn block_commits(orders: &OrdersCluster, job: JobId) -> Result<()> {
     let before = orders.until_checkpoint(job, None).await?;
     // The next executor blocks on its third completion notification, before informing its tasks.
     let armed = orders.cluster.set_fail_point(&[TASK_MANAGER], "ckpt.notify", "2*off->sleep(600000)")?;
@@ -37,7 +32,17 @@ async fn status_lists_prepared_part_files_until_their_commit_is_confirmed() -> R
         let activity = details.checkpoints.as_ref().and_then(|checkpoints| checkpoints.activity.as_ref());
         activity.is_some_and(|activity| activity.pending.iter().any(|pending| pending.age > DEAF))
     };
-    orders.cluster.until_job(job, "the executor hears nothing", stuck).await?;
+    orders.cluster.until_job(job, "the executor hears nothing", stuck).await.map(drop)
+}
+
+#[tokio::test]
+async fn status_lists_prepared_part_files_until_their_commit_is_confirmed() -> Result<()> {
+    let cluster = TestCluster::start(1, 1, 2, &[]).await?;
+    let orders = OrdersCluster::new(cluster, JOB, 20_000)?;
+    let client = orders.cluster.client();
+    let submitted = orders.submit("out", 2, &[]).await?;
+    let job = submitted.job;
+    block_commits(&orders, job).await?;
     let open = client.pending_sinks(job).await?;
     ensure!(open.newest.is_some_and(|newest| !newest.confirmed) && !open.transactions.is_empty(), "{open:?}");
     check_open(&open, &orders)?;
@@ -54,6 +59,36 @@ async fn status_lists_prepared_part_files_until_their_commit_is_confirmed() -> R
     let ended = client.pending_sinks(job).await?;
     ensure!(ended.status.is_terminal() && ended.transactions.is_empty(), "{ended:?}");
     Ok(())
+}
+
+#[tokio::test]
+async fn failed_job_lists_its_output_and_its_folder_publishes_it() -> Result<()> {
+    let cluster = TestCluster::start(1, 1, 2, &["coordinator.reconcile-timeout=3s"]).await?;
+    let mut orders = OrdersCluster::new(cluster, JOB, 20_000)?;
+    let client = orders.cluster.client();
+    let job = orders.submit_detached("out", 2, &[]).await?.job;
+    block_commits(&orders, job).await?;
+    orders.cluster.processes.kill(TASK_MANAGER).await?;
+    client.cancel_job(job).await?;
+    orders.cluster.until_job(job, "the job has ended", |details| details.status.is_terminal()).await?;
+
+    let open = client.pending_sinks(job).await?;
+    ensure!(open.status.name() == "FAILED" && !open.transactions.is_empty(), "{open:?}");
+    check_open(&open, &orders)?;
+
+    orders.cluster.processes.start_process(TASK_MANAGER).await?;
+    let from = format!("execution.state-recovery.path={}/{job}", orders.text("checkpoints")?);
+    let successor = orders.submit("out", 2, &[&from]).await?;
+    orders.release()?;
+    orders.cluster.until_job(successor.job, "the job has ended", |details| details.status.is_terminal()).await?;
+    // What the failed job wrote after its checkpoint stays in hidden files.
+    for entry in std::fs::read_dir(orders.cluster.path("out"))? {
+        let path = entry?.path();
+        if path.to_string_lossy().contains(&format!(".tidemill-{job}-")) {
+            std::fs::remove_file(path)?;
+        }
+    }
+    orders.check_result(successor, "out").await
 }
 
 /// Checks that each transaction is a hidden file waiting for the newest checkpoint.

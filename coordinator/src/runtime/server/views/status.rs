@@ -172,7 +172,8 @@ impl Replica {
             triggered: checkpoint.triggered,
             completed: checkpoint.completed,
             size_bytes: checkpoint.size_bytes(),
-            notified: checkpoint.id <= job.checkpoints.notified,
+            notified: checkpoint.id <= job.checkpoints.notified
+                && !(job.has_left_output() && job.checkpoints.latest() == Some(checkpoint.id)),
         };
         let activity = activity.map(|leader::CheckpointActivity { last_failure, pending, newest }| {
             let (newest, subtasks) = newest.unzip();
