@@ -19,6 +19,7 @@ mod links;
 mod operators;
 mod stored_types;
 mod units;
+mod warnings;
 
 use std::fs;
 use std::path::{Path, PathBuf};
