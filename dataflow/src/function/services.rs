@@ -296,8 +296,11 @@ impl<K: Key> KeyedOperatorServices<K> {
     /// Restores timers and states.
     pub(crate) fn restore(&mut self, from: &KeyedRestore<'_>) -> Result<(), Failure> {
         if self.time == TimeUse::DerivedTimers {
-            // Release 0.1.0 has stored these timers too.
-            from.setup.note_superseded(&self.state(EVENT_TIMERS));
+            // Release 0.1.0 has stored the timers of its interval join.
+            for (_, name) in TIMERS {
+                from.setup.note_superseded(&self.state(name));
+                from.setup.note_superseded(&self.state(name).stored_timers());
+            }
         }
         // A standby's timers must stay where the later layers expect them.
         let starts = !from.setup.is_preloading();
