@@ -14,7 +14,8 @@ impl JobStorage {
     /// Returns `None` if the job has not ended, has ended under release 0.5.0 or earlier, or has left nothing.
     pub async fn recorded_end(&self) -> Result<Option<EndRecord>, Error> {
         let Some(text) = self.read_note(ENDED).await? else { return Ok(None) };
-        let damaged = || Error::Metadata { file: self.name(ENDED), reason: "it is damaged; delete it".to_owned() };
+        let damaged =
+            || Error::Metadata { file: self.name(ENDED), reason: "the file is damaged; delete it".to_owned() };
         EndRecord::from_text(&text).map(Some).ok_or_else(damaged)
     }
 

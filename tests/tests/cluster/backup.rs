@@ -301,7 +301,9 @@ async fn restored_jobs_have_the_ends_that_they_had_since() -> Result<()> {
         ["admin", "restore", &file, "--dir", dir, "--name", "coordinator-1", "--raft", &raft, "--client", &address];
     let unconfirmed = tidemill(&[&restore[..], &["--confirm", "not yet"]].concat())?;
     let report = text(&unconfirmed.stdout);
-    for fate in ["since as STOPPED", "since as CANCELED", "since as FAILED", "NOT RESUMED: it takes no checkpoints"] {
+    for fate in
+        ["since as STOPPED", "since as CANCELED", "since as FAILED", "NOT RESUMED: the job takes no checkpoints"]
+    {
         ensure!(report.contains(fate), "{report}");
     }
     ensure!(tidemill(&[&restore[..], &["--confirm", &phrase(&unconfirmed)?]].concat())?.status.success());

@@ -26,7 +26,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 const GONE: &str = "its checkpoints are gone, so it has probably ended since";
 
-const STATELESS: &str = "it takes no checkpoints, so it may have written its output since";
+const STATELESS: &str = "the job takes no checkpoints, and may have written its output since";
 
 const UNREADABLE: &str = "its folder cannot be read, so its newest checkpoint is unknown";
 
